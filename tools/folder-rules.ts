@@ -49,7 +49,7 @@ export const ioFolders: readonly string[] = [
   'store/cluster',
   'features/sites/wire',
   'features/events/webhook.ts',
-  'features/targets/places',
+  'features/targets/destinations',
   'features/backup',
   'api/admin/http',
   'api/console',

@@ -25,7 +25,7 @@ const firstRows = 10;
 
 type Props = { readonly backups: BackupStatus | undefined; readonly job: FollowedJob<BackupProgress> };
 
-/** Listing reads the backup target, so the list is loaded again mainly when the status shows a change. */
+/** Listing reads the backup repository, so the list is loaded again mainly when the status shows a change. */
 export function Snapshots({ backups, job, runningJobs }: Props & { readonly runningJobs: number }) {
   const list = useAdmin('listBackups', {}, { everyMs: 60_000 });
   useDidUpdate(() => void list.refetch(), [backups?.backup.lastGoodMs, runningJobs]);

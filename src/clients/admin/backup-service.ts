@@ -20,7 +20,7 @@ export type SnapshotStatus = {
   /** The number of object versions, and their total size. */
   readonly versions: number;
   readonly bytes: number;
-  /** What this snapshot has added to the target. */
+  /** What this snapshot has added to the repository. */
   readonly addedBytes: number;
   /** The versions that the store could not read, so that the snapshot lacks their data. */
   readonly unreadable: number;

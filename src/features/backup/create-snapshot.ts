@@ -8,7 +8,7 @@
  * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
  *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
  *
- * Finally it writes the records as segments, checks that the target still has all files, and writes the snapshot's
+ * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
  * document.
  */
 import { present } from '../../base/assert.ts';
@@ -25,16 +25,16 @@ import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
 import { type KeyRange, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
+import { type FenceOptions, type RepositoryFence, raiseFence, type Source } from './fence.ts';
 import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
-import { type Source, type Turn, type TurnOptions, takeTurn } from './turn.ts';
 
 export type CreateOptions = WorkOptions &
-  TurnOptions & {
+  FenceOptions & {
     readonly scope: Snapshot['scope'];
   };
 
@@ -57,7 +57,7 @@ const undated: Dates = { laterMs: 0, earlierMs: 0 };
 /**
  * Resolves with the snapshot, the earlier ones, and the versions whose data the store cannot read; everything else is
  * backed up.
- * Rejects as `takeTurn` does, and with the target's error if that fails. Earlier snapshots are never harmed.
+ * Rejects as `raiseFence` does, and with the repository's error if that fails. Earlier snapshots are never harmed.
  */
 export async function createSnapshot(
   repository: Repository,
@@ -69,11 +69,11 @@ export async function createSnapshot(
   readonly unreadable: readonly Damage[];
 }> {
   const call = { signal: options.signal };
-  const turn = await takeTurn(repository, source, options);
+  const fence = await raiseFence(repository, source, options);
   if (options.scope === 'store') await repository.keepReserve(call);
   using run = new Run(repository, source, options);
   try {
-    await run.begin(turn);
+    await run.begin(fence);
     await run.copyBlocks();
     await run.surveyCatalog();
     const endWrite = source.writes.begin();
@@ -87,30 +87,30 @@ export async function createSnapshot(
   } finally {
     await run.writer.settled();
   }
-  const { snapshot, moment, unreadable } = await run.describe(turn);
+  const { snapshot, moment, unreadable } = await run.describe(fence);
   const name = `snapshots/${snapshot.id}`;
   await requireFiles(repository, snapshot, call);
-  await turn.commit();
+  await fence.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
-  await turn
+  await fence
     .commit({ ...moment, snapshot: snapshot.id, packs: repository.packs.digest() })
     .catch(async (error: unknown) => {
       // The other job may have pruned packs that this snapshot needs.
       if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
       throw error;
     });
-  return { snapshot, earlier: turn.snapshots, unreadable };
+  return { snapshot, earlier: fence.snapshots, unreadable };
 }
 
-/** Rejects with `format.damaged` if something that ignores turns has deleted files while the backup was running. */
-async function requireFiles({ target, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
+/** Rejects with `format.damaged` if something that ignores the fence has deleted files while the backup was running. */
+async function requireFiles({ files, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
   const stored = await documents.list('catalog', options);
   const lost = [
     ...segments.map((id) => `catalog/${id}`).filter((name) => !stored.has(name)),
     ...(await packs.findVanished(options)),
   ];
   if (lost.length === 0) return;
-  throw new CopysetError('format.damaged', `${lost[0]} disappeared from ${target.url} during the backup`, {
+  throw new CopysetError('format.damaged', `${lost[0]} disappeared from ${files.url} during the backup`, {
     details: { hint: 'check that no other store and no lifecycle rule deletes files there' },
   });
 }
@@ -138,7 +138,7 @@ class Run {
     this.writer = repository.packs.writer(this.#call);
   }
 
-  async begin({ snapshots, last }: Turn): Promise<void> {
+  async begin({ snapshots, last }: RepositoryFence): Promise<void> {
     const parent = snapshots.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = last.packs === this.#repository.packs.digest();
@@ -173,7 +173,7 @@ class Run {
   async #scan(): Promise<void> {
     const { kv } = this.#source;
     const ranges = this.#options.scope === 'store' ? storeKinds.map((kind) => rangeOf(kind)) : [everything];
-    const reader = `${cursorName} ${this.#repository.target.url}`;
+    const reader = `${cursorName} ${this.#repository.files.url}`;
     try {
       do {
         this.records.clear();
@@ -256,7 +256,7 @@ class Run {
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
-  async describe({ snapshots }: Turn) {
+  async describe({ snapshots }: RepositoryFence) {
     const { storeId, account, kv } = this.#source;
     const { scope } = this.#options;
     const parent = this.#parent;

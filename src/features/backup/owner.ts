@@ -1,6 +1,6 @@
 /**
- * Keeps two stores from changing one repository. They share no catalog, and a target has no locks, so each job leaves
- * an *owner file* in the target, named `owner/STORE-PLACE-NUMBER-TOKEN`. The *place* is a digest of the URL.
+ * Keeps two stores from changing one repository. They share no catalog, and a repository has no locks, so each job
+ * leaves an *owner file* in the repository, named `owner/STORE-PLACE-NUMBER-TOKEN`. The *place* is a digest of the URL.
  *
  * 1. The job lists the owner files, and stops if one of them is foreign.
  * 2. It takes the next number from its store's catalog, and writes its own file.
@@ -27,8 +27,8 @@ export type OwnerFile = {
   readonly number: number;
 };
 
-async function listOwners({ target }: Repository, options: CallOptions): Promise<OwnerFile[]> {
-  return (await Array.fromAsync(target.list('owner', options))).flatMap(({ name }) => {
+async function listOwners({ files }: Repository, options: CallOptions): Promise<OwnerFile[]> {
+  return (await Array.fromAsync(files.list('owner', options))).flatMap(({ name }) => {
     const [, storeId, place = '', number] = /^(\w+)-([0-9a-f]{16})-(\d{1,15})-[0-9a-f]{32}$/.exec(name) ?? [];
     return storeId === undefined ? [] : { name: `owner/${name}`, storeId, place, number: Number(number) };
   });
@@ -50,8 +50,8 @@ export async function becomeOwner(
   { kv, storeId }: Store,
   { adopts, ...options }: CallOptions & { readonly adopts: boolean },
 ): Promise<OwnerFile | undefined> {
-  const { target } = repository;
-  const place = hex(sha256(utf8(target.url))).slice(0, 16);
+  const { files } = repository;
+  const place = hex(sha256(utf8(files.url))).slice(0, 16);
   // A copy of this store must find the new number too high, so an adoption continues after the copy's numbers.
   const adopted = adopts ? await listOwners(repository, options) : [];
   const takeNumber = async () => {
@@ -63,13 +63,13 @@ export async function becomeOwner(
   };
   const number = await transact(kv, takeNumber, options);
   const own = { name: `owner/${storeId}-${place}-${number}-${repository.newId()}`, storeId, place, number };
-  await repository.usingReserve(() => target.put(own.name, [utf8('\n')], options), options);
+  await repository.usingReserve(() => files.put(own.name, [utf8('\n')], options), options);
   const others = (await listOwners(repository, options)).filter(({ name }) => name !== own.name);
   const withdraws = !adopts && others.some((file) => file.storeId !== storeId || file.number >= number);
-  for (const { name } of withdraws ? [own] : others) await target.delete(name, options);
+  for (const { name } of withdraws ? [own] : others) await files.delete(name, options);
   return withdraws ? undefined : own;
 }
 
-export async function isStillOwner({ target }: Repository, { name }: OwnerFile, options: CallOptions) {
-  return (await target.get(name, undefined, options)) !== undefined;
+export async function isStillOwner({ files }: Repository, { name }: OwnerFile, options: CallOptions) {
+  return (await files.get(name, undefined, options)) !== undefined;
 }

@@ -79,13 +79,13 @@ export class Records {
     { id: snapshot, segments }: Pick<Snapshot, 'id' | 'segments'>,
     options: CallOptions & { readonly checksAll?: boolean },
   ): Promise<string[]> {
-    const { documents, target } = this.#repository;
+    const { documents, files } = this.#repository;
     const damagedFiles: string[] = [];
     for (const id of segments) {
       const { content, damaged } = await documents.read(`catalog/${id}`, options);
       damagedFiles.push(...damaged);
       if (content === undefined) {
-        const cause = `both copies of catalog/${id} in ${target.url} are damaged or missing`;
+        const cause = `both copies of catalog/${id} in ${files.url} are damaged or missing`;
         throw new CopysetError('format.damaged', `Snapshot ${shortId(snapshot)} cannot be restored: ${cause}`, {
           details: { hint: 'other snapshots may be intact; `copyset backup ls` lists them, and --at chooses one' },
         });

@@ -15,12 +15,12 @@ import { BlockIndex } from './repository/block-index.ts';
 import { Documents } from './repository/documents.ts';
 import { Packs } from './repository/packs.ts';
 import { Keys } from './repository/seal.ts';
+import type { RepositoryFiles } from './repository-files.ts';
 import { type Progress, type Snapshot, snapshotCodec } from './snapshot.ts';
 import { inOrder } from './snapshot-dates.ts';
-import type { Target } from './target.ts';
 
 export type RepositoryOptions = {
-  readonly target: Target;
+  readonly files: RepositoryFiles;
   /** At least 32 random characters. */
   readonly secret: string;
   /** The names of new files come from here, so it must never repeat itself. */
@@ -43,7 +43,7 @@ const reserveFile = 'reserve/space';
 const reserveBytes = 64 * KiB;
 
 export class Repository {
-  readonly target: Target;
+  readonly files: RepositoryFiles;
   readonly clock: Clock;
   readonly random: Random;
   readonly workDir: string;
@@ -52,15 +52,15 @@ export class Repository {
   readonly packs: Packs;
   readonly isInVolume: boolean;
 
-  constructor({ target, secret, random, clock, workDir, packBytes = 16 * MiB, isInVolume = false }: RepositoryOptions) {
+  constructor({ files, secret, random, clock, workDir, packBytes = 16 * MiB, isInVolume = false }: RepositoryOptions) {
     this.isInVolume = isInVolume;
     const keys = new Keys(secret);
-    [this.target, this.clock, this.random, this.workDir] = [target, clock, random, workDir];
-    this.documents = new Documents(target, keys);
-    const name = hex(sha256(utf8(`${hex(keys.id)} ${target.url}`))).slice(0, 16);
+    [this.files, this.clock, this.random, this.workDir] = [files, clock, random, workDir];
+    this.documents = new Documents(files, keys);
+    const name = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
     this.index = new BlockIndex(workDir, `index-${name}.db`);
     const { documents, index } = this;
-    this.packs = new Packs({ target, keys, documents, index, packBytes, newId: () => this.newId() });
+    this.packs = new Packs({ files, keys, documents, index, packBytes, newId: () => this.newId() });
   }
 
   /**
@@ -72,7 +72,7 @@ export class Repository {
     const readings = await mapBounded(names, readsAtOnce, (name) => this.documents.read(name, options));
     const snapshots = readings.flatMap(({ content }) => (content === undefined ? [] : snapshotCodec.decode(content)));
     if (snapshots.length === 0 && readings.some(({ isForeign }) => isForeign))
-      throw new CopysetError('access.denied', `The backups in ${this.target.url} were made with another key`, {
+      throw new CopysetError('access.denied', `The backups in ${this.files.url} were made with another key`, {
         details: { hint: 'use the key file of the store that made them' },
       });
     const unread = names.filter((_, at) => readings[at]?.content === undefined);
@@ -82,17 +82,19 @@ export class Repository {
     return { snapshots: inOrder(snapshots), damaged };
   }
 
-  /** Even deleting packs needs a little space. So a backup sets some aside, which pruning frees in a full target. */
+  /**
+   * Even deleting packs needs a little space. So a backup sets some aside, which pruning frees in a full repository.
+   */
   async keepReserve(options: CallOptions): Promise<void> {
-    if ((await this.target.get(reserveFile, { from: 0, to: 1 }, options)) !== undefined) return;
-    await this.target.put(reserveFile, [this.random.bytes(reserveBytes)], options);
+    if ((await this.files.get(reserveFile, { from: 0, to: 1 }, options)) !== undefined) return;
+    await this.files.put(reserveFile, [this.random.bytes(reserveBytes)], options);
   }
 
-  /** Runs the work again without the reserve if the target is full. */
+  /** Runs the work again without the reserve if the repository is full. */
   async usingReserve(work: () => Promise<void>, options: CallOptions): Promise<void> {
     await work().catch(async (error: unknown) => {
       if (!isCopysetError(error, 'disk.full')) throw error;
-      await this.target.delete(reserveFile, options);
+      await this.files.delete(reserveFile, options);
       await work();
     });
   }
@@ -106,9 +108,9 @@ export class Repository {
     return this.clock.sleep(0, options);
   }
 
-  /** Closes the target, too. No work may be running. */
+  /** Closes the repository, too. No work may be running. */
   async close(): Promise<void> {
     this.index.close();
-    await this.target.close();
+    await this.files.close();
   }
 }

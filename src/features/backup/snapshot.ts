@@ -37,7 +37,7 @@ const fields = {
   /** The next two fields give the size of a store. An increment counts them a moment before `atMs`. */
   versions: required(8, uintField),
   bytes: required(9, uintField),
-  /** The bytes that this snapshot has written to the target. */
+  /** The bytes that this snapshot has written to the repository. */
   addedBytes: required(10, uintField),
   /** The number of versions whose data the store could not read. */
   unreadable: required(11, uintField),

@@ -18,7 +18,7 @@ import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import { placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { OpenSegments } from '../../store/volume/file/open-segments.ts';
-import type { SharedFileRange } from '../../store/volume/page-cache.ts';
+import type { OpenFileRange } from '../../store/volume/page-cache.ts';
 import {
   type BlockSource,
   RecentChecksums,
@@ -186,12 +186,12 @@ export class BlockCache {
     }
   }
 
-  /** See `BlockStore.share`. */
-  share(name: BlockName, range: ByteRange): SharedFileRange | undefined {
+  /** See `BlockStore.fileRange`. */
+  fileRange(name: BlockName, range: ByteRange): OpenFileRange | undefined {
     const address = addressOf(name);
     const place = this.#source.pageCache?.placeOf(address);
     if (place === undefined || !this.#options.verified.covers(volumeId + place, chunkRange(range))) return undefined;
-    return this.#source.pageCache?.share(address, payloadSpan(range));
+    return this.#source.pageCache?.fileRange(address, payloadSpan(range));
   }
 
   /** See `BlockStore.readNow`. */
@@ -233,7 +233,7 @@ export class BlockCache {
         const change = this.#files.changeOf(this.#pathOf(name));
         return change === undefined ? undefined : `${name}:${change}`;
       },
-      share: ({ name }, { from, to }) => this.#files.share(this.#pathOf(name), from, to - from),
+      fileRange: ({ name }, { from, to }) => this.#files.fileRange(this.#pathOf(name), from, to - from),
       readNow: ({ name }, from, into) => this.#files.readNow(this.#pathOf(name), into, from),
     },
   };

@@ -177,10 +177,13 @@ class Reads {
       }
       return whole.subarray(range?.from, range?.to);
     };
-    const blocks: Pick<BlockStore, 'read' | 'readOrShare' | 'share' | 'readNow' | 'waitReason' | 'volumeCount'> = {
+    const blocks: Pick<
+      BlockStore,
+      'read' | 'readOrFileRange' | 'fileRange' | 'readNow' | 'waitReason' | 'volumeCount'
+    > = {
       read: readBlock,
-      readOrShare: (block, range, options) => readBlock(block, { ...options, range }),
-      share: ({ name }, range) => cache.share(name, range),
+      readOrFileRange: (block, range, options) => readBlock(block, { ...options, range }),
+      fileRange: ({ name }, range) => cache.fileRange(name, range),
       readNow: ({ name }, range) => cache.readNow(name, range),
       waitReason: () => 'disks',
       volumeCount: () => 1,

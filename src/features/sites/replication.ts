@@ -19,7 +19,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
 import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
-import type { Roles } from '../../store/catalog/records/bucket-sites.ts';
+import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
@@ -99,7 +99,7 @@ export type ForwardedWrite = { readonly bucket: string; readonly site: string; r
 export type SurveyedBucket = {
   readonly name: string;
   /** The newest roles that any site has reported. */
-  readonly roles: Roles;
+  readonly roles: SiteRoles;
   /** The state of each copy that those roles list and whose site has answered. */
   readonly copies: ReadonlyMap<string, Copy['state']>;
 };

@@ -10,10 +10,10 @@ import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../sto
 import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.ts';
 import { checkKey } from '../../store/object/names.ts';
 import { parallelSystemCalls } from './copier.ts';
+import type { Destination } from './destination.ts';
+import { locate, overlaps, refuseOwnLocation, withoutLinks } from './destinations/location.ts';
+import { openDestination } from './destinations/open-destination.ts';
 import type { TargetParts } from './parts.ts';
-import type { Place } from './place.ts';
-import { locate, overlaps, refuseOwnPlace, withoutLinks } from './places/location.ts';
-import { openPlace } from './places/open-place.ts';
 import { shownUrl } from './status.ts';
 
 /** Each target reads the whole change log. */
@@ -45,7 +45,7 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
 export async function checkMove(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
   await refuseClashes(parts, target, await collectRecords(parts.kv, targetCodec, allTargets, options));
   try {
-    await withPlace(parts, target, (place) => place.checkReachable(), options);
+    await withDestination(parts, target, (destination) => destination.checkReachable(), options);
   } catch (cause) {
     throwIfBug(cause);
     const reason = isCopysetError(cause, 'disk.not_found')
@@ -60,16 +60,16 @@ export async function checkMove(parts: TargetParts, target: TargetRecord, option
 async function refuseClashes(parts: TargetParts, target: TargetRecord, all: readonly TargetRecord[]): Promise<void> {
   if (all.filter(({ name }) => name !== target.name).length >= maxTargets)
     throw new CopysetError('request.too_large', `A store can have at most ${maxTargets} targets`);
-  refuseOwnPlace(locate(await withoutLinks(target.url)), await Promise.all(parts.ownPlaces().map(withoutLinks)));
+  refuseOwnLocation(locate(await withoutLinks(target.url)), await Promise.all(parts.ownLocations().map(withoutLinks)));
   for (const other of all) await refuseClash(target, other);
 }
 
-/** The records of copies are valid for one place, and two targets must not write the same names. */
+/** The records of copies are valid for one destination, and two targets must not write the same names. */
 async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<void> {
   const [here, there] = [locate(await withoutLinks(target.url)), locate(await withoutLinks(other.url))];
   if (other.name === target.name) {
-    const isSamePlace = overlaps(here, there) && here.names.length === there.names.length;
-    if (isSamePlace && other.bucketId === target.bucketId && other.prefix === target.prefix) return;
+    const isSameDestination = overlaps(here, there) && here.names.length === there.names.length;
+    if (isSameDestination && other.bucketId === target.bucketId && other.prefix === target.prefix) return;
     const problem =
       other.bucket === target.bucket && other.bucketId !== target.bucketId
         ? `Target ${other.name} belongs to a bucket ${other.bucket} that was deleted`
@@ -93,17 +93,17 @@ export async function prepare(parts: TargetParts, target: TargetRecord, options:
     const problem = `Cannot use ${shownUrl(target.url)}: ${toCopysetError(cause).message}`;
     throw new CopysetError('request.invalid', problem, { cause, details: { hint } });
   };
-  await withPlace(parts, target, (place) => place.create().catch(explain), options);
+  await withDestination(parts, target, (destination) => destination.create().catch(explain), options);
 }
 
-async function withPlace(
+async function withDestination(
   parts: TargetParts,
   target: TargetRecord,
-  use: (place: Place) => Promise<void>,
+  use: (destination: Destination) => Promise<void>,
   options: CallOptions,
 ) {
   using call = new LinkedAbort(options.signal);
   const systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
-  using place = await openPlace(parts, target, { signal: call.signal, systemCalls });
-  await use(place);
+  using destination = await openDestination(parts, target, { signal: call.signal, systemCalls });
+  await use(destination);
 }

@@ -13,10 +13,10 @@ import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '.
 import { isSourceChanged } from '../../clients/transfer/source.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
+import type { Destination } from './destination.ts';
+import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy } from './key-copy.ts';
 import type { TargetParts } from './parts.ts';
-import type { Place } from './place.ts';
-import { openPlace } from './places/open-place.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 
@@ -83,12 +83,12 @@ export class Copier {
   async #runSession(session: LinkedAbort): Promise<never> {
     const { clock, target } = this.#context;
     const { signal } = session;
-    using place = await openPlace(this.#context, target, { signal, systemCalls: this.#systemCalls });
-    await place.begin();
-    await checkWritable(place);
+    using destination = await openDestination(this.#context, target, { signal, systemCalls: this.#systemCalls });
+    await destination.begin();
+    await checkWritable(destination);
     this.#outage = undefined;
     signal.addEventListener('abort', () => this.wake(), { once: true });
-    const context = { ...this.#context, place, signal };
+    const context = { ...this.#context, destination, signal };
     const running = new InFlight();
     try {
       for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
@@ -96,7 +96,7 @@ export class Copier {
         for (let next = this.#take(); next !== undefined; next = this.#take())
           void running.track(this.#work(context, next.key, next.due, session));
         if (clock.monotonicMs() - checkedMs < idleCheckMs) continue;
-        if (this.#backlog.runningCount === 0) await place.checkReachable();
+        if (this.#backlog.runningCount === 0) await destination.checkReachable();
         checkedMs = clock.monotonicMs();
       }
     } catch (error) {
@@ -143,7 +143,7 @@ export class Copier {
         this.#noteFull(key, error, nowMs);
         return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxUnfitPauseMs) };
       }
-      await checkWritable(context.place);
+      await checkWritable(context.destination);
       if (failures < maxFailures) return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxPauseMs) };
       problem = error.message;
     }
@@ -159,8 +159,8 @@ export class Copier {
 }
 
 /** A full target passes this check, because deletes can still help it. */
-async function checkWritable(place: Place): Promise<void> {
-  await place.checkWritable().catch((error: unknown) => {
+async function checkWritable(destination: Destination): Promise<void> {
+  await destination.checkWritable().catch((error: unknown) => {
     if (!isCopysetError(error, 'disk.full')) throw error;
   });
 }

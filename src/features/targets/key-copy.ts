@@ -17,9 +17,9 @@ import { findReplaceable } from '../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/records/target.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import type { TargetParts } from './parts.ts';
-import type { Found, Place, Write } from './place.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &
@@ -27,7 +27,7 @@ export type CopyContext = Reading &
     readonly target: TargetRecord;
     readonly bucket: BucketRecord;
     readonly ledger: Ledger;
-    readonly place: Place;
+    readonly destination: Destination;
   };
 
 const doubtLastsMs = 30 * dayMs;
@@ -86,10 +86,10 @@ export class KeyCopy {
   }
 
   async #copy(record: VersionRecord): Promise<string | undefined> {
-    const { target, place } = this.#context;
+    const { target, destination } = this.#context;
     if (record.encryption?.kind === 'sse-c') return "it is encrypted with a client's key (SSE-C)";
     const content = contentOf(target, record, this.#context);
-    const found = await place.find(this.#key, content);
+    const found = await destination.find(this.#key, content);
     if (found?.obstacle !== undefined) return found.obstacle;
     const version = `${record.stamp} ${record.site}`;
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
@@ -98,7 +98,7 @@ export class KeyCopy {
     const written =
       found !== undefined && verdict === 'equal'
         ? found
-        : await place.write({
+        : await destination.write({
             content,
             replaces: found,
             announce: (origin) => this.#announce(origin),
@@ -111,7 +111,7 @@ export class KeyCopy {
   async #judge(found: Found, version: string, content: Content): Promise<'equal' | 'outdated' | 'foreign'> {
     const { copy } = this.#records;
     if (copy?.version === version && copy.origin === found.origin && copy.etag === found.etag) return 'equal';
-    const looksEqual = found.origin === (await this.#context.place.originOf(content));
+    const looksEqual = found.origin === (await this.#context.destination.originOf(content));
     // An earlier target or an export may have written the object. A bare ETag is no evidence for that.
     if (copy === undefined && looksEqual && found.origin !== found.etag) return 'equal';
     if (!isOwn(found, copy)) return 'foreign';
@@ -119,16 +119,16 @@ export class KeyCopy {
   }
 
   async #remove(): Promise<void> {
-    const { target, place } = this.#context;
+    const { target, destination } = this.#context;
     const { copy } = this.#records;
     if (copy === undefined || !target.deletes) return await this.#settle(copy);
-    const find = () => place.find(this.#key, undefined);
+    const find = () => destination.find(this.#key, undefined);
     // A missing bucket or an unmounted disk looks like a missing object, and may have returned just before the check.
-    const found = (await find()) ?? (await place.checkReachable().then(find));
+    const found = (await find()) ?? (await destination.checkReachable().then(find));
     // The record of an object that another program has edited stays, because only it reveals the edit.
     if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
     if (found !== undefined) await this.#announce(found.origin);
-    await place.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);
+    await destination.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);
     await this.#settle(undefined);
   }
 
@@ -146,7 +146,7 @@ export class KeyCopy {
   async #settle(state: Pick<CopyRecord, 'version' | 'origin' | 'etag' | 'attempts'> | undefined): Promise<void> {
     const { copy: before } = this.#records;
     const [key, nowMs, doubtMs] = [this.#key, this.#nowMs(), this.#earlierDoubtMs];
-    if (before?.uploadId !== undefined) await this.#context.place.abandonUpload(key, before.uploadId);
+    if (before?.uploadId !== undefined) await this.#context.destination.abandonUpload(key, before.uploadId);
     const retry: RetryRecord | undefined =
       doubtMs === undefined || nowMs - doubtMs > doubtLastsMs
         ? undefined

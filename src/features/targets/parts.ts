@@ -19,5 +19,5 @@ export type TargetParts = {
   /** Resolves when this process has had the time to learn which targets other sites have taken over. */
   readonly whenCurrent: (options: CallOptions) => Promise<void>;
   /** The directories and URLs in which the store keeps its own files. */
-  readonly ownPlaces: () => readonly string[];
+  readonly ownLocations: () => readonly string[];
 };

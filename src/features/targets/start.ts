@@ -23,7 +23,7 @@ export function connectTargets(
     isCoordinator: () => duties.isCoordinator(),
     isCatalogOld: () => storage.history?.isOld === true,
     whenCurrent: (call) => attachments.whenCurrent(call),
-    ownPlaces: () => [
+    ownLocations: () => [
       directory,
       ...storage.registry.all().map(({ entry }) => entry.path),
       ...(backupUrl === undefined ? [] : [backupUrl]),

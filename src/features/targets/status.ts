@@ -42,7 +42,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
 /** Leaves out the user and the names of the files with secrets. */
 export function shownUrl(url: string): string {
   if (url.startsWith('/')) return url;
-  const [place = '', query] = url.split('?');
+  const [destination = '', query] = url.split('?');
   const endpoint = new URLSearchParams(query).get('endpoint');
-  return endpoint === null ? place : `${place}?endpoint=${endpoint}`;
+  return endpoint === null ? destination : `${destination}?endpoint=${endpoint}`;
 }

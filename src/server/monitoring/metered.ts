@@ -32,7 +32,7 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
     fineLatencyBounds,
   );
   const errors = metrics.counter('copyset_volume_errors_total', 'Failed calls, by error code.');
-  const shared = metrics.counter('copyset_volume_lent_bytes_total', 'Bytes sent directly from the page cache.');
+  const fileRange = metrics.counter('copyset_volume_lent_bytes_total', 'Bytes sent directly from the page cache.');
   const readNow = metrics.counter(
     'copyset_volume_read_at_once_bytes_total',
     'Bytes that were read synchronously from the page cache.',
@@ -64,7 +64,7 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
         return bytes;
       },
       pageCache: pageCache && {
-        ...meteredPageCache(pageCache, shared.with(labels), readNow.with(labels)),
+        ...meteredPageCache(pageCache, fileRange.with(labels), readNow.with(labels)),
         load: async (address, range, options) => {
           const startedMs = clock.monotonicMs();
           const isLoaded = (await pageCache.load?.(address, range, options).catch(countError)) === true;
@@ -76,13 +76,13 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
   };
 }
 
-function meteredPageCache(cache: PageCache, sharedBytes: CounterSeries, readBytes: CounterSeries): PageCache {
+function meteredPageCache(cache: PageCache, fileRangeBytes: CounterSeries, readBytes: CounterSeries): PageCache {
   return {
     placeOf: (address) => cache.placeOf(address),
-    share: (address, range) => {
-      const share = cache.share(address, range);
-      if (share !== undefined) sharedBytes.add(share.span.bytes);
-      return share;
+    fileRange: (address, range) => {
+      const fileRange = cache.fileRange(address, range);
+      if (fileRange !== undefined) fileRangeBytes.add(fileRange.span.bytes);
+      return fileRange;
     },
     readNow: (address, from, into) => {
       const isRead = cache.readNow(address, from, into);

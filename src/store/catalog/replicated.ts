@@ -5,7 +5,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import type { BucketSites, Roles } from './records/bucket-sites.ts';
+import type { BucketSites, SiteRoles } from './records/bucket-sites.ts';
 import { type LinkReport, linkCodec, linkKey, linkReportCodec, linkReportsFrom } from './records/link.ts';
 import { readRecord, type Stored, scanRecords } from './stored.ts';
 
@@ -44,7 +44,7 @@ export function acceptsWrites(sites: BucketSites): boolean {
 }
 
 /** Returns all sites of a bucket, the home first. */
-export function sitesOf({ home, replicas }: Roles): string[] {
+export function sitesOf({ home, replicas }: SiteRoles): string[] {
   return [home, ...replicas];
 }
 

@@ -19,7 +19,7 @@ import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
-import type { SharedFileRange } from '../volume/page-cache.ts';
+import type { OpenFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions, Volume } from '../volume/volume.ts';
 
@@ -74,13 +74,17 @@ export type BlockStore = {
    * Works like `read`, for a caller that prefers a file range. A local copy is then verified in the page cache, which
    * needs less CPU time and no buffer. Other copies are returned as bytes.
    */
-  readOrShare(block: BlockLocation, range: ByteRange, options?: CallOptions): Promise<Uint8Array | SharedFileRange>;
+  readOrFileRange(block: BlockLocation, range: ByteRange, options?: CallOptions): Promise<Uint8Array | OpenFileRange>;
   /**
    * Returns a file range that the kernel can send directly to a socket. Returns undefined unless the range was verified
    * recently and is still in the page cache. With `verifies`, a range in the page cache is verified now if necessary,
    * which blocks the thread for about 1 ms per 8 MiB.
    */
-  share(block: BlockLocation, range: ByteRange, options?: { readonly verifies?: boolean }): SharedFileRange | undefined;
+  fileRange(
+    block: BlockLocation,
+    range: ByteRange,
+    options?: { readonly verifies?: boolean },
+  ): OpenFileRange | undefined;
   /**
    * Reads and verifies the range synchronously, or returns undefined if the range is not in the page cache. This method
    * blocks the thread, so use it for at most a few hundred KiB.

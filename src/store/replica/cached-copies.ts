@@ -12,7 +12,7 @@ import { toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import type { Copyset } from '../layout/layout.ts';
-import type { SharedFileRange } from '../volume/page-cache.ts';
+import type { OpenFileRange } from '../volume/page-cache.ts';
 import { type BlockSource, loadBlockRange, type RecentChecksums, type ResidentReader } from '../volume/read-block.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
@@ -104,26 +104,26 @@ export function placeMarker(
  * Returns a file range that the kernel can send directly, or undefined if no volume has a recently verified copy in the
  * page cache.
  */
-export function shareCopy(
+export function fileRangeOfCopy(
   { registry, verified }: ReadContext,
   address: BlockAddress,
   { holders, range }: { readonly holders: Copyset; readonly range: ByteRange },
-): SharedFileRange | undefined {
+): OpenFileRange | undefined {
   if (!verified.isEnabled) return undefined;
   const chunks = chunkRange(range);
   for (const id of holders) {
     const volume = registry.volume(id);
     const place = volume?.pageCache?.placeOf(address);
     if (place === undefined || !verified.covers(id + place, chunks)) continue;
-    const share = volume?.pageCache?.share(address, payloadSpan(range));
-    if (share !== undefined) return share;
+    const fileRange = volume?.pageCache?.fileRange(address, payloadSpan(range));
+    if (fileRange !== undefined) return fileRange;
   }
   return undefined;
 }
 
 /**
- * Loads a range of a copy into the page cache and verifies it there, so that `shareCopy` finds it. Resolves with false
- * if that is not possible. Rejects with `block.damaged` or `format.unknown_version`.
+ * Loads a range of a copy into the page cache and verifies it there, so that `fileRangeOfCopy` finds it. Resolves with
+ * false if that is not possible. Rejects with `block.damaged` or `format.unknown_version`.
  */
 export async function loadCopy(
   { resident, verified }: ReadContext,
@@ -149,7 +149,7 @@ export function readCopyNow(
   return firstIntact(context, address, request, (volume) => context.resident.read(volume, address, request.range));
 }
 
-/** Verifies a copy in the page cache, so that `shareCopy` finds it. Returns false if there is no valid one. */
+/** Verifies a copy in the page cache, so that `fileRangeOfCopy` finds it. Returns false if there is no valid one. */
 export function verifyCopyNow(context: ReadContext, address: BlockAddress, request: SyncReadRequest): boolean {
   const verify = (volume: BlockSource) => context.resident.verify(volume, address, request.range) || undefined;
   return context.verified.isEnabled && firstIntact(context, address, request, verify) === true;

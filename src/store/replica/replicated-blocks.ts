@@ -10,7 +10,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
-import type { SharedFileRange } from '../volume/page-cache.ts';
+import type { OpenFileRange } from '../volume/page-cache.ts';
 import { type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions, Volume } from '../volume/volume.ts';
 import type {
@@ -22,7 +22,7 @@ import type {
   WrittenBlock,
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
-import { readCopyNow, shareCopy, verifyCopyNow } from './cached-copies.ts';
+import { fileRangeOfCopy, readCopyNow, verifyCopyNow } from './cached-copies.ts';
 import type { Layouts } from './layouts.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
@@ -92,15 +92,15 @@ export class ReplicatedBlocks implements BlockStore {
     return this.#readAnyCopy(block, options);
   }
 
-  async readOrShare(
+  async readOrFileRange(
     block: BlockLocation,
     range: ByteRange,
     { signal }: CallOptions = {},
-  ): Promise<Uint8Array | SharedFileRange> {
+  ): Promise<Uint8Array | OpenFileRange> {
     const bytes = await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
     if (bytes !== leftInPageCache) return bytes;
-    // Sharing fails if the file was written in the meantime, or if the layout does not list the volume.
-    return this.share(block, range) ?? (await this.#readAnyCopy(block, { signal, range }));
+    // There is no file range if the file was written in the meantime, or if the layout does not list the volume.
+    return this.fileRange(block, range) ?? (await this.#readAnyCopy(block, { signal, range }));
   }
 
   async #readAnyCopy(block: BlockLocation, options: ReadOptions): Promise<Uint8Array> {
@@ -130,12 +130,12 @@ export class ReplicatedBlocks implements BlockStore {
     return readCopies(this.#read, addressOf(block), request);
   }
 
-  share(block: BlockLocation, range: ByteRange, { verifies = false } = {}): SharedFileRange | undefined {
+  fileRange(block: BlockLocation, range: ByteRange, { verifies = false } = {}): OpenFileRange | undefined {
     const layout = this.#layouts.known(block.classId);
     if (layout === undefined) return undefined;
     const [address, request] = [addressOf(block), { holders: holdersOf(layout, block.name), range }];
-    const share = () => shareCopy(this.#read, address, request);
-    return share() ?? (verifies && verifyCopyNow(this.#read, address, request) ? share() : undefined);
+    const fileRange = () => fileRangeOfCopy(this.#read, address, request);
+    return fileRange() ?? (verifies && verifyCopyNow(this.#read, address, request) ? fileRange() : undefined);
   }
 
   readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {

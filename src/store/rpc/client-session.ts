@@ -10,6 +10,7 @@ import { totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
+import { FramedSocket, handshakeTimeoutMs, leastBusy, type SocketTiming } from './framed-socket.ts';
 import {
   type BodySink,
   type CallFields,
@@ -24,12 +25,11 @@ import {
   violation,
 } from './frames.ts';
 import { type Hello, parseWelcome, type tlsClient, type Welcome } from './handshake.ts';
-import { handshakeTimeoutMs, Link, type LinkTiming, leastBusy } from './link.ts';
 import { encodeJson, maxMessageBytes, type RpcCallOptions } from './rpc.ts';
 
 export type RpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
-export type ClientSessionOptions = LinkTiming & {
+export type ClientSessionOptions = SocketTiming & {
   readonly address: RpcAddress;
   readonly hello: Hello;
   readonly startTls: ReturnType<typeof tlsClient>;
@@ -55,18 +55,18 @@ const maxBacklogFrames = 2 * maxPendingCalls;
 
 export class ClientSession {
   readonly #options: ClientSessionOptions;
-  readonly #control: Link;
-  readonly #blockLinks: Link[] = [];
+  readonly #control: FramedSocket;
+  readonly #blockConnections: FramedSocket[] = [];
   readonly #calls = new Map<number, PendingCall>();
   readonly #stopHandshakeTimer: () => void;
   #state: 'connecting' | 'attaching' | 'ready' | 'ended' = 'connecting';
-  #attachedLinks = 0;
+  #attachedConnections = 0;
   #lastId = 0;
   #isClosing = false;
 
   constructor(options: ClientSessionOptions) {
     this.#options = options;
-    this.#control = this.#openLink({ kind: frameKinds.hello, body: [encodeJson(options.hello)] }, true);
+    this.#control = this.#openConnection({ kind: frameKinds.hello, body: [encodeJson(options.hello)] }, true);
     this.#control.onFrame = (head) => this.#onGreeting(head);
     const timeoutMs = handshakeTimeoutMs(options);
     this.#stopHandshakeTimer = options.clock.timer(timeoutMs, () =>
@@ -119,7 +119,7 @@ export class ClientSession {
   close(error: CopysetError): void {
     this.#state = 'ended';
     this.#stopHandshakeTimer();
-    for (const link of [this.#control, ...this.#blockLinks]) link.close(error);
+    for (const connection of [this.#control, ...this.#blockConnections]) connection.close(error);
     this.rejectAll(error);
   }
 
@@ -127,18 +127,18 @@ export class ClientSession {
     if (this.#state !== 'ended') this.close(this.#options.onFailure(reason));
   }
 
-  #openLink(first: Frame, isEncrypted: boolean): Link {
+  #openConnection(first: Frame, isEncrypted: boolean): FramedSocket {
     const { address, startTls } = this.#options;
     const onSecure = (hasSecret: boolean) => {
-      if (hasSecret) link.send(first);
-      else link.close(new CopysetError('access.denied', 'it does not have the secret of this site'));
+      if (hasSecret) connection.send(first);
+      else connection.close(new CopysetError('access.denied', 'it does not have the secret of this site'));
     };
-    const link = isEncrypted
-      ? Link.encrypted(startTls(connect({ ...address, noDelay: true }), onSecure))
-      : new Link((onread) => connect({ ...address, noDelay: true, onread }));
-    if (!isEncrypted) link.send(first);
-    link.onClose = (reason) => this.#fail(reason);
-    return link;
+    const connection = isEncrypted
+      ? FramedSocket.encrypted(startTls(connect({ ...address, noDelay: true }), onSecure))
+      : new FramedSocket((onread) => connect({ ...address, noDelay: true, onread }));
+    if (!isEncrypted) connection.send(first);
+    connection.onClose = (reason) => this.#fail(reason);
+    return connection;
   }
 
   #onGreeting(head: FrameHead): BodySink {
@@ -151,22 +151,22 @@ export class ClientSession {
     this.#state = 'attaching';
     for (const ticket of tickets) {
       const first = { kind: frameKinds.attach, fields: Buffer.from(ticket, 'hex') };
-      const link = this.#openLink(first, encryptsBlocks || this.#options.hello.encryptsBlocks);
-      link.onFrame = ({ kind }) => {
+      const connection = this.#openConnection(first, encryptsBlocks || this.#options.hello.encryptsBlocks);
+      connection.onFrame = ({ kind }) => {
         if (kind !== frameKinds.welcome) throw violation(`a frame of kind ${kind} instead of a welcome`);
-        this.#onAttached(link, (head) => this.#onBlockFrame(head));
+        this.#onAttached(connection, (head) => this.#onBlockFrame(head));
         return undefined;
       };
-      this.#blockLinks.push(link);
+      this.#blockConnections.push(connection);
     }
     this.#onAttached(this.#control, (head) => this.#onControlFrame(head));
   }
 
-  #onAttached(link: Link, onFrame: Link['onFrame']): void {
-    link.onFrame = onFrame;
-    link.startHeartbeats(this.#options);
-    this.#attachedLinks += 1;
-    if (this.#attachedLinks <= this.#blockLinks.length || this.#state !== 'attaching') return;
+  #onAttached(connection: FramedSocket, onFrame: FramedSocket['onFrame']): void {
+    connection.onFrame = onFrame;
+    connection.startHeartbeats(this.#options);
+    this.#attachedConnections += 1;
+    if (this.#attachedConnections <= this.#blockConnections.length || this.#state !== 'attaching') return;
     this.#state = 'ready';
     this.#stopHandshakeTimer();
     for (const [id, call] of this.#calls) this.#announce(id, call);
@@ -205,8 +205,8 @@ export class ClientSession {
     if (call.isInvited) throw violation('a request was invited twice');
     call.isInvited = true;
     const isLargeBlock = call.isBlockTransfer && call.requestBytes > maxInlineBytes;
-    const link = (isLargeBlock ? leastBusy(this.#blockLinks) : undefined) ?? this.#control;
-    link.send({ kind: frameKinds.request, id, body: call.request });
+    const connection = (isLargeBlock ? leastBusy(this.#blockConnections) : undefined) ?? this.#control;
+    connection.send({ kind: frameKinds.request, id, body: call.request });
   }
 
   #responseSink({ id, bodyBytes }: FrameHead): BodySink | undefined {

@@ -4,8 +4,8 @@ import { type Clock, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { ClientSession, type ClientSessionOptions, type RpcAddress } from './client-session.ts';
+import { defaultSilenceMs } from './framed-socket.ts';
 import { protocolVersions, tlsClient, type VersionRange } from './handshake.ts';
-import { defaultSilenceMs } from './link.ts';
 import type { RpcCallOptions, RpcConnection } from './rpc.ts';
 
 export type ConnectOptions = {

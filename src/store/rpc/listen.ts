@@ -18,6 +18,7 @@ import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { CallBudget } from './call-budget.ts';
 import type { RpcAddress } from './client-session.ts';
+import { defaultSilenceMs, FramedSocket, type SocketTiming } from './framed-socket.ts';
 import { errorFrame, frameKinds, jsonSink, violation } from './frames.ts';
 import {
   commonVersion,
@@ -31,7 +32,6 @@ import {
   type VersionRange,
   type Welcome,
 } from './handshake.ts';
-import { defaultSilenceMs, Link, type LinkTiming } from './link.ts';
 import { type Newcomer, Newcomers } from './newcomers.ts';
 import { encodeJson, type RpcHandlers } from './rpc.ts';
 import { ServerSession } from './server-session.ts';
@@ -99,7 +99,7 @@ type Ticket = { readonly session: ServerSession; readonly needsTls: boolean };
 class SocketListener implements RpcListener {
   readonly #server: Server;
   readonly #options: ListenOptions;
-  readonly #timing: LinkTiming;
+  readonly #timing: SocketTiming;
   readonly #log: Log;
   readonly #budget: CallBudget;
   readonly #memory: ReadBufferPool;
@@ -156,34 +156,35 @@ class SocketListener implements RpcListener {
     if (service === undefined || this.#closing !== undefined) return void socket.destroy();
     const newcomer = this.#newcomers.add(socket);
     socket.once('data', (first: Buffer) => {
-      if (first[0] !== tlsHandshakeByte) return this.#greet(Link.accepted(socket), newcomer, undefined).receive(first);
+      if (first[0] !== tlsHandshakeByte)
+        return this.#greet(FramedSocket.accepted(socket), newcomer, undefined).receive(first);
       socket.pause().unshift(first);
-      service.startTls(socket, (secure: TLSSocket) => this.#greet(Link.encrypted(secure), newcomer, service));
+      service.startTls(socket, (secure: TLSSocket) => this.#greet(FramedSocket.encrypted(secure), newcomer, service));
     });
   }
 
   /** Waits for the first frame. `service` is undefined unless the peer has proved that it has the secret. */
-  #greet(link: Link, newcomer: Newcomer, service: RpcService | undefined): Link {
-    newcomer.becomes(link, service !== undefined);
-    link.onFrame = (head) => {
-      link.onFrame = () => {
+  #greet(connection: FramedSocket, newcomer: Newcomer, service: RpcService | undefined): FramedSocket {
+    newcomer.becomes(connection, service !== undefined);
+    connection.onFrame = (head) => {
+      connection.onFrame = () => {
         throw violation('a frame arrived before the welcome');
       };
       if (head.kind === frameKinds.hello && service !== undefined) {
-        return jsonSink(head, (hello) => void this.#welcome({ link, newcomer, service }, parseHello(hello)));
+        return jsonSink(head, (hello) => void this.#welcome({ connection, newcomer, service }, parseHello(hello)));
       }
       const key = hex(head.fields);
       const ticket = head.kind === frameKinds.attach ? this.#tickets.get(key) : undefined;
       if (ticket === undefined || (ticket.needsTls && service === undefined)) throw violation('an invalid ticket');
       this.#tickets.delete(key);
       newcomer.admit();
-      ticket.session.attach(link);
+      ticket.session.attach(connection);
       return undefined;
     };
-    return link;
+    return connection;
   }
 
-  async #welcome({ link, newcomer, service }: Greeting, hello: Hello): Promise<void> {
+  async #welcome({ connection, newcomer, service }: Greeting, hello: Hello): Promise<void> {
     const { callee, versions = protocolVersions } = this.#options;
     const { signal } = newcomer;
     try {
@@ -195,17 +196,17 @@ class SocketListener implements RpcListener {
       if (this.#sessions.size >= maxSessions) throw new CopysetError('busy', 'it has too many connections');
       signal.throwIfAborted();
       newcomer.admit();
-      const welcome: Welcome = { version, ...this.#startSession(link, service, hello) };
-      link.send({ kind: frameKinds.welcome, body: [encodeJson(welcome)] });
+      const welcome: Welcome = { version, ...this.#startSession(connection, service, hello) };
+      connection.send({ kind: frameKinds.welcome, body: [encodeJson(welcome)] });
     } catch (thrown) {
       const error = toCopysetError(thrown);
       if (error.kind === 'bug') this.#log.error('cannot check a node', { caller: hello.caller, error });
       // The caller closes the connection when it has read the reason. Otherwise the time limit does.
-      link.send(errorFrame(0, error));
+      connection.send(errorFrame(0, error));
     }
   }
 
-  #startSession(link: Link, { handlers }: RpcService, hello: Hello): Omit<Welcome, 'version'> {
+  #startSession(connection: FramedSocket, { handlers }: RpcService, hello: Hello): Omit<Welcome, 'version'> {
     const needsTls = hello.encryptsBlocks === true || this.#options.encryptsBlocks === true;
     const length = Math.min(hello.blockConnections, maxBlockConnections);
     const tickets = Array.from({ length }, () => hex(systemRandom.bytes(ticketBytes)));
@@ -216,11 +217,11 @@ class SocketListener implements RpcListener {
       ended.resolve();
     };
     const shared = { ...this.#timing, budget: this.#budget, memory: this.#memory, log: this.#log };
-    const session = new ServerSession(link, { ...shared, caller: hello.caller, handlers, onEnd });
+    const session = new ServerSession(connection, { ...shared, caller: hello.caller, handlers, onEnd });
     this.#sessions.set(session, ended.promise);
     for (const ticket of tickets) this.#tickets.set(ticket, { session, needsTls });
     return { tickets, encryptsBlocks: needsTls };
   }
 }
 
-type Greeting = { readonly link: Link; readonly newcomer: Newcomer; readonly service: RpcService };
+type Greeting = { readonly connection: FramedSocket; readonly newcomer: Newcomer; readonly service: RpcService };

@@ -5,15 +5,15 @@
  */
 import type { Socket } from 'node:net';
 import { CopysetError } from '../../base/errors.ts';
-import { handshakeTimeoutMs, type Link, type LinkTiming } from './link.ts';
+import { type FramedSocket, handshakeTimeoutMs, type SocketTiming } from './framed-socket.ts';
 
 export const maxNewcomers = 512;
 
 export type Newcomer = {
   /** Aborts when the connection is closed before it has been admitted. */
   readonly signal: AbortSignal;
-  /** Reports that a link has taken over the socket, and whether the peer has proved that it has the secret. */
-  becomes(link: Link, hasSecret: boolean): void;
+  /** Reports that a connection has taken over the socket, and whether the peer has proved that it has the secret. */
+  becomes(connection: FramedSocket, hasSecret: boolean): void;
   /** Ends the limits for this connection. */
   admit(): void;
 };
@@ -21,18 +21,18 @@ export type Newcomer = {
 type Entry = { readonly address: string; hasSecret: boolean; readonly close: () => void };
 
 export class Newcomers {
-  readonly #timing: LinkTiming;
+  readonly #timing: SocketTiming;
   /** In the order of their arrival. */
   readonly #entries = new Set<Entry>();
 
-  constructor(timing: LinkTiming) {
+  constructor(timing: SocketTiming) {
     this.#timing = timing;
   }
 
   add(socket: Socket): Newcomer {
     if (this.#entries.size >= maxNewcomers) this.#leastPromising()?.close();
     const abort = new AbortController();
-    let link: Link | undefined;
+    let connection: FramedSocket | undefined;
     const admit = () => {
       this.#entries.delete(entry);
       stopTimer();
@@ -40,17 +40,17 @@ export class Newcomers {
     const close = () => {
       admit();
       abort.abort();
-      if (link === undefined) socket.destroy();
-      else link.close(new CopysetError('closed', 'the handshake was not completed'));
+      if (connection === undefined) socket.destroy();
+      else connection.close(new CopysetError('closed', 'the handshake was not completed'));
     };
     const entry: Entry = { address: socket.remoteAddress ?? '', hasSecret: false, close };
     const stopTimer = this.#timing.clock.timer(handshakeTimeoutMs(this.#timing), close);
     this.#entries.add(entry);
     socket.once('close', close);
-    const becomes = (successor: Link, hasSecret: boolean) => {
+    const becomes = (successor: FramedSocket, hasSecret: boolean) => {
       socket.off('close', close);
-      link = successor;
-      link.onClose = close;
+      connection = successor;
+      connection.onClose = close;
       entry.hasSecret = hasSecret;
       if (abort.signal.aborted) close();
     };

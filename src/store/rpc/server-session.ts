@@ -13,6 +13,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { type CallBudget, maxCalls } from './call-budget.ts';
+import { type FramedSocket, leastBusy, type SocketTiming } from './framed-socket.ts';
 import {
   type BodySink,
   type CallFields,
@@ -24,10 +25,9 @@ import {
   maxUncountedBytes,
   violation,
 } from './frames.ts';
-import { type Link, type LinkTiming, leastBusy } from './link.ts';
 import { blockHeaderBytes, handlerOf, maxMessageBytes, type RpcHandler, type RpcHandlers } from './rpc.ts';
 
-export type ServerSessionOptions = LinkTiming & {
+export type ServerSessionOptions = SocketTiming & {
   readonly caller: string;
   readonly handlers: RpcHandlers;
   readonly budget: CallBudget;
@@ -53,29 +53,29 @@ const maxUnsentFrames = 2 * maxCalls;
 
 export class ServerSession {
   readonly #options: ServerSessionOptions;
-  readonly #control: Link;
-  readonly #blockLinks: Link[] = [];
+  readonly #control: FramedSocket;
+  readonly #blockConnections: FramedSocket[] = [];
   readonly #calls = new Map<number, Call>();
   #unreservedBytes = 0;
   #isClosing = false;
   #hasEnded = false;
 
-  constructor(control: Link, options: ServerSessionOptions) {
+  constructor(control: FramedSocket, options: ServerSessionOptions) {
     this.#options = options;
     this.#control = control;
     this.#adopt(control, (head) => this.#onControlFrame(head));
   }
 
   /** Adds a block connection. It may be unencrypted, so it can only deliver blocks that have been invited. */
-  attach(link: Link): void {
-    this.#blockLinks.push(link);
-    this.#adopt(link, (head) => {
+  attach(connection: FramedSocket): void {
+    this.#blockConnections.push(connection);
+    this.#adopt(connection, (head) => {
       if (head.kind === frameKinds.request && this.#calls.get(head.id)?.isBlockTransfer !== false) {
         return this.#onRequest(head);
       }
       throw violation('a block connection carries something other than a block');
     });
-    link.send({ kind: frameKinds.welcome });
+    connection.send({ kind: frameKinds.welcome });
   }
 
   /** Refuses further calls. The caller ends the session when it has all its responses. */
@@ -90,7 +90,7 @@ export class ServerSession {
     this.#hasEnded = true;
     const { log, caller, onEnd } = this.#options;
     if (reason.code !== 'closed') log.warn('dropped the connection of another node', { caller, error: reason });
-    for (const link of [this.#control, ...this.#blockLinks]) link.close(reason);
+    for (const connection of [this.#control, ...this.#blockConnections]) connection.close(reason);
     for (const call of this.#calls.values()) {
       this.#cancel(call);
       if (call.state === 'receiving') this.#finish(call);
@@ -98,10 +98,10 @@ export class ServerSession {
     onEnd();
   }
 
-  #adopt(link: Link, onFrame: Link['onFrame']): void {
-    link.onFrame = onFrame;
-    link.onClose = (reason) => this.close(reason);
-    link.startHeartbeats(this.#options);
+  #adopt(connection: FramedSocket, onFrame: FramedSocket['onFrame']): void {
+    connection.onFrame = onFrame;
+    connection.onClose = (reason) => this.close(reason);
+    connection.startHeartbeats(this.#options);
   }
 
   #onControlFrame(head: FrameHead): BodySink | undefined {
@@ -215,11 +215,11 @@ export class ServerSession {
       });
     }
     const isLargeBlock = call.isBlockTransfer && bytes > maxInlineBytes;
-    const link = (isLargeBlock ? leastBusy(this.#blockLinks) : undefined) ?? this.#control;
+    const connection = (isLargeBlock ? leastBusy(this.#blockConnections) : undefined) ?? this.#control;
     const frame = { kind: frameKinds.response, id: call.id, body };
-    // On a busy link, a block can wait for seconds. Its caller may get it elsewhere or lose its client meanwhile.
-    if (isLargeBlock) call.abort.signal.addEventListener('abort', () => link.withdraw(frame), { once: true });
-    link.send(frame, () => this.#finish(call));
+    // On a busy connection, a block can wait for seconds. Its caller may get it elsewhere or lose its client meanwhile.
+    if (isLargeBlock) call.abort.signal.addEventListener('abort', () => connection.withdraw(frame), { once: true });
+    connection.send(frame, () => this.#finish(call));
   }
 
   #fail(call: Call, thrown: unknown): void {

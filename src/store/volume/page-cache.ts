@@ -5,7 +5,7 @@ import type { FileSpan } from '../../base/libc.ts';
 import type { StoredRange } from './stored-form.ts';
 
 /** A range of a stored block in its file. The file stays open and unchanged until `release` is called, exactly once. */
-export type SharedFileRange = { readonly span: FileSpan; release(): void };
+export type OpenFileRange = { readonly span: FileSpan; release(): void };
 
 /**
  * Identifies a stored copy and the state of its file. The value changes when the copy is moved or rewritten, and when
@@ -25,7 +25,7 @@ export type PageCache = {
   /**
    * Returns an unverified file range that the kernel can send, or undefined if it is probably not in the page cache.
    */
-  share(address: BlockAddress, range: StoredRange): SharedFileRange | undefined;
+  fileRange(address: BlockAddress, range: StoredRange): OpenFileRange | undefined;
   /**
    * Fills `into` with unverified stored bytes, starting at offset `from`. Returns false unless all of them are cached.
    */

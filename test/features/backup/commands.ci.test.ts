@@ -83,7 +83,7 @@ test('a trial restore beside the running original changes neither it nor its bac
   expect(await runCommand(['backup', 'create', '--dir', path('store')])).toMatchObject(failure('another store'));
 });
 
-test('the schedule backs up and drills, and reports an unreachable target, damage and a wrong key', async () => {
+test('the schedule backs up and drills, and reports an unreachable repository, damage and a wrong key', async () => {
   const { path, flags, url, from } = await backupFolder();
   const dir = ['--dir', path('store')];
   await using dev = await startDev(path('store'), ...flags, '--backup-schedule', '0 0 1 1 *');

@@ -22,19 +22,19 @@ const [flipCount, roundCount] = [shareOf(200, 30), shareOf(60, 12)];
 
 test(`each of ${flipCount} flipped bits is detected, and costs only the objects that are named`, async () => {
   const { backups, snapshot, state } = await withTwoBackups();
-  const { random, disk, target } = backups;
+  const { random, disk, files } = backups;
   const { snapshots } = await backups.repository.snapshots();
-  const files = [...(await backups.files())].filter(([name]) => !name.includes(present(snapshots[0], 'it').id));
+  const sizes = [...(await backups.fileSizes())].filter(([name]) => !name.includes(present(snapshots[0], 'it').id));
   const outcomes = { identical: 0, named: 0 };
   for (let flips = 0; flips < flipCount; flips++) {
-    const [name, bytes] = pick(random, files);
+    const [name, bytes] = pick(random, sizes);
     // Headers and indexes are small, so they get more than their share.
     const at = pick(random, [
       random.integer(bytes),
       random.integer(Math.min(bytes, 16)),
       bytes - 1 - random.integer(16),
     ]);
-    const original = present(await target.get(name, { from: at, to: at + 1 }, {}), 'the byte');
+    const original = present(await files.get(name, { from: at, to: at + 1 }, {}), 'the byte');
     disk.corrupt(
       name,
       at,
@@ -60,8 +60,8 @@ test('the files reveal no names, settings, content or hashes', async () => {
   const hashes = (await volume.list({ limit: 100 })).map(({ address }) =>
     Buffer.from(address.name.slice(0, 16), 'hex'),
   );
-  for (const name of (await backups.files()).keys()) {
-    const file = Buffer.from(present(await backups.target.get(name, undefined, {}), name));
+  for (const name of (await backups.fileSizes()).keys()) {
+    const file = Buffer.from(present(await backups.files.get(name, undefined, {}), name));
     expect(['secret', 'runs', 'original', ...hashes].filter((known) => file.includes(known))).toEqual([]);
   }
 });
@@ -71,10 +71,10 @@ test.each(['damaged', 'missing'])(
   async (kind) => {
     const { backups, snapshot, state } = await withTwoBackups();
     const [name, bytes] = present(
-      [...(await backups.files())].find(([each]) => each.startsWith('packs/')),
+      [...(await backups.fileSizes())].find(([each]) => each.startsWith('packs/')),
       'a pack',
     );
-    if (kind === 'missing') await backups.target.delete(name, {});
+    if (kind === 'missing') await backups.files.delete(name, {});
     else backups.disk.corrupt(name, Math.floor(bytes / 2), new Uint8Array(8));
     const { damage, damagedFiles } = await verifySnapshot(backups.open(), snapshot, { share: 1 });
     expect(damage).not.toEqual([]);
@@ -92,9 +92,9 @@ test.each(['damaged', 'missing'])(
 test('nothing is pruned while a backup cannot be read', async () => {
   const { backups, snapshot } = await withTwoBackups();
   for (const copy of [1, 2]) backups.disk.corrupt(`snapshots/${snapshot.id}.${copy}`, 20, new Uint8Array(8));
-  const files = await backups.files();
+  const files = await backups.fileSizes();
   await expect(backups.prune()).rejects.toThrow('Nothing was pruned');
-  expect(await backups.files()).toEqual(files);
+  expect(await backups.fileSizes()).toEqual(files);
   const old = present((await backups.repository.snapshots()).snapshots[0], 'the first backup');
   expect(await restoreObjects(backups.open(), old, backups.storage.context, {})).toMatchObject({ damage: [] });
 });
@@ -110,11 +110,11 @@ test(`power cuts during ${roundCount} backups and prunes leave every listed back
       await backups.put(`key ${random.integer(12)}`, pick(random, [100, 1000, 4000]));
     const state = await stateOf(storage.store);
     let [left, step] = [random.integer(24), 'backup' as keyof typeof cuts];
-    const target = withHook(backups.target, () => {
+    const files = withHook(backups.files, () => {
       if (left-- === 0) [backups.disk, cuts[step]] = [backups.disk.powerCut(random), cuts[step] + 1];
       if (left < 0) throw new CopysetError('disk.io', 'the power is cut');
     });
-    const repository = backups.open({ target });
+    const repository = backups.open({ files });
     const work = async () => {
       const [previous, snapshot] = [kept, await backups.backUp(repository)];
       [kept, step] = [snapshot, 'prune'];

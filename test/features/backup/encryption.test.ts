@@ -38,7 +38,7 @@ test('objects that were not encrypted come back encrypted, and only once', async
 
 test('an object whose blocks the backup lacks is reported, and not stored', async () => {
   const { backups, restore } = await plainBackup();
-  for await (const { name } of backups.target.list('packs', {})) await backups.target.delete(`packs/${name}`, {});
+  for await (const { name } of backups.files.list('packs', {})) await backups.files.delete(`packs/${name}`, {});
   expect(await restore()).toMatchObject({ restored: 1, damagedVersions: 2 });
   await expect(backups.storage.store.head('runs', 'small')).rejects.toMatchObject({ code: 'not_found' });
 });

@@ -9,13 +9,13 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { sha256 } from '../../../src/base/hash.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { directoryFiles } from '../../../src/features/backup/drivers/directory.ts';
+import type { Source } from '../../../src/features/backup/fence.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
 import { Repository } from '../../../src/features/backup/repository.ts';
+import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { type RestoreOptions, restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import type { Snapshot } from '../../../src/features/backup/snapshot.ts';
-import type { Target } from '../../../src/features/backup/target.ts';
-import { directoryTarget } from '../../../src/features/backup/targets/directory.ts';
-import type { Source } from '../../../src/features/backup/turn.ts';
 import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import type { Volume } from '../../../src/store/volume/volume.ts';
@@ -57,15 +57,15 @@ export class Backups {
     return new Backups(storage, seed);
   }
 
-  get target(): Target {
-    return directoryTarget(this.disk);
+  get files(): RepositoryFiles {
+    return directoryFiles(this.disk);
   }
 
   /** Opens the repository as another machine would, without a cache. */
-  open({ target = this.target, key = secret, isInVolume = false } = {}): Repository {
+  open({ files = this.files, key = secret, isInVolume = false } = {}): Repository {
     const workDir = mkdtempSync(join(tmpdir(), 'copyset-backup-'));
     const repository = new Repository({
-      target,
+      files,
       secret: key,
       random: this.random,
       clock: systemClock,
@@ -114,9 +114,9 @@ export class Backups {
   }
 
   /** Returns the size of each file of the repository. */
-  async files(): Promise<Map<string, number>> {
+  async fileSizes(): Promise<Map<string, number>> {
     const lists = folders.map((folder) =>
-      Array.fromAsync(this.target.list(folder, {}), ({ name, bytes }) => [`${folder}/${name}`, bytes] as const),
+      Array.fromAsync(this.files.list(folder, {}), ({ name, bytes }) => [`${folder}/${name}`, bytes] as const),
     );
     return new Map((await Promise.all(lists)).flat());
   }
@@ -137,15 +137,15 @@ export async function stateOf(store: ObjectStore): Promise<string[]> {
   return lines;
 }
 
-/** Calls `before` ahead of each call that changes the target. */
+/** Calls `before` ahead of each call that changes the repository. */
 export function withHook(
-  target: Target,
+  files: RepositoryFiles,
   before: (call: 'put' | 'delete', name: string) => Promise<void> | void,
-): Target {
+): RepositoryFiles {
   return {
-    ...target,
+    ...files,
     put: async (name, pieces, options) =>
-      Promise.resolve(before('put', name)).then(() => target.put(name, pieces, options)),
-    delete: async (name, options) => Promise.resolve(before('delete', name)).then(() => target.delete(name, options)),
+      Promise.resolve(before('put', name)).then(() => files.put(name, pieces, options)),
+    delete: async (name, options) => Promise.resolve(before('delete', name)).then(() => files.delete(name, options)),
   };
 }

@@ -1,11 +1,11 @@
-/** Backups that meet lost packs, full targets and unusual objects. */
+/** Backups that meet lost packs, full repositories and unusual objects. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { partitionCount } from '../../../src/base/block-name.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { type RestoreOptions, restoreObjects } from '../../../src/features/backup/restore-objects.ts';
-import type { Target } from '../../../src/features/backup/target.ts';
 import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { findCurrent } from '../../../src/store/catalog/find-version.ts';
@@ -14,8 +14,9 @@ import { bodyOf, readAll } from '../../support/bodies.ts';
 import type { MemoryStorage } from '../../support/memory-storage.ts';
 import { Backups, stateOf } from './in-memory.ts';
 
-const packsOf = async (backups: Backups) => [...(await backups.files()).keys()].filter((n) => n.startsWith('packs/'));
-const read = async (backups: Backups, name: string) => (await backups.target.get(name, undefined, {})) as Uint8Array;
+const packsOf = async (backups: Backups) =>
+  [...(await backups.fileSizes()).keys()].filter((n) => n.startsWith('packs/'));
+const read = async (backups: Backups, name: string) => (await backups.files.get(name, undefined, {})) as Uint8Array;
 const version = (backups: Backups, versioning: 'enabled' | 'suspended') =>
   backups.storage.store.changeBucket('runs', { versioning });
 
@@ -28,10 +29,10 @@ test('a repeated restore brings back old versions that were damaged, or names th
   await backups.put('a');
   const snapshot = await backups.backUp();
   const bytes = await read(backups, pack);
-  await backups.target.delete(pack, {});
+  await backups.files.delete(pack, {});
   const { storage, report } = await backups.restore(snapshot);
   expect(report.damagedVersions).toBe(1);
-  await backups.target.put(pack, [bytes], {});
+  await backups.files.put(pack, [bytes], {});
   await restoreObjects(backups.open(), snapshot, storage.context, {});
   expect(await stateOf(storage.store)).toEqual(await stateOf(backups.storage.store));
 });
@@ -40,7 +41,7 @@ test('a backup after a lost pack is restorable on another coordinator', async ()
   const backups = await Backups.start();
   await backups.put('a');
   await backups.backUp();
-  for (const pack of await packsOf(backups)) await backups.target.delete(pack, {});
+  for (const pack of await packsOf(backups)) await backups.files.delete(pack, {});
   const snapshot = await backups.backUp(backups.open());
   expect(snapshot.unreadable).toBe(0);
   expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
@@ -54,20 +55,20 @@ test('pruning while one pack is away deletes no other data of a kept backup', as
   for (const pack of await packsOf(backups)) saved.set(pack, await read(backups, pack));
   let worst = 0;
   for (const [pack, bytes] of saved) {
-    await backups.target.delete(pack, {});
+    await backups.files.delete(pack, {});
     await backups.prune().catch(() => undefined);
-    await backups.target.put(pack, [bytes], {});
+    await backups.files.put(pack, [bytes], {});
     worst = (await backups.restore(snapshot)).report.damagedVersions;
     if (worst > 0) break;
   }
   expect(worst).toBe(0);
 });
 
-/** Returns a repository without a cache, whose target answers the reads of some files with an error. */
+/** Returns a repository without a cache, whose storage answers the reads of some files with an error. */
 function withReadErrors(backups: Backups, fails: (name: string) => boolean) {
-  const get: Target['get'] = (name, ...rest) =>
-    fails(name) ? Promise.reject(new CopysetError('disk.io', 'bad sector')) : backups.target.get(name, ...rest);
-  return backups.open({ target: { ...backups.target, get } });
+  const get: RepositoryFiles['get'] = (name, ...rest) =>
+    fails(name) ? Promise.reject(new CopysetError('disk.io', 'bad sector')) : backups.files.get(name, ...rest);
+  return backups.open({ files: { ...backups.files, get } });
 }
 
 test('a read error costs only the objects of its pack, and never makes a prune delete them', async () => {
@@ -88,7 +89,7 @@ test('a read error costs only the objects of its pack, and never makes a prune d
   expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
 });
 
-test('a target that fails as a whole ends a restore, and is not reported as damage', async () => {
+test('a repository that fails as a whole ends a restore, and is not reported as damage', async () => {
   const backups = await Backups.start();
   for (const key of ['a', 'b', 'c']) {
     await backups.put(key);
@@ -106,7 +107,7 @@ test('drills recover from a pack that was cut to nothing', async () => {
   await backups.put('a');
   let snapshot = await backups.backUp();
   const [pack = ''] = await packsOf(backups);
-  await backups.target.put(pack, [new Uint8Array(10)], {});
+  await backups.files.put(pack, [new Uint8Array(10)], {});
   let files: readonly string[] = [];
   for (let i = 0; i < 3; i++) {
     files = (await verifySnapshot(backups.repository, snapshot, { share: 1 })).damagedFiles;
@@ -171,7 +172,7 @@ test('pruning keeps the only intact copy of a block', async () => {
   const flip = async (name: string, at: number) => {
     const bytes = Uint8Array.from(await read(backups, name));
     bytes[at] = (bytes[at] ?? 0) ^ 1;
-    await backups.target.put(name, [bytes], {});
+    await backups.files.put(name, [bytes], {});
   };
   await flip(first, 10);
   await noteDamage(backups.repository, backups.source, [first]);
@@ -182,7 +183,7 @@ test('pruning keeps the only intact copy of a block', async () => {
   expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
 });
 
-test('pruning frees the packs of a failed backup in a full target', async () => {
+test('pruning frees the packs of a failed backup in a full repository', async () => {
   const backups = await Backups.start();
   await backups.backUp();
   await backups.put('big', 60_000);
@@ -198,7 +199,7 @@ test('pruning frees the packs of a failed backup in a full target', async () => 
 test('a backup fails if all earlier ones have disappeared', async () => {
   const backups = await Backups.start();
   await backups.backUp();
-  for (const name of (await backups.files()).keys()) await backups.target.delete(name, {});
+  for (const name of (await backups.fileSizes()).keys()) await backups.files.delete(name, {});
   await expect(backups.backUp()).rejects.toThrow('have disappeared');
 });
 

@@ -59,8 +59,8 @@ describe('a backup', () => {
       await kv.trim((await kv.status()).revision);
       states.push(await stateOf(store));
     };
-    const target = withHook(backups.target, () => (changes = changes.then(change)));
-    const snapshot = await backups.backUp(backups.open({ target }));
+    const files = withHook(backups.files, () => (changes = changes.then(change)));
+    const snapshot = await backups.backUp(backups.open({ files }));
     await collector.collect();
     expect([snapshot.unreadable, states.length]).toEqual([0, 4]);
     expect((await backups.restore(snapshot)).state).toEqual(states.at(-1));
@@ -78,18 +78,18 @@ describe('a backup', () => {
     expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [{ key: 'lost' }] });
   });
 
-  test('is refused with another key, by another store, and by a full target', async () => {
+  test('is refused with another key, by another store, and by a full repository', async () => {
     const backups = await Backups.start();
     await backups.put('key');
     const snapshot = await backups.backUp();
-    const files = await backups.files();
+    const files = await backups.fileSizes();
     await expect(backups.backUp(backups.open({ key: 'x'.repeat(40) }))).rejects.toThrow('made with another key');
     const other = { ...(await startStore()).context, storeId: 'trial' };
     await expect(createSnapshot(backups.open(), other, { scope: 'store' })).rejects.toThrow('belong to another store');
     await backups.put('large', 100_000);
     backups.disk.setCapacity(sum(files));
     await expect(backups.backUp()).rejects.toMatchObject({ code: 'disk.full' });
-    expect([await backups.files(), (await backups.restore(snapshot)).report.restored]).toEqual([files, 1]);
+    expect([await backups.fileSizes(), (await backups.restore(snapshot)).report.restored]).toEqual([files, 1]);
   });
 });
 
@@ -136,9 +136,9 @@ describe('pruning', () => {
     await backups.backUp();
     for (let at = 0; at < 60; at++) if (at % 5 > 0) await backups.storage.store.delete('runs', `key ${at}`);
     const snapshot = await backups.backUp();
-    const before = sum(await backups.files());
+    const before = sum(await backups.fileSizes());
     expect((await backups.prune()).removed).toHaveLength(1);
-    expect(sum(await backups.files())).toBeLessThan(before / 2);
+    expect(sum(await backups.fileSizes())).toBeLessThan(before / 2);
     expect((await backups.restore(snapshot)).state).toEqual(await stateOf(backups.storage.store));
   });
 
@@ -149,11 +149,11 @@ describe('pruning', () => {
     await backups.storage.store.delete('runs', 'key');
     await backups.backUp();
     let later: ReturnType<Backups['backUp']> | undefined;
-    const target = withHook(backups.target, async (_, name) => {
+    const files = withHook(backups.files, async (_, name) => {
       if (name.startsWith(folder)) later ??= backups.put('again', 'content').then(() => backups.backUp());
       await later;
     });
-    await backups.prune(backups.open({ target })).catch(() => undefined);
+    await backups.prune(backups.open({ files })).catch(() => undefined);
     const snapshot = await (later as NonNullable<typeof later>);
     expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [] });
     await backups.prune(backups.open());

@@ -1,9 +1,9 @@
 /** Two stores, or two copies of one store, that have the same `backup-url`. */
 import { expect, test } from 'vitest';
 import { type CreateOptions, createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { directoryFiles } from '../../../src/features/backup/drivers/directory.ts';
+import type { Source } from '../../../src/features/backup/fence.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
-import { directoryTarget } from '../../../src/features/backup/targets/directory.ts';
-import type { Source } from '../../../src/features/backup/turn.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
@@ -23,11 +23,11 @@ async function twoStores(storeId = 'second') {
     /** Makes a backup of the first store, and runs `meanwhile` before it writes the first file of `folder`. */
     backUpWith: (folder: string, meanwhile: () => Promise<unknown>) => {
       let ran: Promise<unknown> | undefined;
-      const target = withHook(backups.target, async (_, name) => {
+      const files = withHook(backups.files, async (_, name) => {
         if (name.startsWith(folder)) ran ??= meanwhile();
         await ran;
       });
-      return backups.backUp(backups.open({ target }));
+      return backups.backUp(backups.open({ files }));
     },
   };
 }
@@ -41,7 +41,7 @@ test.each(['second', 'original'])('store %s leaves a first backup alone that is 
   expect((await backups.restore(snapshot)).state).toEqual(await stateOf(backups.storage.store));
 });
 
-test('of two stores that find the target empty, only one continues', async () => {
+test('of two stores that find the repository empty, only one continues', async () => {
   const { backups, backUpOther, backUpWith } = await twoStores();
   await expect(backUpWith('owner', backUpOther)).rejects.toThrow('Another job has begun');
   await backUpOther();
@@ -75,7 +75,7 @@ test('a dry run does not make a store the owner', async () => {
 test('a backup fails if something that ignores owners deletes its packs', async () => {
   const { backups, backUpWith } = await twoStores();
   const deletePacks = async () => {
-    for (const name of (await backups.files()).keys()) await backups.target.delete(name, {});
+    for (const name of (await backups.fileSizes()).keys()) await backups.files.delete(name, {});
   };
   await expect(backUpWith('catalog', deletePacks)).rejects.toThrow('during the backup');
   expect((await backups.repository.snapshots()).snapshots).toEqual([]);
@@ -85,14 +85,13 @@ test('a backup fails if something that ignores owners deletes its packs', async 
 test('a clone is still refused after it has made many backups elsewhere', async () => {
   const { backups, other, pruneOther } = await twoStores('original');
   await backups.backUp();
-  const elsewhere = backups.open({ target: { ...directoryTarget(new MemoryDisk()), url: '/elsewhere' } });
+  const elsewhere = backups.open({ files: { ...directoryFiles(new MemoryDisk()), url: '/elsewhere' } });
   for (let count = 0; count < 2; count++) await createSnapshot(elsewhere, other, { scope: 'store' });
   await expect(pruneOther()).rejects.toThrow('another copy of this store');
 });
 
 test('a store owns its backups under each of their URLs', async () => {
   const { backups } = await twoStores();
-  for (const url of ['/a', '/b', '/b', '/a'])
-    await backups.backUp(backups.open({ target: { ...backups.target, url } }));
+  for (const url of ['/a', '/b', '/b', '/a']) await backups.backUp(backups.open({ files: { ...backups.files, url } }));
   expect((await backups.repository.snapshots()).snapshots).toHaveLength(4);
 });

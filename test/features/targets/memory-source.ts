@@ -100,7 +100,7 @@ export class MemorySource implements AsyncDisposable {
     const node: Targets = new Targets({
       ...{ kv: withCommit(kv, commit), store, clock: systemClock, random: systemRandom, log: silentLog },
       whenCurrent: async () => undefined,
-      ...{ isCoordinator: () => isCoordinator, isCatalogOld: () => this.isCatalogOld, ownPlaces: () => [] },
+      ...{ isCoordinator: () => isCoordinator, isCatalogOld: () => this.isCatalogOld, ownLocations: () => [] },
     });
     this.#all.push(node);
     return node;

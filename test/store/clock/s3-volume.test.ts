@@ -7,13 +7,13 @@ import { dayMs } from '../../../src/base/units.ts';
 import { openS3Location } from '../../../src/store/storage/volumes/s3-location.ts';
 import { driverOf } from '../../../src/store/storage/volumes/volume-drivers.ts';
 import { deletesFolder, pathIn } from '../../../src/store/volume/s3/place.ts';
-import { newS3TargetUrl } from '../../support/backup-targets.ts';
+import { newS3RepositoryUrl } from '../../support/repository-files.ts';
 import { startTestS3Api, testKey } from '../../support/s3-api.ts';
 
 test('a volume in S3 keeps the marker of a late delete, although the steady clock is a year ahead', async () => {
   const { server } = await startTestS3Api();
   onTestFinished(() => server.abort());
-  const url = await newS3TargetUrl({
+  const url = await newS3RepositoryUrl({
     ...testKey,
     endpoint: `http://127.0.0.1:${server.address.port}`,
     bucket: 'bucket',

@@ -36,7 +36,7 @@ export function cacheOn(clients: readonly S3Client[]): CacheClient {
       try {
         return await work(clients[at] as S3Client);
       } catch (error) {
-        if (!isFailureOfHost(error)) throw error;
+        if (!shouldTryNextHost(error)) throw error;
         failures.push(error);
         if (current === at) current = (at + 1) % clients.length;
         // A silent host may apply the write when it wakes up. If the write had meanwhile succeeded on another host and
@@ -92,8 +92,8 @@ function checkSize(key: string, bytes: number): void {
   if (bytes > maxValueBytes) throw new CopysetError('request.too_large', `the value of ${key} is larger than 16 MiB`);
 }
 
-/** A host with a wrong clock counts as failed, because it rejects every request. */
-function isFailureOfHost(error: unknown): error is CopysetError {
+/** Whether to try the next host. A host with a wrong clock counts as failed, because it rejects every request. */
+function shouldTryNextHost(error: unknown): error is CopysetError {
   if (isCopysetError(error, 'not_serving', 'timeout', 'closed', 'busy')) return true;
   return isCopysetError(error, 'access.denied') && error.details.s3 === 'RequestTimeTooSkewed';
 }

@@ -26,9 +26,9 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
 import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
 import { createSnapshot } from '../create-snapshot.ts';
+import { openRepositoryFiles } from '../drivers/open-files.ts';
+import type { Source } from '../fence.ts';
 import { prune } from '../prune.ts';
-import { openTarget } from '../targets/open-target.ts';
-import type { Source } from '../turn.ts';
 import { chooseHolders, copyUrl, openCopy } from './location.ts';
 
 export type CatalogCopiesOptions = {
@@ -153,12 +153,12 @@ export class CatalogCopies {
 
 /** A root key that was replaced must not open the catalog any more. */
 async function deleteCopy(volumeUrl: string, rootKeyId: string, call: CallOptions): Promise<void> {
-  const target = await openTarget(copyUrl(volumeUrl, rootKeyId));
+  const files = await openRepositoryFiles(copyUrl(volumeUrl, rootKeyId));
   try {
     for (const folder of ['snapshots', 'catalog'])
-      for (const { name } of await Array.fromAsync(target.list(folder, call)))
-        await target.delete(`${folder}/${name}`, call);
+      for (const { name } of await Array.fromAsync(files.list(folder, call)))
+        await files.delete(`${folder}/${name}`, call);
   } finally {
-    await target.close();
+    await files.close();
   }
 }

@@ -7,8 +7,8 @@ import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
+import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { Repository } from '../repository.ts';
-import { openTarget } from '../targets/open-target.ts';
 
 const maxCopies = 3;
 
@@ -29,7 +29,7 @@ export function copyUrl(volumeUrl: string, rootKeyId: string): string {
 }
 
 export async function openCopy(volumeUrl: string, rootSecret: string, workDir: string): Promise<Repository> {
-  const target = await openTarget(copyUrl(volumeUrl, rootKeyIdOf(rootSecret)));
+  const files = await openRepositoryFiles(copyUrl(volumeUrl, rootKeyIdOf(rootSecret)));
   const secret = hex(deriveKey(rootSecret, 'copyset catalog copy v1'));
-  return new Repository({ target, secret, random: systemRandom, clock: systemClock, workDir, isInVolume: true });
+  return new Repository({ files, secret, random: systemRandom, clock: systemClock, workDir, isInVolume: true });
 }

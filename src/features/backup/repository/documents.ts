@@ -12,7 +12,7 @@ import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { Target } from '../target.ts';
+import type { RepositoryFiles } from '../repository-files.ts';
 import type { Keys } from './seal.ts';
 
 const magic = utf8('CSB');
@@ -26,12 +26,12 @@ export type Folder = 'snapshots' | 'catalog' | 'retired';
 export type Reading = { readonly content?: Uint8Array; readonly damaged: string[]; readonly isForeign?: boolean };
 
 export class Documents {
-  readonly #target: Target;
+  readonly #files: RepositoryFiles;
   readonly #keys: Keys;
   readonly #header: Uint8Array;
 
-  constructor(target: Target, keys: Keys) {
-    this.#target = target;
+  constructor(files: RepositoryFiles, keys: Keys) {
+    this.#files = files;
     this.#keys = keys;
     this.#header = concatBytes(magic, Uint8Array.of(version), keys.id);
   }
@@ -40,7 +40,7 @@ export class Documents {
   async write(name: string, content: Uint8Array, options: CallOptions): Promise<number> {
     const compressed = await promisify(deflateRaw)(content, { level: 1 });
     const pieces = [this.#header, ...this.#keys.of(name).seal(compressed, 0, this.#header)];
-    for (const suffix of suffixes) await this.#target.put(name + suffix, pieces, options);
+    for (const suffix of suffixes) await this.#files.put(name + suffix, pieces, options);
     return suffixes.length * totalBytes(pieces);
   }
 
@@ -67,9 +67,9 @@ export class Documents {
     return { content: new Uint8Array(content.buffer, content.byteOffset, content.byteLength), damaged };
   }
 
-  /** A copy that the target cannot read counts as missing, and its error is added to `errors`. */
+  /** A copy that the repository cannot read counts as missing, and its error is added to `errors`. */
   #get(file: string, errors: unknown[], options: CallOptions): Promise<Uint8Array | undefined> {
-    return this.#target.get(file, undefined, options).catch((error: unknown) => {
+    return this.#files.get(file, undefined, options).catch((error: unknown) => {
       if (!isCopysetError(error, 'disk.io')) throw error;
       return void errors.push(error);
     });
@@ -84,13 +84,13 @@ export class Documents {
     if (first?.byteLength !== headerBytes || !headers.every((header) => equalBytes(header, first))) return false;
     if (!equalBytes(first.subarray(0, magic.byteLength), magic)) return false;
     if ((first[magic.byteLength] ?? 0) <= version) return !equalBytes(first, this.#header);
-    throw new CopysetError('format.unknown_version', `The file ${name} in ${this.#target.url} has a newer format`);
+    throw new CopysetError('format.unknown_version', `The file ${name} in ${this.#files.url} has a newer format`);
   }
 
   /** Returns the number of copies of each document in the folder, by its name with the folder. */
   async list(folder: Folder, options: CallOptions): Promise<Map<string, number>> {
     const copies = new Map<string, number>();
-    for await (const file of this.#target.list(folder, options)) {
+    for await (const file of this.#files.list(folder, options)) {
       const name = documentOf(`${folder}/${file.name}`);
       if (name !== undefined) copies.set(name, (copies.get(name) ?? 0) + 1);
     }
@@ -99,15 +99,15 @@ export class Documents {
 
   /** Replaces a missing or damaged copy with the other one. */
   async repair(name: string, options: CallOptions): Promise<void> {
-    const files = await Promise.all(suffixes.map((suffix) => this.#get(name + suffix, [], options)));
-    const good = files.find((file) => file !== undefined && this.#open(name, file) !== undefined);
+    const copies = await Promise.all(suffixes.map((suffix) => this.#get(name + suffix, [], options)));
+    const good = copies.find((file) => file !== undefined && this.#open(name, file) !== undefined);
     if (good === undefined) return;
-    for (const [at, file] of files.entries())
-      if (file === undefined || !equalBytes(file, good)) await this.#target.put(name + suffixes[at], [good], options);
+    for (const [at, file] of copies.entries())
+      if (file === undefined || !equalBytes(file, good)) await this.#files.put(name + suffixes[at], [good], options);
   }
 
   async delete(name: string, options: CallOptions): Promise<void> {
-    for (const suffix of suffixes) await this.#target.delete(name + suffix, options);
+    for (const suffix of suffixes) await this.#files.delete(name + suffix, options);
   }
 }
 

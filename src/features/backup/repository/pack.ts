@@ -1,6 +1,6 @@
 /**
- * A pack is a file with many blocks, because targets are slow with small files. It has its index at both ends, so that
- * one damaged spot loses at most the blocks that it touches:
+ * A pack is a file with many blocks, because repositories are slow with small files. It has its index at both ends, so
+ * that one damaged spot loses at most the blocks that it touches:
  *
  *     size of the index   4 bytes, big-endian
  *     index               sealed; for each block its name (33 bytes) and its sealed size (4 bytes, big-endian)

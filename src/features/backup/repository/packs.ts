@@ -8,14 +8,14 @@ import { isCopysetError } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash.ts';
 import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../../base/units.ts';
-import type { FileRange, ListedFile, Target } from '../target.ts';
+import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location } from './block-index.ts';
 import type { Documents } from './documents.ts';
 import { openBlock, PackBuilder, type PackFile, readIndex } from './pack.ts';
 import type { FileKey, Keys } from './seal.ts';
 
 export type PackParts = {
-  readonly target: Target;
+  readonly files: RepositoryFiles;
   readonly keys: Keys;
   readonly documents: Documents;
   readonly index: BlockIndex;
@@ -37,7 +37,7 @@ export class Packs {
   retired: ReadonlySet<string> = new Set();
   /** The files whose index cannot be read at either end. */
   unreadable: readonly string[] = [];
-  /** The files of which the target has answered a read with an error. That may pass, so they are never given up. */
+  /** The files of which the repository has answered a read with an error. That may pass, so they are never given up. */
   readonly failing = new Set<string>();
   readonly #parts: PackParts;
   readonly #readable = new Set<string>();
@@ -47,14 +47,14 @@ export class Packs {
     this.#parts = parts;
   }
 
-  /** Brings the index up to date with the target. */
+  /** Brings the index up to date with the repository. */
   async refresh(options: CallOptions): Promise<void> {
-    const { target, index } = this.#parts;
+    const { files, index } = this.#parts;
     // The retired packs are read first, because their list is deleted after them.
     await this.#readRetired(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));
     const added: ListedFile[] = [];
-    for await (const file of target.list('packs', options)) {
+    for await (const file of files.list('packs', options)) {
       if (known.get(file.name) === file.bytes) known.delete(file.name);
       else if (/^[0-9a-f]{32}$/.test(file.name)) added.push(file);
     }
@@ -91,12 +91,13 @@ export class Packs {
   }
 
   /**
-   * Returns the names of the packs that a new snapshot can rely on according to the index, but that the target lacks.
+   * Returns the names of the packs that a new snapshot can rely on according to the index, but that the repository
+   * lacks.
    */
   async findVanished(options: CallOptions): Promise<string[]> {
-    const { target, index } = this.#parts;
+    const { files, index } = this.#parts;
     const expected = new Set(index.packs.map(({ id }) => id)).difference(this.retired);
-    for await (const { name } of target.list('packs', options)) expected.delete(name);
+    for await (const { name } of files.list('packs', options)) expected.delete(name);
     return [...expected].map((id) => `packs/${id}`);
   }
 
@@ -117,12 +118,13 @@ export class Packs {
   }
 
   /**
-   * A bad sector or a lost block of HDFS costs only its own bytes. Rejects if the target fails for other packs, too.
+   * A bad sector or a lost block of HDFS costs only its own bytes. Rejects if the repository fails for other packs,
+   * too.
    */
   async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
-    const { target } = this.#parts;
+    const { files } = this.#parts;
     try {
-      const bytes = await target.get(`packs/${id}`, range, options);
+      const bytes = await files.get(`packs/${id}`, range, options);
       if (bytes !== undefined && !this.failing.has(id)) this.#readable.add(id);
       return bytes ?? emptyBytes;
     } catch (error) {
@@ -130,7 +132,7 @@ export class Packs {
       this.failing.add(id);
       this.#readable.delete(id);
       const [other] = this.#readable;
-      if (other !== undefined) await target.get(`packs/${other}`, { from: 0, to: 1 }, options);
+      if (other !== undefined) await files.get(`packs/${other}`, { from: 0, to: 1 }, options);
       return emptyBytes;
     }
   }
@@ -157,7 +159,7 @@ export class BlockReader {
     this.#options = options;
   }
 
-  /** Resolves with undefined if no pack has an intact copy. Rejects if the whole target fails. */
+  /** Resolves with undefined if no pack has an intact copy. Rejects if the whole repository fails. */
   async read(name: BlockName): Promise<Uint8Array | undefined> {
     for (const location of this.#index.find(name)) {
       const block = await this.readAt(location);
@@ -254,12 +256,12 @@ export class PackWriter {
     if (this.#open === undefined) return;
     const { id, builder } = this.#open;
     this.#open = undefined;
-    const turn = this.#slots.acquire(1, this.#options);
-    this.#waiting = turn;
+    const permit = this.#slots.acquire(1, this.#options);
+    this.#waiting = permit;
     const upload = async () => {
-      using _ = await turn;
+      using _ = await permit;
       const { pieces, index } = builder.finish();
-      await this.#parts.target.put(`packs/${id}`, pieces, this.#options);
+      await this.#parts.files.put(`packs/${id}`, pieces, this.#options);
       this.#parts.index.add(id, totalBytes(pieces), index);
       this.writtenBytes += totalBytes(pieces);
       for (const piece of pieces) this.#buffers.give(piece);
@@ -269,6 +271,6 @@ export class PackWriter {
       this.#failure ??= { error };
     };
     void this.#uploads.track(upload().catch(recordFailure));
-    await turn;
+    await permit;
   }
 }

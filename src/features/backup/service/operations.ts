@@ -9,13 +9,13 @@ import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-r
 import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { createSnapshot } from '../create-snapshot.ts';
+import type { Source } from '../fence.ts';
 import { NeededKeys } from '../needed-keys.ts';
 import { findOtherOwner } from '../owner.ts';
 import { prune } from '../prune.ts';
 import { removeSnapshots } from '../remove-snapshots.ts';
 import type { Repository } from '../repository.ts';
 import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
-import type { Source } from '../turn.ts';
 import { noteDamage } from '../verify.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
@@ -157,7 +157,7 @@ export async function drill(parts: BackupParts, request: Drill, job: BackupJob):
 
 /** A drill must not pass with an older snapshot, or with another store's, in place of the last one of this store. */
 async function requireOwnBackups({ context, storeId }: BackupParts, repository: Repository, job: BackupJob) {
-  const { url } = repository.target;
+  const { url } = repository.files;
   const last = (await readRecord(context.kv, repositoryCodec, repositoryKey(url), job))?.record.snapshot;
   if (last === undefined) return;
   const { snapshots, damaged } = await repository.snapshots(job);

@@ -4,16 +4,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { Repository } from '../repository.ts';
-import { openTarget } from '../targets/open-target.ts';
 
 export type Location = { readonly url: string; readonly secret: string };
 
 type Work<T> = (repository: Repository) => Promise<T>;
 
 async function openRepository({ url, secret }: Location, workDir: string): Promise<Repository> {
-  const target = await openTarget(url);
-  return new Repository({ target, secret, random: systemRandom, clock: systemClock, workDir });
+  const files = await openRepositoryFiles(url);
+  return new Repository({ files, secret, random: systemRandom, clock: systemClock, workDir });
 }
 
 /** Opens a repository while `work` runs. Its local files are in a temporary directory below `parent`. */

@@ -81,7 +81,7 @@ export async function beginRestore(parts: BackupParts, source: Source, options: 
     const accountId = snapshot.account?.accountId ?? store.record.accountId;
     const put = [
       { key: storeKey, value: storeCodec.encode({ ...store.record, accountId }) },
-      { key: storeRestoreKey, value: storeRestoreCodec.encode({ url: repository.target.url, snapshot: snapshot.id }) },
+      { key: storeRestoreKey, value: storeRestoreCodec.encode({ url: repository.files.url, snapshot: snapshot.id }) },
     ];
     return { commit: { expect: [unchanged(store)], put }, value: undefined };
   };
@@ -101,7 +101,7 @@ export async function followAccountId({ context, account }: BackupParts, options
 export async function finishRestore(parts: BackupParts, source: Source, job: BackupJob): Promise<number> {
   const lostKeys = await restoreAccessKeys(parts, source, job);
   await restoreRootKey(parts, source.snapshot, job);
-  const finished = { url: source.repository.target.url, snapshot: source.snapshot.id, isFinished: true };
+  const finished = { url: source.repository.files.url, snapshot: source.snapshot.id, isFinished: true };
   await parts.context.kv.commit({ put: [{ key: storeRestoreKey, value: storeRestoreCodec.encode(finished) }] }, job);
   return lostKeys;
 }

@@ -51,7 +51,7 @@ export async function chooseSnapshot(
     throw new CopysetError('precondition_failed', problem, { details: { hint } });
   }
   if (snapshot !== undefined) return { snapshot, isNewest: snapshot === snapshots.at(-1), damaged };
-  const { url } = repository.target;
+  const { url } = repository.files;
   const [oldest] = snapshots.toSorted(byDate);
   if (oldest === undefined && damaged.length > 0)
     throw new CopysetError('format.damaged', `all snapshots in ${url} are damaged`);

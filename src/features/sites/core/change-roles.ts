@@ -1,7 +1,7 @@
 /** Computes the roles that follow an operator's change, a planned move or a forced failover. */
 
 import { CopysetError } from '../../../base/errors.ts';
-import type { BucketSites, Roles } from '../../../store/catalog/records/bucket-sites.ts';
+import type { BucketSites, SiteRoles } from '../../../store/catalog/records/bucket-sites.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { sitesOf } from '../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../peers.ts';
@@ -58,7 +58,7 @@ function changedStandby({ standby }: BucketSites, change: RoleChange): BucketSit
 }
 
 /** Returns a sentence for each guarantee that the bucket loses if the home replaces its roles with `after`. */
-export function guaranteesLost(bucket: string, before: Roles | undefined, after: Roles): string[] {
+export function guaranteesLost(bucket: string, before: SiteRoles | undefined, after: SiteRoles): string[] {
   if (before === undefined) return [];
   const { home, standby } = before;
   const leftOut = before.replicas.filter((site) => !after.replicas.includes(site));
@@ -142,7 +142,7 @@ export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: M
 }
 
 /** A home that returns gets its former standby back, unless an operator has chosen another standby meanwhile. */
-export function returningStandby(roles: Roles, home: string): string | undefined {
+export function returningStandby(roles: SiteRoles, home: string): string | undefined {
   const { former, standby } = roles;
   if (former?.home !== home || standby?.site !== home) return undefined;
   return sitesOf(roles).find((site) => site !== home && site === former.standby);

@@ -8,11 +8,11 @@
  * that are not part of the new home's history. It then forwards all requests until a scan has checked its copy.
  */
 import { equalBytes } from '../../../base/bytes.ts';
-import { type BucketSites, type Roles, rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
+import { type BucketSites, rolesCodec, type SiteRoles } from '../../../store/catalog/records/bucket-sites.ts';
 import type { LinkRecord } from '../../../store/catalog/records/link.ts';
 import { isWriter } from '../../../store/catalog/replicated.ts';
 
-type Rank = Pick<Roles, 'epoch' | 'epochSite' | 'changeCount'>;
+type Rank = Pick<SiteRoles, 'epoch' | 'epochSite' | 'changeCount'>;
 
 /**
  * Compares the ranks, and returns a positive number if `left` is newer. A forced failover outranks all changes of the
@@ -27,7 +27,7 @@ export function haveSameEpoch(left: Rank, right: Rank): boolean {
   return left.epoch === right.epoch && left.epochSite === right.epochSite;
 }
 
-export function haveSameRoles(left: Roles, right: Roles): boolean {
+export function haveSameRoles(left: SiteRoles, right: SiteRoles): boolean {
   return equalBytes(rolesCodec.encode(left), rolesCodec.encode(right));
 }
 
@@ -41,7 +41,7 @@ export function hasSameSiteRole(left: BucketSites, right: BucketSites | undefine
   return (left.hold === 'restored') === (right.hold === 'restored') && haveSameRoles(left, right);
 }
 
-export function ticketOf({ writers }: Roles, site: string): string | undefined {
+export function ticketOf({ writers }: SiteRoles, site: string): string | undefined {
   return writers?.find((writer) => writer.site === site)?.ticket;
 }
 
@@ -68,7 +68,7 @@ export function whenRestored(own: BucketSites): Transition {
 }
 
 /** Returns only the roles of a record, without the fields that describe one site's copy. */
-export function onlyRoles(sites: Roles): Roles {
+export function onlyRoles(sites: SiteRoles): SiteRoles {
   return rolesCodec.decode(rolesCodec.encode(sites));
 }
 
@@ -76,7 +76,7 @@ export function onlyRoles(sites: Roles): Roles {
  * Returns the transition of a site that hears roles which list it, or undefined if its record stays as it is. `link` is
  * the site's link from the home that its own record names.
  */
-export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | undefined): Transition | undefined {
+export function adoptRoles(own: BucketSites, heard: SiteRoles, link: LinkRecord | undefined): Transition | undefined {
   const { self, selfNumber, ticket, spentTicket, isIncomplete } = own;
   const order = compareRoles(heard, own);
   const wasHome = own.home === self;
@@ -103,7 +103,7 @@ export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | un
  * lineage, so that no other site mistakes its record for newer roles. It accepts no writes, because its clients would
  * otherwise write to a second history without noticing.
  */
-export function dropped(own: BucketSites, last: Roles, lineage: string): BucketSites {
+export function dropped(own: BucketSites, last: SiteRoles, lineage: string): BucketSites {
   const { home, epoch, epochSite, changeCount } = last;
   const isIncomplete = own.isIncomplete === true || own.hold === 'restored' || undefined;
   return {
@@ -116,7 +116,7 @@ export function dropped(own: BucketSites, last: Roles, lineage: string): BucketS
 }
 
 /** Returns the transition of a site that hears roles which leave it out, or undefined unless those roles are newer. */
-export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Transition | undefined {
+export function whenLeftOut(own: BucketSites, heard: SiteRoles, lineage: string): Transition | undefined {
   return compareRoles(heard, own) > 0 ? { sites: dropped(own, heard, lineage) } : undefined;
 }
 
@@ -124,11 +124,11 @@ export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Tr
  * Whether these roles may make a dropped copy a replica again without `--force`. A dropped copy is read-only, so no
  * client can have written to it in the meantime.
  */
-export function takesBack(roles: Roles, { dropped: last }: BucketSites): boolean {
+export function takesBack(roles: SiteRoles, { dropped: last }: BucketSites): boolean {
   return last !== undefined && last.lineage === roles.lineage && compareRoles(roles, last) >= 0;
 }
 
-function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles: Roles): Transition {
+function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles: SiteRoles): Transition {
   const sites = { ...onlyRoles(roles), self, selfNumber, spentTicket: ticket ?? spentTicket, isIncomplete: true };
   return { sites, startsOver: true };
 }
@@ -137,7 +137,7 @@ function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles
  * Whether `heard` is the result of a planned move to this site. The old home hands over only to a site that has the
  * current roles and all changes. If this site has less than that, it was restored after the move.
  */
-function isHandedOver(own: BucketSites, heard: Roles, link: LinkRecord | undefined): boolean {
+function isHandedOver(own: BucketSites, heard: SiteRoles, link: LinkRecord | undefined): boolean {
   const isNext = haveSameEpoch(own, heard) && heard.changeCount === own.changeCount + 1;
   const hasAll = (link?.applied?.sequence ?? -1) >= (heard.inherited?.sequence ?? 0);
   const isEligible = own.isIncomplete !== true && (heard.writers === undefined || isWriter(own));
@@ -145,7 +145,7 @@ function isHandedOver(own: BucketSites, heard: Roles, link: LinkRecord | undefin
 }
 
 /** Whether the two records name the same home, and no other site has been the home in between. */
-export function haveSameHome(left: Roles, right: Roles): boolean {
+export function haveSameHome(left: SiteRoles, right: SiteRoles): boolean {
   return haveSameEpoch(left, right) && left.home === right.home && left.inherited?.nonce === right.inherited?.nonce;
 }
 
@@ -154,7 +154,7 @@ export function haveSameHome(left: Roles, right: Roles): boolean {
  * The log of a new home begins at the position `inherited`, so the replica must be exactly there. In a multi-primary
  * bucket, the new home has a log of its own, in which the position means nothing.
  */
-function canContinue(own: BucketSites, heard: Roles, link: LinkRecord | undefined): boolean {
+function canContinue(own: BucketSites, heard: SiteRoles, link: LinkRecord | undefined): boolean {
   if (haveSameHome(own, heard)) return true;
   if (heard.writers !== undefined || link?.applied === undefined) return false;
   const hasStateOfPosition = link.appliedOfNext === 0 && link.scan === undefined;

@@ -9,7 +9,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
-import type { BucketSites, Roles } from '../../../store/catalog/records/bucket-sites.ts';
+import type { BucketSites, SiteRoles } from '../../../store/catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey, linkReportCodec, linkReportKey, noReport } from '../../../store/catalog/records/link.ts';
 import {
   isReplicated,
@@ -91,7 +91,7 @@ export function changeSites(
 }
 
 /** Adopts the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
-export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard: Roles, options: CallOptions) {
+export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard: SiteRoles, options: CallOptions) {
   if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
   const { kv, random } = parts.context;
   const plan: Plan = async (bucket) => {
@@ -115,7 +115,7 @@ export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard
  * Returns the transition for a bucket that is not replicated here, although `heard` names this site as its home. If
  * this site has no roles, or older roles of the same lineage, it was restored from a time without replication.
  */
-async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: Roles, options: CallOptions) {
+async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: SiteRoles, options: CallOptions) {
   const self = (await parts.readGroup(options))?.self;
   if (self?.name !== heard.home || heard.replicas.length === 0) return undefined;
   if (sites !== undefined && (sites.lineage !== heard.lineage || compareRoles(heard, sites) <= 0)) return undefined;
@@ -164,7 +164,7 @@ async function planTransition(
  * replicas at that position need no scan. Each replica gets a report with that position, which keeps the log from being
  * trimmed before the replica has asked for it.
  */
-async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, before: Roles, options: CallOptions) {
+async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, before: SiteRoles, options: CallOptions) {
   const { inherited, self, replicas } = sites;
   if (inherited === undefined) return [];
   const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(parts.wallMs()) };

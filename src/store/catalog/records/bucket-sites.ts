@@ -118,7 +118,7 @@ const ownFields = {
   holdUntilMs: optional(22, uintField),
 };
 
-export type Roles = RecordOf<typeof roleFields>;
+export type SiteRoles = RecordOf<typeof roleFields>;
 export const rolesCodec = defineRecord('roles of sites', 1, roleFields);
 export const rolesField = recordField(rolesCodec);
 

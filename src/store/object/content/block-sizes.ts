@@ -4,4 +4,4 @@ import { KiB, MiB } from '../../../base/units.ts';
 /** Blocks up to this size are kept in the memory cache. */
 export const maxCachedBytes = MiB;
 /** Blocks of at least this size are sent directly from the page cache if possible. */
-export const minSharedBytes = 64 * KiB;
+export const minFileRangeBytes = 64 * KiB;

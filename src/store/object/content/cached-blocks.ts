@@ -49,12 +49,12 @@ export class CachedBlocks extends ReplicatedBlocks {
       : bytes.subarray(wanted.from - range.from, wanted.to - range.from);
   }
 
-  /** The cache tiers need the bytes, so nothing is shared if there are any. */
-  override async readOrShare(
-    ...[block, range, options]: Parameters<ReplicatedBlocks['readOrShare']>
-  ): ReturnType<ReplicatedBlocks['readOrShare']> {
+  /** The cache tiers need the bytes, so a store with cache tiers returns no file range. */
+  override async readOrFileRange(
+    ...[block, range, options]: Parameters<ReplicatedBlocks['readOrFileRange']>
+  ): ReturnType<ReplicatedBlocks['readOrFileRange']> {
     if (this.#tiers.length > 0) return this.read(block, { signal: options?.signal, range });
-    const result = await super.readOrShare(block, range, options);
+    const result = await super.readOrFileRange(block, range, options);
     if (result instanceof Uint8Array) this.#countRead('volumes', result.byteLength, block.bucket);
     return result;
   }
@@ -77,10 +77,10 @@ export class CachedBlocks extends ReplicatedBlocks {
     return bytes;
   }
 
-  override share(...args: Parameters<ReplicatedBlocks['share']>): ReturnType<ReplicatedBlocks['share']> {
-    const shared = super.share(...args);
-    if (shared !== undefined) this.#countRead('volumes', shared.span.bytes, args[0].bucket);
-    return shared;
+  override fileRange(...args: Parameters<ReplicatedBlocks['fileRange']>): ReturnType<ReplicatedBlocks['fileRange']> {
+    const fileRange = super.fileRange(...args);
+    if (fileRange !== undefined) this.#countRead('volumes', fileRange.span.bytes, args[0].bucket);
+    return fileRange;
   }
 
   override readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {

@@ -10,7 +10,7 @@ import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import type { FileRange, Piece, PooledBuffer } from '../store.ts';
-import { maxCachedBytes, minSharedBytes } from './block-sizes.ts';
+import { maxCachedBytes, minFileRangeBytes } from './block-sizes.ts';
 import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
 import { inWindow, type Releasable, type WindowPart } from './read-window.ts';
 import {
@@ -53,17 +53,20 @@ export async function* readPieces(
   window: Window,
   options: CallOptions = {},
 ): AsyncGenerator<Piece> {
-  const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes: minSharedBytes });
+  const fetchRead = (part: RequestedPart) =>
+    fetchBuffer(context, part, { ...options, maxCachedBytes: minFileRangeBytes });
   const fetchPiece = async (part: RequestedPart): Promise<Piece | ResidentPart> => {
     if (isSmall(part)) return fetchRead(part);
     const bytes = part.range.to - part.range.from;
     const isLarge = bytes > residentBufferBytes && !context.readAhead?.held(part);
-    const share = context.blocks.share(part.block, part.range, { verifies: isLarge && bytes <= maxVerifiedNowBytes });
-    if (share !== undefined) return fileRangeOf(context, part, { share, fetchRest: fetchRead });
+    const fileRange = context.blocks.fileRange(part.block, part.range, {
+      verifies: isLarge && bytes <= maxVerifiedNowBytes,
+    });
+    if (fileRange !== undefined) return fileRangeOf(context, part, { fileRange, fetchRest: fetchRead });
     const resident = residentPart(context, part, fetchLater(fetchRead));
     if (resident !== undefined) return resident;
     if (isLarge) return fetchLargePiece(context, part, { ...options, fetchRest: fetchRead });
-    return preferShared(context, part, { buffer: await fetchRead(part), fetchRest: fetchRead });
+    return preferFileRange(context, part, { buffer: await fetchRead(part), fetchRest: fetchRead });
   };
   const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
   for await (const piece of inOrder(context, content, { ...options, window, fetch })) {
@@ -117,11 +120,11 @@ export function readWhole(
   const placed = onlyReference(content, window, (name) => context.nodes?.getNow(name));
   if (placed === undefined) return undefined;
   const part = partOf(content, window, { placed, isFirst: true });
-  const fetch = (rest: RequestedPart) => fetchBuffer(context, rest, { ...options, maxCachedBytes: minSharedBytes });
+  const fetch = (rest: RequestedPart) => fetchBuffer(context, rest, { ...options, maxCachedBytes: minFileRangeBytes });
   const small = isSmall(part);
   const piece = small
     ? cachedBuffer(context, part)
-    : (shareFileRange(context, part, fetch) ?? cachedBuffer(context, part) ?? residentWhole(context, part));
+    : (cachedFileRange(context, part, fetch) ?? cachedBuffer(context, part) ?? residentWhole(context, part));
   if (piece === undefined) return small ? withReadAhead(context, part, { ...options, fetch }) : undefined;
   context.readAhead?.used(part);
   return piece;
@@ -140,7 +143,7 @@ function fetchLater<T>(fetch: Fetch<T>): (part: BlockPart) => Promise<T> {
 
 /** Whether copying the part is cheaper than sending it directly from the page cache. */
 function isSmall({ range }: BlockPart): boolean {
-  return range.to - range.from < minSharedBytes;
+  return range.to - range.from < minFileRangeBytes;
 }
 
 type Fetch<T> = (part: RequestedPart) => Promise<T>;
@@ -182,26 +185,26 @@ async function withReadAhead<T>(
   return piece;
 }
 
-function shareFileRange(
+function cachedFileRange(
   context: ObjectContext,
   part: RequestedPart,
   fetchRest: Fetch<PooledBuffer>,
 ): FileRange | undefined {
-  const share = context.blocks.share(part.block, part.range);
-  return share && fileRangeOf(context, part, { share, fetchRest });
+  const fileRange = context.blocks.fileRange(part.block, part.range);
+  return fileRange && fileRangeOf(context, part, { fileRange, fetchRest });
 }
 
 type WithRest = { readonly fetchRest: Fetch<PooledBuffer> };
 
 /** Exchanges a buffer that was just read for its range in the page cache, if it is there. */
-function preferShared(
+function preferFileRange(
   context: ObjectContext,
   part: RequestedPart,
   { buffer, fetchRest }: WithRest & { readonly buffer: PooledBuffer },
 ): Piece {
-  const shared = shareFileRange(context, part, fetchRest);
-  if (shared !== undefined) buffer.release();
-  return shared ?? buffer;
+  const fileRange = cachedFileRange(context, part, fetchRest);
+  if (fileRange !== undefined) buffer.release();
+  return fileRange ?? buffer;
 }
 
 /** Reads a part from a volume. Memory is reserved first, because only a local copy can stay in the page cache. */
@@ -211,27 +214,27 @@ async function fetchLargePiece(
   { fetchRest, signal }: CallOptions & WithRest,
 ): Promise<Piece> {
   const permit = await reserveFor(context, part, { signal });
-  const read = await context.blocks.readOrShare(part.block, part.range, { signal }).catch((error: unknown) => {
+  const read = await context.blocks.readOrFileRange(part.block, part.range, { signal }).catch((error: unknown) => {
     permit.release();
     throw error;
   });
   if (read instanceof Uint8Array) {
     permit.waitFor('client');
     const buffer = ownedBuffer(read, { permit, readMemory: context.readMemory });
-    return preferShared(context, part, { buffer, fetchRest });
+    return preferFileRange(context, part, { buffer, fetchRest });
   }
   permit.release();
-  return fileRangeOf(context, part, { share: read, fetchRest });
+  return fileRangeOf(context, part, { fileRange: read, fetchRest });
 }
 
 function fileRangeOf(
   context: ObjectContext,
   { block, range }: BlockPart,
-  { share, fetchRest }: WithRest & { readonly share: NonNullable<ReturnType<BlockStore['share']>> },
+  { fileRange, fetchRest }: WithRest & { readonly fileRange: NonNullable<ReturnType<BlockStore['fileRange']>> },
 ): FileRange {
   const rest = (sent: number) =>
     residentBuffers(context, { block, range: { ...range, from: range.from + sent } }, fetchLater(fetchRest));
-  return { span: share.span, rest, release: () => share.release() };
+  return { span: fileRange.span, rest, release: () => fileRange.release() };
 }
 
 /** Returns a cached block if memory for it is available immediately. */
@@ -240,7 +243,7 @@ function cachedBuffer(
   { block, range }: RequestedPart,
 ): PooledBuffer | undefined {
   const { from, to, of } = range;
-  const held = of <= minSharedBytes ? cache.get(block.name) : undefined;
+  const held = of <= minFileRangeBytes ? cache.get(block.name) : undefined;
   const permit = held && memory.tryAcquire(to - from);
   if (held === undefined || permit === undefined) return undefined;
   countRead?.('memory', to - from, block.bucket);

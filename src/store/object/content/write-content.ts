@@ -17,7 +17,7 @@ import type { WithStandby } from '../standby-transfer.ts';
 import type { Body, BodySeal, PooledBuffer } from '../store.ts';
 import { HeaderWatcher } from '../tensors/header-watcher.ts';
 import { BlockReservations } from './block-reservations.ts';
-import { minSharedBytes } from './block-sizes.ts';
+import { minFileRangeBytes } from './block-sizes.ts';
 import { startCrc64 } from './default-checksum.ts';
 import { EtagHasher } from './etags.ts';
 import { ManifestBuilder } from './manifest.ts';
@@ -195,7 +195,7 @@ async function writeBlock(
   using _ = reserved;
   reserved?.waitFor(waitsFor);
   const written = await session.write(block.pieces, { signal });
-  if (block.bytes <= minSharedBytes && context.blocks.waitReason(session.classId) === 'network') {
+  if (block.bytes <= minFileRangeBytes && context.blocks.waitReason(session.classId) === 'network') {
     context.cache.keep(written.ref.name, () => Buffer.concat(block.pieces));
   }
   void written.buffersReleased.then((buffersReleased) => buffersReleased && block.release());

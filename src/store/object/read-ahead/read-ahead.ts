@@ -15,7 +15,7 @@ import { MiB } from '../../../base/units.ts';
 import type { MemoryCache } from '../../cache/memory-cache.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
-import { maxCachedBytes, minSharedBytes } from '../content/block-sizes.ts';
+import { maxCachedBytes, minFileRangeBytes } from '../content/block-sizes.ts';
 import { type PlacedRef, walkContent } from '../content/manifest.ts';
 import { type BlockPart, type Piece, Pieces, pieceBytes } from './pieces.ts';
 import { type AheadEffect, type StreamLimits, Streams } from './streams.ts';
@@ -158,7 +158,7 @@ export class ReadAhead {
     if (content === undefined) return;
     const { blocks } = this.#options;
     for await (const placed of walkContent(blocks, content, { from, to, signal: this.#stopped.signal })) {
-      if (this.#isShareable(partWithin(content.classId, placed, { from, to }))) continue;
+      if (this.#hasFileRange(partWithin(content.classId, placed, { from, to }))) continue;
       for (const part of piecesWithin(content.classId, placed, { from, to })) {
         if (this.#queue.length < maxQueuedPieces) this.#queue.push({ stream, part });
         else this.#dropped.add(1, { reason: 'queue_full' });
@@ -221,22 +221,22 @@ export class ReadAhead {
     const { block, range } = piece.part;
     const { blocks, cache, readMemory } = this.#options;
     const { signal } = this.#stopped;
-    if (this.#isShareable(piece.part)) return false;
+    if (this.#hasFileRange(piece.part)) return false;
     if (range.of <= maxCachedBytes && cache.get(block.name) !== undefined) return false;
-    const read = await (range.of > minSharedBytes
-      ? blocks.readOrShare(block, range, { signal })
+    const read = await (range.of > minFileRangeBytes
+      ? blocks.readOrFileRange(block, range, { signal })
       : blocks.read(block, { signal, range }));
     this.#fetchedBytes.add(range.to - range.from);
     if (!(read instanceof Uint8Array)) read.release();
-    else if (this.#isShareable(piece.part)) readMemory.give(read);
+    else if (this.#hasFileRange(piece.part)) readMemory.give(read);
     else piece.bytes = read;
     return true;
   }
 
-  #isShareable({ block, range }: BlockPart): boolean {
-    const share = range.of > minSharedBytes ? this.#options.blocks.share(block, range) : undefined;
-    share?.release();
-    return share !== undefined;
+  #hasFileRange({ block, range }: BlockPart): boolean {
+    const fileRange = range.of > minFileRangeBytes ? this.#options.blocks.fileRange(block, range) : undefined;
+    fileRange?.release();
+    return fileRange !== undefined;
   }
 }
 
@@ -272,7 +272,7 @@ function piecesWithin(classId: number, placed: PlacedRef, window: Range): BlockP
   } = partWithin(classId, placed, window);
   if (of <= pieceBytes) return [{ block, range: { from: 0, to: of, of } }];
   const parts: BlockPart[] = [];
-  for (let from = wanted - (wanted % minSharedBytes); from < end; from += pieceBytes - (from % pieceBytes))
+  for (let from = wanted - (wanted % minFileRangeBytes); from < end; from += pieceBytes - (from % pieceBytes))
     parts.push({ block, range: { from, to: Math.min(from + pieceBytes - (from % pieceBytes), of), of } });
   return parts;
 }

@@ -13,7 +13,7 @@ import type { LimitedDisk } from '../../disk/calls.ts';
 import type { DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
 import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
 import type { VolumeIdentity } from '../identity.ts';
-import type { BlockPlace, PageCache, SharedFileRange } from '../page-cache.ts';
+import type { BlockPlace, OpenFileRange, PageCache } from '../page-cache.ts';
 import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
 import type { SealedBlock, StoredRange } from '../stored-form.ts';
@@ -123,10 +123,10 @@ export class FileVolume implements Volume, PageCache {
     }
   }
 
-  share(address: BlockAddress, { from, to }: StoredRange): SharedFileRange | undefined {
+  fileRange(address: BlockAddress, { from, to }: StoredRange): OpenFileRange | undefined {
     const frame = this.#closing === undefined ? this.#find(address) : undefined;
     if (frame === undefined || to > frame.storedBytes) return undefined;
-    return this.#parts.segments.share(frame.segment, frame.position + frameHeaderBytes + from, to - from);
+    return this.#parts.segments.fileRange(frame.segment, frame.position + frameHeaderBytes + from, to - from);
   }
 
   readNow(address: BlockAddress, from: number, into: Uint8Array): boolean {

@@ -4,7 +4,7 @@
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
-import type { SharedFileRange } from '../page-cache.ts';
+import type { OpenFileRange } from '../page-cache.ts';
 
 type Entry<Id> = {
   readonly segment: Id;
@@ -45,7 +45,7 @@ export class OpenSegments<Id = number> {
    * Returns a range of an open segment if the range is in the page cache. The file stays open until `release` is
    * called, which must happen exactly once.
    */
-  share(segment: Id, position: number, bytes: number): SharedFileRange | undefined {
+  fileRange(segment: Id, position: number, bytes: number): OpenFileRange | undefined {
     const entry = this.#entries.get(segment);
     const span = entry?.opened?.cachedRange?.(position, bytes);
     if (entry === undefined || span === undefined) return undefined;

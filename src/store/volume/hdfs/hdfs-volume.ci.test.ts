@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
-import { hdfsTargetTests } from '../../../../test/support/backup-targets.ts';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { directReadTests } from '../../../../test/support/direct-reads.ts';
 import { fullRunTest, variants } from '../../../../test/support/full-run.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { hdfsRepositoryTests } from '../../../../test/support/repository-files.ts';
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../../../tools/engines/hdfs.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
@@ -61,7 +61,7 @@ describe.skipIf(missing !== undefined)(
       return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
     });
 
-    hdfsTargetTests(() => hdfs.nameNodes);
+    hdfsRepositoryTests(() => hdfs.nameNodes);
 
     describe('read by another node', () => {
       directReadTests(

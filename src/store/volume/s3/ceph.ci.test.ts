@@ -1,7 +1,7 @@
 /** An S3 volume in a real Ceph cluster with one monitor, one OSD and a gateway. */
 import { expect, test } from 'vitest';
-import { s3TargetTests } from '../../../../test/support/backup-targets.ts';
 import { describeCephVolumes } from '../../../../test/support/ceph-volumes.ts';
+import { s3RepositoryTests } from '../../../../test/support/repository-files.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { readWholeBlock } from '../read-block.ts';
@@ -20,7 +20,7 @@ describeCephVolumes(({ ceph, openNew }) => {
     };
   });
 
-  s3TargetTests(() => ({ ...ceph(), bucket: 'copyset' }));
+  s3RepositoryTests(() => ({ ...ceph(), bucket: 'copyset' }));
 
   test('supports conditional writes, although Ceph wants ETags without quotes', async () => {
     const { volume } = await openNew();

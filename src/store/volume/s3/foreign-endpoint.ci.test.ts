@@ -7,7 +7,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { s3TargetTests } from '../../../../test/support/backup-targets.ts';
+import { s3RepositoryTests } from '../../../../test/support/repository-files.ts';
 import { isFullRun } from '../../../../tools/long-share.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -70,7 +70,7 @@ describe.skipIf(!isThere)(title, () => {
       };
     });
 
-  s3TargetTests(() => ({ endpoint, bucket: 'bucket', accessKeyId: 'anybody', secretAccessKey: 'anything' }));
+  s3RepositoryTests(() => ({ endpoint, bucket: 'bucket', accessKeyId: 'anybody', secretAccessKey: 'anything' }));
 
   test('supports all operations of a volume', async () => {
     const client = newClient();

@@ -258,7 +258,7 @@ describe('with an unreliable endpoint', () => {
     ['throttle', 'busy'],
     ['lose', 'timeout'],
     ['hang', 'timeout'],
-  ] as const)('what does not pass is told (%s)', async (kind, code) => {
+  ] as const)('a put fails when the endpoint keeps failing (%s)', async (kind, code) => {
     proxy.decide = (asked) => (isBlock(asked) && asked.method === 'PUT' ? kind : undefined);
     await expect(volume.put(block)).rejects.toMatchObject({ code });
     // a put whose answers were all lost has happened nevertheless, and is counted

@@ -1,7 +1,7 @@
 /**
- * Only one job at a time may change a repository, and targets have no locks. So a job takes its *turn* by writing a new
- * token to the store's catalog, and an owner file (owner.ts) to the target. It checks both before it publishes a
- * snapshot or deletes a file. The token stops a job that was paused while another node became the coordinator. The
+ * Only one job at a time may change a repository, and its storage has no locks. So a job raises a *fence* by writing a
+ * new token to the store's catalog, and an owner file (owner.ts) to the repository. It checks both before it publishes
+ * a snapshot or deletes a file. The token stops a job that was paused while another node became the coordinator. The
  * owner file stops the jobs of other stores.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -23,16 +23,16 @@ export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> 
   readonly account?: Account | undefined;
 };
 
-export type Turn = {
-  /** The repository's snapshots when the turn began, oldest first, and the names of those that cannot be read. */
+export type RepositoryFence = {
+  /** The repository's snapshots when the fence was raised, oldest first, and the names of those that cannot be read. */
   readonly snapshots: readonly Snapshot[];
   readonly damaged: readonly string[];
   readonly last: Omit<RepositoryRecord, 'token'>;
-  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has taken a turn. */
+  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has raised its fence. */
   commit(last?: Omit<RepositoryRecord, 'token'>): Promise<void>;
 };
 
-export type TurnOptions = CallOptions & {
+export type FenceOptions = CallOptions & {
   /** Takes the repository over from another store. */
   readonly adopts?: boolean | undefined;
   /** Accepts that all snapshots have disappeared. */
@@ -40,16 +40,16 @@ export type TurnOptions = CallOptions & {
 };
 
 /**
- * Reads what a turn would begin with, and changes nothing. Rejects with `precondition_failed` if the repository belongs
+ * Reads what `raiseFence` would find, and changes nothing. Rejects with `precondition_failed` if the repository belongs
  * to another store, or if all snapshots that this store has made are gone.
  */
 export async function inspect(
   repository: Repository,
   source: Source,
-  { adopts = false, startsAnew = adopts, signal }: TurnOptions,
-): Promise<Omit<Turn, 'commit'>> {
-  const { url } = repository.target;
-  const last: Turn['last'] =
+  { adopts = false, startsAnew = adopts, signal }: FenceOptions,
+): Promise<Omit<RepositoryFence, 'commit'>> {
+  const { url } = repository.files;
+  const last: RepositoryFence['last'] =
     (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
   const { snapshots, damaged } = await repository.snapshots({ signal });
   if (!adopts) {
@@ -82,13 +82,17 @@ function belongsToOther(url: string, { other, own, snapshots }: Dispute): Copyse
 }
 
 /** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */
-export async function takeTurn(repository: Repository, source: Source, options: TurnOptions): Promise<Turn> {
+export async function raiseFence(
+  repository: Repository,
+  source: Source,
+  options: FenceOptions,
+): Promise<RepositoryFence> {
   const { kv } = source;
   const { adopts = false, signal } = options;
-  const { url } = repository.target;
+  const { url } = repository.files;
   const key = repositoryKey(url);
-  const lostTurn = () => new CopysetError('conflict', `Another job has begun to change the backups in ${url}`);
-  // A store that is refused must not write to the target.
+  const fencedOut = () => new CopysetError('conflict', `Another job has begun to change the backups in ${url}`);
+  // A store that is refused must not write to the repository.
   if (!repository.isInVolume) await inspect(repository, source, options);
   const take = async () => {
     const stored = await readRecord(kv, repositoryCodec, key, { signal });
@@ -98,17 +102,17 @@ export async function takeTurn(repository: Repository, source: Source, options: 
   };
   const first = await transact(kv, take, { signal });
   const ownerFile = repository.isInVolume ? undefined : await becomeOwner(repository, source, { adopts, signal });
-  if (ownerFile === undefined && !repository.isInVolume) throw lostTurn();
+  if (ownerFile === undefined && !repository.isInVolume) throw fencedOut();
   // The previous job could change the repository until now.
   const { snapshots, damaged } = await inspect(repository, source, options);
   await repository.packs.refresh({ signal });
   let record: RepositoryRecord = first;
-  const commit: Turn['commit'] = async (last = record) => {
-    if (ownerFile !== undefined && !(await isStillOwner(repository, ownerFile, { signal }))) throw lostTurn();
+  const commit: RepositoryFence['commit'] = async (last = record) => {
+    if (ownerFile !== undefined && !(await isStillOwner(repository, ownerFile, { signal }))) throw fencedOut();
     const next = { ...last, token: first.token };
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
     const put = [{ key, value: repositoryCodec.encode(next) }];
-    if (!(await kv.commit({ expect, put, isEssential: true }, { signal })).committed) throw lostTurn();
+    if (!(await kv.commit({ expect, put, isEssential: true }, { signal })).committed) throw fencedOut();
     record = next;
   };
   return { snapshots, damaged, last: first, commit };

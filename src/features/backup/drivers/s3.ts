@@ -1,19 +1,19 @@
 /**
- * A target below a prefix of an S3 bucket. Each file is one object, and a PUT is atomic. The client gives up a request
- * after six attempts, and an attempt after 30 seconds without progress.
+ * A repository below a prefix of an S3 bucket. Each file is one object, and a PUT is atomic. The client gives up a
+ * request after six attempts, and an attempt after 30 seconds without progress.
  */
 import { emptyBytes } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import { checkS3Url, openS3Url } from '../../../clients/s3/location.ts';
-import type { Target } from '../target.ts';
+import type { RepositoryFiles } from '../repository-files.ts';
 import { folderNames, namingErrors } from './remote.ts';
 
 /** The limit is far above the largest file. It keeps a faulty endpoint from using up the memory. */
 const maxFileBytes = 512 * MiB;
 
 /** The bucket must exist. clients/s3/location.ts describes the URL. */
-export async function openS3Target(url: string): Promise<Target> {
+export async function openS3Files(url: string): Promise<RepositoryFiles> {
   checkS3Url(url);
   const { client, endpoint, bucket, folder } = await openS3Url(url);
   const names = folderNames(folder);

@@ -1,7 +1,7 @@
 /**
- * One socket that carries frames. A link never stops reading, because memory is reserved before a large body is sent.
- * Both ends send heartbeats while they have nothing else to send. Silence therefore always means that the peer is
- * paused or unreachable, and the link closes instead of waiting for TCP, whose retries can be minutes apart.
+ * One socket that carries frames. A connection never stops reading, because memory is reserved before a large body is
+ * sent. Both ends send heartbeats while they have nothing else to send. Silence therefore always means that the peer is
+ * paused or unreachable, and the connection closes instead of waiting for TCP, whose retries can be minutes apart.
  */
 import { Socket } from 'node:net';
 import { totalBytes } from '../../base/bytes.ts';
@@ -11,9 +11,9 @@ import { takeHandle } from '../../base/socket-handle.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { encodeFrame, type Frame, FrameReader, type FrameReceiver, frameKinds, violation } from './frames.ts';
 
-export type LinkTiming = {
+export type SocketTiming = {
   readonly clock: Clock;
-  /** The link closes when nothing has arrived for this long. */
+  /** The connection closes when nothing has arrived for this long. */
   readonly silenceMs: number;
 };
 
@@ -21,7 +21,7 @@ export type LinkTiming = {
 export const defaultSilenceMs = 4000;
 
 /** The time limit for opening a session. It exists even if silence has no limit. */
-export function handshakeTimeoutMs({ silenceMs }: LinkTiming): number {
+export function handshakeTimeoutMs({ silenceMs }: SocketTiming): number {
   return Math.min(silenceMs, 30_000);
 }
 
@@ -29,7 +29,9 @@ const maxHeartbeatMs = 500;
 const minHeartbeatsPerSilence = 8;
 /** The socket gets this much at a time, because TLS copies all of it at once. */
 const maxBatchBytes = MiB;
-/** All plain links read into this buffer, except for wanted bodies. Each read is processed before the next one. */
+/**
+ * All plain connections read into this buffer, except for wanted bodies. Each read is processed before the next one.
+ */
 const sharedBuffer = Buffer.allocUnsafeSlow(64 * KiB);
 
 /** A frame that waits to be sent. `pieces` has the part that the socket does not have yet, in reverse order. */
@@ -41,8 +43,8 @@ type Outgoing = {
   hasBegun: boolean;
 };
 
-export class Link {
-  /** The owner of the link replaces these two when the link moves from the handshake to a session. */
+export class FramedSocket {
+  /** The owner of the connection replaces these two when the connection moves from the handshake to a session. */
   onFrame: FrameReceiver = () => undefined;
   onClose: (reason: CopysetError) => void = () => undefined;
   readonly #socket: Socket;
@@ -60,15 +62,15 @@ export class Link {
   #stopHeartbeats: (() => void) | undefined;
 
   /** Wraps a TLS socket, whose data arrives in chunks that must be copied. */
-  static encrypted(socket: Socket): Link {
-    const link = new Link(() => socket);
-    socket.on('data', (chunk: Buffer) => link.receive(chunk));
-    return link;
+  static encrypted(socket: Socket): FramedSocket {
+    const connection = new FramedSocket(() => socket);
+    socket.on('data', (chunk: Buffer) => connection.receive(chunk));
+    return connection;
   }
 
   /** Takes over a plain socket that a server has accepted. */
-  static accepted(socket: Socket): Link {
-    return new Link((onread) => new Socket({ handle: takeHandle(socket), onread } as object));
+  static accepted(socket: Socket): FramedSocket {
+    return new FramedSocket((onread) => new Socket({ handle: takeHandle(socket), onread } as object));
   }
 
   /** `open` creates the socket. With the option `onread`, bodies are read directly into their destination. */
@@ -89,7 +91,7 @@ export class Link {
 
   /**
    * Queues a frame. The frames of one turn of the event loop are written together. `onDone` is called when the body is
-   * no longer read, because it was written or the link was closed.
+   * no longer read, because it was written or the connection was closed.
    */
   send(frame: Frame, onDone?: () => void): void {
     if (this.#isClosed) {
@@ -118,7 +120,7 @@ export class Link {
   }
 
   /** Silence is counted in timer intervals, so a pause of this process does not count as silence of the peer. */
-  startHeartbeats(timing: LinkTiming): void {
+  startHeartbeats(timing: SocketTiming): void {
     if (this.#isClosed) return;
     const { clock, silenceMs } = timing;
     const intervalMs = Math.min(maxHeartbeatMs, silenceMs / minHeartbeatsPerSilence);
@@ -199,9 +201,10 @@ export class Link {
   }
 }
 
-/** The link that has the least data waiting, or undefined if there is none. */
-export function leastBusy(links: readonly Link[]): Link | undefined {
-  let best = links[0];
-  for (const link of links) if (best === undefined || link.unsentBytes < best.unsentBytes) best = link;
+/** The connection that has the least data waiting, or undefined if there is none. */
+export function leastBusy(connections: readonly FramedSocket[]): FramedSocket | undefined {
+  let best = connections[0];
+  for (const connection of connections)
+    if (best === undefined || connection.unsentBytes < best.unsentBytes) best = connection;
   return best;
 }

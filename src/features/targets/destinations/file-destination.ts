@@ -20,14 +20,14 @@ import type { Random } from '../../../base/random.ts';
 import type { Content } from '../../../clients/transfer/copy-version.ts';
 import { isFileName } from '../../../clients/transfer/files.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
-import type { Found, Place, Write } from '../place.ts';
+import type { Destination, Found, Write } from '../destination.ts';
 import type { FileEntry, Files } from './files.ts';
 
 const ownName = '.copyset-target';
 /** An empty object whose key ends with a slash stands for a directory. */
 const directory: Found = { origin: 'directory', etag: '' };
 
-export class FilePlace implements Place {
+export class FileDestination implements Destination {
   readonly #files: Files;
   readonly #random: Random;
   /** This directory also proves that the right file system is mounted. */

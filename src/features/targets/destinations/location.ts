@@ -50,8 +50,8 @@ export function overlaps(left: Location, right: Location): boolean {
 }
 
 /** Throws if the target could change the store's own files. */
-export function refuseOwnPlace(target: Location, ownPlaces: readonly string[]): void {
-  for (const own of ownPlaces) {
+export function refuseOwnLocation(target: Location, ownLocations: readonly string[]): void {
+  for (const own of ownLocations) {
     if (!overlaps(target, locate(own))) continue;
     const problem = `The target overlaps with ${own.replace(/\?.*/, '')}, where this store keeps its own files`;
     throw new CopysetError('request.invalid', `${problem}; choose another path`);

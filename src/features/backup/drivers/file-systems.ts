@@ -1,4 +1,4 @@
-/** What the targets in file systems have in common. */
+/** What the repositories in file systems have in common. */
 import { totalBytes } from '../../../base/bytes.ts';
 
 /** Files are written in this folder and then renamed. */

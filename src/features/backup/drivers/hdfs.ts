@@ -1,24 +1,25 @@
 /**
- * A target in a directory of HDFS. A file is uploaded under another name, synced by the data nodes, and then renamed.
- * The client gives up a request after 24 attempts, and an attempt after 30 seconds without progress.
+ * A repository in a directory of HDFS. A file is uploaded under another name, synced by the data nodes, and then
+ * renamed. The client gives up a request after 24 attempts, and an attempt after 30 seconds without progress.
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { openHdfsLocation, parseHdfsLocation } from '../../../clients/webhdfs/location.ts';
 import type { WebHdfs } from '../../../clients/webhdfs/webhdfs.ts';
-import type { FileRange, Target } from '../target.ts';
-import { folderOf, joined, unfinished } from './files.ts';
+import type { FileRange, RepositoryFiles } from '../repository-files.ts';
+import { folderOf, joined, unfinished } from './file-systems.ts';
 import { folderNames, namingErrors } from './remote.ts';
 
 /** The first `put` creates the directory. webhdfs/location.ts describes the URL. */
-export async function openHdfsTarget(url: string): Promise<Target> {
+export async function openHdfsFiles(url: string): Promise<RepositoryFiles> {
   if (/^hdfs:\/\/[^/?]*@/.test(url))
     throw new CopysetError('request.invalid', 'Write only the name nodes after hdfs://, and add ?user=NAME');
   const location = parseHdfsLocation(url);
   const { nameNodes, replication, blockBytes } = location;
   const root = `/${folderNames(location.path).join('/')}`;
-  if (root === '/') throw new CopysetError('request.invalid', 'A backup target in HDFS must be a directory below /');
+  if (root === '/')
+    throw new CopysetError('request.invalid', 'A backup repository in HDFS must be a directory below /');
   const client = await openHdfsLocation(location);
   const temporaryDirectory = `${root}/${unfinished}`;
   let cleaned: Promise<void> | undefined;

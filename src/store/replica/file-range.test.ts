@@ -31,7 +31,7 @@ async function segmentPaths(volume: string): Promise<string[]> {
   return names.filter((name) => name.endsWith('.seg')).map((name) => join(volume, 'segments', name));
 }
 
-describe.runIf(libc !== undefined)('a copy is shared', () => {
+describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
   let root: string;
   let storage: MemoryStorage;
   let nowMs: number;
@@ -54,7 +54,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
   }
 
   beforeEach(async () => {
-    root = await mkdtemp(join(tmpdir(), 'copyset-share-'));
+    root = await mkdtemp(join(tmpdir(), 'copyset-file-range-'));
     nowMs = 0;
     reads = 0;
     const readMemory = new ReadBufferPool({ maxFreeBytes: 2 ** 20 });
@@ -85,7 +85,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
   }
 
   /** The bytes of the one piece, if nothing was read for it. */
-  async function shared(range?: { first: number; last: number }): Promise<Uint8Array | undefined> {
+  async function fileRange(range?: { first: number; last: number }): Promise<Uint8Array | undefined> {
     const before = reads;
     const [piece] = (await piecesOf(range)) as [Piece];
     const bytes = 'span' in piece ? readExtent(piece) : Uint8Array.from(piece.bytes);
@@ -96,28 +96,28 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
   }
 
   /** Reads and verifies the block, as for a client. */
-  const read = () => shared();
+  const read = () => fileRange();
 
   test('after it was read and verified, completely or in ranges', async () => {
-    expect(await shared()).toBeUndefined();
-    expect(await shared()).toEqual(content);
-    expect(await shared({ first: 1000, last: 190_999 })).toEqual(content.subarray(1000, 191_000));
+    expect(await fileRange()).toBeUndefined();
+    expect(await fileRange()).toEqual(content);
+    expect(await fileRange({ first: 1000, last: 190_999 })).toEqual(content.subarray(1000, 191_000));
   });
 
   test('but not if it is small, and without chunks that were not read', async () => {
-    expect(await shared({ first: 0, last: 99_999 })).toBeUndefined();
-    expect(await shared({ first: 0, last: 99_999 })).toEqual(content.subarray(0, 100_000));
-    expect(await shared({ first: 0, last: 150_000 })).toBeUndefined();
-    expect(await shared({ first: 0, last: 999 })).toBeUndefined();
+    expect(await fileRange({ first: 0, last: 99_999 })).toBeUndefined();
+    expect(await fileRange({ first: 0, last: 99_999 })).toEqual(content.subarray(0, 100_000));
+    expect(await fileRange({ first: 0, last: 150_000 })).toBeUndefined();
+    expect(await fileRange({ first: 0, last: 999 })).toBeUndefined();
   });
 
   test('until its verification expires', async () => {
     await read();
     nowMs += 60_000;
-    expect(await shared()).toEqual(content);
+    expect(await fileRange()).toEqual(content);
     nowMs += 1;
-    expect(await shared()).toBeUndefined();
-    expect(await shared()).toEqual(content);
+    expect(await fileRange()).toBeUndefined();
+    expect(await fileRange()).toEqual(content);
   });
 
   test('not after it was replaced, until the new copy was read', async () => {
@@ -125,13 +125,13 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     const address = await blockOf();
     const bytes = await readWholeBlock(volume(), address);
     await volume().put(sealNamed(address.name, [bytes], address.classId), { replace: true });
-    expect(await shared()).toBeUndefined();
-    expect(await shared()).toEqual(content);
+    expect(await fileRange()).toBeUndefined();
+    expect(await fileRange()).toEqual(content);
   });
 
   test('not after a write to its file, and never damaged', async () => {
     await read();
-    expect(await shared()).toEqual(content);
+    expect(await fileRange()).toEqual(content);
     const [path] = await segmentPaths(join(root, volume().id));
     const file = await open(path as string, 'r+');
     const { size } = await file.stat();
@@ -148,7 +148,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     const [piece] = (await piecesOf()) as [FileRange];
     const address = await blockOf();
     await deleteBlock(volume(), address);
-    expect([volume().pageCache?.placeOf(address), volume().pageCache?.share(address, { from: 0, to: 1 })]).toEqual([
+    expect([volume().pageCache?.placeOf(address), volume().pageCache?.fileRange(address, { from: 0, to: 1 })]).toEqual([
       undefined,
       undefined,
     ]);
@@ -170,7 +170,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     piece.release();
     await closing;
     expect(events).toEqual(['released', 'closed']);
-    expect(volume().pageCache?.share(address, { from: 0, to: 1 })).toBeUndefined();
+    expect(volume().pageCache?.fileRange(address, { from: 0, to: 1 })).toBeUndefined();
   });
 
   test('and reads use released memory, not abandoned memory', async () => {

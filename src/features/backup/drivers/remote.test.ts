@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { expectAllToFail, newS3TargetUrl, s3TargetTests } from '../../../../test/support/backup-targets.ts';
+import { expectAllToFail, newS3RepositoryUrl, s3RepositoryTests } from '../../../../test/support/repository-files.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import { openTarget } from './open-target.ts';
+import { openRepositoryFiles } from './open-files.ts';
 
 let s3Api: TestS3Api;
 let proxy: UnrulyProxy;
@@ -24,9 +24,9 @@ afterAll(async () => {
 const service = () => ({ ...testKey, endpoint: proxy.endpoint, bucket: 'bucket' });
 
 async function open(url: string) {
-  const target = await openTarget(url);
-  onTestFinished(() => target.close());
-  return target;
+  const files = await openRepositoryFiles(url);
+  onTestFinished(() => files.close());
+  return files;
 }
 
 /** Starts a web server that answers every request with a page, and returns its address. */
@@ -37,37 +37,40 @@ async function startWebServer(status: number): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-s3TargetTests(service);
+s3RepositoryTests(service);
 
-test('a target does not look empty if its key is wrong', async () => {
-  await expectAllToFail(await newS3TargetUrl({ ...service(), secretAccessKey: 'wrong' }), 'access.denied');
+test('a repository does not look empty if its key is wrong', async () => {
+  await expectAllToFail(await newS3RepositoryUrl({ ...service(), secretAccessKey: 'wrong' }), 'access.denied');
 });
 
-test('a target does not look empty if it cannot be reached', async () => {
-  await expectAllToFail(await newS3TargetUrl({ ...service(), endpoint: 'http://127.0.0.1:9' }), 'not_serving');
+test('a repository does not look empty if it cannot be reached', async () => {
+  await expectAllToFail(await newS3RepositoryUrl({ ...service(), endpoint: 'http://127.0.0.1:9' }), 'not_serving');
 });
 
-test('a target does not look empty if another kind of server answers', async () => {
+test('a repository does not look empty if another kind of server answers', async () => {
   const [missing, found] = [await startWebServer(404), await startWebServer(200)];
-  await expectAllToFail(await newS3TargetUrl({ ...service(), endpoint: `http://${missing}` }), 'disk.not_found');
+  await expectAllToFail(await newS3RepositoryUrl({ ...service(), endpoint: `http://${missing}` }), 'disk.not_found');
   await expectAllToFail(`hdfs://${missing}/backups`, 'request.invalid');
-  for (const url of [await newS3TargetUrl({ ...service(), endpoint: `http://${found}` }), `hdfs://${found}/backups`])
+  for (const url of [
+    await newS3RepositoryUrl({ ...service(), endpoint: `http://${found}` }),
+    `hdfs://${found}/backups`,
+  ])
     await expect(Array.fromAsync((await open(url)).list('packs', {}))).rejects.toMatchObject({ code: 'unsupported' });
 });
 
-test('broken connections are retried, and a full target says so', async () => {
-  const target = await open(await newS3TargetUrl(service()));
+test('broken connections are retried, and a full repository says so', async () => {
+  const files = await open(await newS3RepositoryUrl(service()));
   proxy.next(2, 'lose');
-  await target.put('packs/a', [utf8('content')], {});
+  await files.put('packs/a', [utf8('content')], {});
   proxy.next(2, 'cut');
-  expect(await target.get('packs/a', undefined, {})).toEqual(utf8('content'));
+  expect(await files.get('packs/a', undefined, {})).toEqual(utf8('content'));
   proxy.next(1, 'full');
   const error = { code: 'disk.full', details: { hint: expect.stringContaining('keep fewer backups') } };
-  await expect(target.put('packs/b', [utf8('content')], {})).rejects.toMatchObject(error);
+  await expect(files.put('packs/b', [utf8('content')], {})).rejects.toMatchObject(error);
 });
 
 test('a URL names one repository, however it is spelled and whoever opens it', async () => {
-  const credentials = new URL(await newS3TargetUrl(service())).searchParams.get('credentials');
+  const credentials = new URL(await newS3RepositoryUrl(service())).searchParams.get('credentials');
   const s3 = await open(`s3://bucket//a%20b/?credentials=${credentials}&endpoint=http://host:80/`);
   expect(s3.url).toBe('s3://bucket/a b?endpoint=http://host');
   expect((await open('hdfs://b,a:1/x/?user=ann')).url).toBe('hdfs://a:1,b:9870/x');
@@ -79,7 +82,7 @@ test.each([
   ['hdfs://ann:secret@host/a', /^Write only the name nodes/],
   ['hdfs://host/a/../b', 'must not contain . or ..'],
   ['hdfs://host/', 'a directory below /'],
-  ['sftp://ann:secret@host/a', /^A backup target is a directory, or a URL with s3:\/\/ or hdfs:\/\/$/],
+  ['sftp://ann:secret@host/a', /^A backup repository is a directory, or a URL with s3:\/\/ or hdfs:\/\/$/],
 ])('%s is refused', async (url, message) => {
-  await expect(openTarget(url)).rejects.toThrow(message);
+  await expect(openRepositoryFiles(url)).rejects.toThrow(message);
 });

@@ -1,14 +1,14 @@
-/** A target in a local or mounted directory. */
+/** A repository in a local or mounted directory. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
-import type { Target } from '../target.ts';
-import { folderOf, joined, unfinished } from './files.ts';
+import type { RepositoryFiles } from '../repository-files.ts';
+import { folderOf, joined, unfinished } from './file-systems.ts';
 
-/** The directory must exist, so that a disk which is not mounted is never mistaken for an empty target. */
-export function directoryTarget(disk: Disk): Target {
+/** The directory must exist, so that a disk which is not mounted is never mistaken for an empty repository. */
+export function directoryFiles(disk: Disk): RepositoryFiles {
   const requireRoot = async (options: CallOptions) => {
     if ((await disk.stat('', options))?.kind === 'directory') return;
     throw new CopysetError('disk.not_found', `The directory ${disk.root} does not exist`, {
@@ -78,7 +78,7 @@ async function removeUnfinished(disk: Disk): Promise<void> {
 
 function explainFull(cause: unknown): never {
   if (!isCopysetError(cause, 'disk.full')) throw cause;
-  throw new CopysetError('disk.full', `The backup target is full: ${cause.message}`, {
+  throw new CopysetError('disk.full', `The backup repository is full: ${cause.message}`, {
     cause,
     details: { hint: 'free space there, or keep fewer backups and run `copyset backup prune`' },
   });

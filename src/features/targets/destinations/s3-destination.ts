@@ -19,8 +19,8 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
 import { uploadKey } from '../../../store/catalog/records/upload.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
+import type { Destination, Found, Write } from '../destination.ts';
 import type { TargetParts } from '../parts.ts';
-import type { Found, Place, Write } from '../place.ts';
 import { partBytes, sourceNames } from '../store-source.ts';
 
 const parallelPieces = 8;
@@ -28,20 +28,20 @@ const parallelPieces = 8;
 /** The ways to send a condition, in the order in which they are tried. Ceph wants ETags without quotes. */
 const dialects = ['standard', 'unquoted', 'none'] as const;
 
-export async function openS3Place(
+export async function openS3Destination(
   parts: TargetParts,
   target: TargetRecord,
   { names, signal }: { readonly names: readonly string[]; readonly signal: AbortSignal },
-): Promise<Place> {
+): Promise<Destination> {
   // Another Copyset store keeps the field that names the source only for this user agent.
   const { client, endpoint } = await openS3Url(target.url, { userAgent: 'copyset-import' });
   throwIfAborted(signal);
   const close = () => client.close();
   signal.addEventListener('abort', close, { once: true });
-  return new S3Place(parts, target, { ...withExactKeys(client), endpoint, [Symbol.dispose]: close }, names);
+  return new S3Destination(parts, target, { ...withExactKeys(client), endpoint, [Symbol.dispose]: close }, names);
 }
 
-class S3Place implements Place {
+class S3Destination implements Destination {
   readonly #parts: TargetParts;
   readonly #target: TargetRecord;
   readonly #client: Connection;

@@ -1,45 +1,45 @@
-/** What the targets in S3 and HDFS have in common. */
+/** What the repositories in S3 and HDFS have in common. */
 import { CopysetError, type ErrorCode, toCopysetError } from '../../../base/errors.ts';
-import type { Target } from '../target.ts';
+import type { RepositoryFiles } from '../repository-files.ts';
 
-const unreachable = 'check that the service of the backup target is running, and that this server can reach it';
+const unreachable = 'check that the service of the backup repository is running, and that this server can reach it';
 
 /** The usual hints of these codes speak of the store's own volumes and keys. */
 const hints: Readonly<Partial<Record<ErrorCode, string>>> = {
-  'disk.not_found': "check the target's URL; a bucket must be created before it is used",
-  'disk.full': 'free space in the backup target, or keep fewer backups',
+  'disk.not_found': "check the repository's URL; a bucket must be created before it is used",
+  'disk.full': 'free space in the backup repository, or keep fewer backups',
   'disk.io': 'check the health of the service that holds the backups',
-  'access.denied': "check the credentials that the target's URL names, and their permissions",
+  'access.denied': "check the credentials that the repository's URL names, and their permissions",
   not_serving: unreachable,
   timeout: unreachable,
   closed: unreachable,
 };
 
-/** Returns the same target, with errors that name it and say what to do. */
-export function namingErrors(target: Target): Target {
+/** Returns the same repository, with errors that name it and say what to do. */
+export function namingErrors(files: RepositoryFiles): RepositoryFiles {
   const fail = (thrown: unknown): never => {
     const error = toCopysetError(thrown);
     if (error.code === 'request.aborted') throw error;
     // Callers would take `not_found` for a missing backup or a missing bucket of the store.
     const code = error.code === 'not_found' ? 'disk.not_found' : error.code;
     const hint = hints[code];
-    throw new CopysetError(code, `The backup target ${target.url} failed: ${error.message}`, {
+    throw new CopysetError(code, `The backup repository ${files.url} failed: ${error.message}`, {
       cause: error,
       details: hint === undefined ? {} : { hint },
     });
   };
   return {
-    ...target,
-    put: (name, pieces, options) => target.put(name, pieces, options).catch(fail),
-    get: (name, range, options) => target.get(name, range, options).catch(fail),
+    ...files,
+    put: (name, pieces, options) => files.put(name, pieces, options).catch(fail),
+    get: (name, range, options) => files.get(name, range, options).catch(fail),
     async *list(folder, options) {
       try {
-        yield* target.list(folder, options);
+        yield* files.list(folder, options);
       } catch (error) {
         fail(error);
       }
     },
-    delete: (name, options) => target.delete(name, options).catch(fail),
+    delete: (name, options) => files.delete(name, options).catch(fail),
   };
 }
 
@@ -47,5 +47,8 @@ export function namingErrors(target: Target): Target {
 export function folderNames(path: string): string[] {
   const names = path.split('/').filter((name) => name !== '');
   if (!names.includes('.') && !names.includes('..')) return names;
-  throw new CopysetError('request.invalid', `The path ${path} of a backup target must not contain . or .. as a name`);
+  throw new CopysetError(
+    'request.invalid',
+    `The path ${path} of a backup repository must not contain . or .. as a name`,
+  );
 }

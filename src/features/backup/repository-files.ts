@@ -1,13 +1,13 @@
 /**
- * The contract of the places that hold backups. A target stores whole files and has no locks.
+ * The contract of the storage that holds the files of a repository. It stores whole files and has no locks.
  *
  * Guarantees
  * - A name has the form `folder/name`, and both parts consist of lower-case letters, digits, dots and hyphens.
  * - `put` resolves when the file is durable. After any failure or crash, the file is as it was before or complete.
  * - `list` includes every file whose `put` resolved before the call, and none whose `delete` did. It has no order.
  * - `get` and `list` change nothing, so they work with permission to read only.
- * - Every failure is a `CopysetError` whose message names the target. A full target rejects with `disk.full`. A target
- *   that cannot be reached rejects; it never looks empty.
+ * - Every failure is a `CopysetError` whose message names the repository. A full repository rejects with `disk.full`. A
+ *   repository that cannot be reached rejects; it never looks empty.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 
@@ -16,7 +16,7 @@ export type FileRange = { readonly from: number; readonly to: number };
 
 export type ListedFile = { readonly name: string; readonly bytes: number };
 
-export type Target = {
+export type RepositoryFiles = {
   /** The URL for messages. It contains no secrets. */
   readonly url: string;
   /** A file has at most about 160 MiB. The pieces must not change until the call settles. */

@@ -1,16 +1,17 @@
 /**
- * The contract of the place to which a target copies: a bucket of an S3 service, or a directory, which may be in HDFS.
+ * The contract of the destination to which a target copies: a bucket of an S3 service, or a directory, which may be in
+ * HDFS.
  *
  * - An object is visible only when it is complete and verified, and it is durable when `write` resolves.
  * - `write` and `remove` reject with `precondition_failed` if they notice that the object is no longer as it was found.
- * - Errors are CopysetErrors. A full place rejects with `disk.full`, and one that refuses writes with `read_only` or
- *   `access.denied`. Messages contain no secrets.
- * - Disposing a place, or aborting the signal with which it was opened, cancels its calls.
+ * - Errors are CopysetErrors. A full destination rejects with `disk.full`, and one that refuses writes with `read_only`
+ *   or `access.denied`. Messages contain no secrets.
+ * - Disposing a destination, or aborting the signal with which it was opened, cancels its calls.
  */
 import type { Content } from '../../clients/transfer/copy-version.ts';
 import type { TransferContext } from '../../clients/transfer/transfer.ts';
 
-/** What a place has under a key. */
+/** What a destination has under a key. */
 export type Found = {
   /**
    * A text that Copyset determines before it writes an object, and that changes when another program writes it. It is
@@ -34,14 +35,14 @@ export type Write = {
   readonly uploads: TransferContext['states'];
 };
 
-export type Place = Disposable & {
-  /** Prepares the place for a new target. */
+export type Destination = Disposable & {
+  /** Prepares the destination for a new target. */
   create(): Promise<void>;
-  /** Call this once before any change. Where the place allows it, earlier users of the target are locked out. */
+  /** Call this once before any change. Where the destination allows it, earlier users of the target are locked out. */
   begin(): Promise<void>;
-  /** Rejects unless the place answers and is the right one. */
+  /** Rejects unless the destination answers and is the right one. */
   checkReachable(): Promise<void>;
-  /** Rejects unless the place accepts writes. It leaves no object behind. */
+  /** Rejects unless the destination accepts writes. It leaves no object behind. */
   checkWritable(): Promise<void>;
   /** `content` is the current version, if there is one. */
   find(key: string, content: Content | undefined): Promise<Found | undefined>;
