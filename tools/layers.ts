@@ -44,7 +44,7 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: [],
     purpose: [
       'Ciphers, the key ring and the client for a key service.',
-      'The records that hold keys belong to `catalog`.',
+      'The records that hold keys belong to `store/catalog`.',
     ],
   },
   'base/jobs': {

@@ -4,7 +4,6 @@ import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { root } from '../process.ts';
 import { generatedParts, insertPart } from './main.ts';
-import { withoutShortcuts } from './module-diagram.ts';
 
 test.each(generatedParts)('$path has the current part "$name" (to update it: npm run docs)', async (part) => {
   const text = await readFile(root + part.path, 'utf8');
@@ -16,18 +15,7 @@ test('a document without the markers of a part is an error', () => {
   expect(() => insertPart('', part, '')).toThrow('x.md has no markers for "y"');
 });
 
-test('the diagram leaves out imports that a longer path implies', () => {
-  const graph = { a: ['b', 'c', 'd'], b: ['c'], c: ['d'], d: [] };
-  const reduced = withoutShortcuts(new Map(Object.entries(graph).map(([node, targets]) => [node, new Set(targets)])));
-  expect([...reduced].map(([node, targets]) => [node, ...targets])).toEqual([
-    ['a', 'b'],
-    ['b', 'c'],
-    ['c', 'd'],
-    ['d'],
-  ]);
-});
-
-test.each(globSync('{*.md,docs/**/*.md}', { cwd: root }))(
+test.each(globSync('{*.md,{docs,src,test}/**/*.md}', { cwd: root }))(
   'relative links of %s lead to existing files',
   async (path) => {
     const text = await readFile(root + path, 'utf8');

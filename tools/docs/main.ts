@@ -12,9 +12,9 @@ import { commands } from '../../src/cli/program.ts';
 import { issueCodes } from '../../src/clients/admin/issue-codes.ts';
 import { operationNames, operationOf } from '../../src/clients/admin/operations.ts';
 import { routes } from '../../src/features/hub/routes.ts';
-import { modules } from '../layers.ts';
+import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';
-import { printDiagram } from './module-diagram.ts';
+import { printFolders, printModules } from './module-tables.ts';
 import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
 import {
   printCodes,
@@ -28,8 +28,7 @@ import { markdownTable } from './table.ts';
 type GeneratedPart = { readonly path: string; readonly name: string; readonly print: () => string | Promise<string> };
 
 export const generatedParts: readonly GeneratedPart[] = [
-  { path: 'ARCHITECTURE.md', name: 'diagram', print: printDiagram },
-  { path: 'ARCHITECTURE.md', name: 'modules', print: printModules },
+  { path: 'ARCHITECTURE.md', name: 'folders', print: printFolders },
   { path: 'docs/reference/admin-api.md', name: 'operations', print: printAdminOperations },
   { path: 'docs/reference/errors.md', name: 'errors', print: printErrors },
   { path: 'docs/reference/status-codes.md', name: 'codes', print: printIssueCodes },
@@ -41,26 +40,17 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'docs/reference/s3.md', name: 'unsupported operations', print: printUnsupportedOperations },
   { path: 'docs/reference/s3.md', name: 'refused headers', print: printRefusedHeaders },
   { path: 'docs/reference/s3.md', name: 'codes', print: printCodes },
+  ...Object.keys(folders).map((folder) => ({
+    path: `src/${folder}/README.md`,
+    name: 'modules',
+    print: () => printModules(folder),
+  })),
   ...Object.entries(modules).map(([module, { purpose }]) => ({
     path: `${['planner', 'console'].includes(module) ? module : `src/${module}`}/README.md`,
     name: 'purpose',
     print: () => purpose.join(' '),
   })),
 ];
-
-function printModules(): string {
-  const rows = Object.entries(modules).map(([name, { purpose, imports }]) => [
-    `\`${name}\``,
-    purpose.join(' '),
-    describeImports(imports),
-  ]);
-  return markdownTable(['module', 'contents', 'may import, besides `base`'], rows);
-}
-
-function describeImports(imports: readonly string[]): string {
-  if (imports.length === 0) return 'nothing';
-  return imports.join(', ');
-}
 
 function printAdminOperations(): string {
   const code = (names: readonly string[], separator: string) => names.map((name) => `\`${name}\``).join(separator);

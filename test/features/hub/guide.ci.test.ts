@@ -67,12 +67,6 @@ function environmentOf({ server, directory }: TestSite, home: string, { hf }: To
   };
 }
 
-test('the example of the README is part of the guide', async () => {
-  const [, code = 'no example'] =
-    /^```python\n(.*?)^```$/ms.exec(await readFile(join(root, 'README.md'), 'utf8')) ?? [];
-  expect(examples).toContainEqual({ language: 'python', code });
-});
-
 describeClient({ name: 'huggingface_hub', debianPackage: 'python3-venv' }, await installTools(), (tools) => {
   test('the examples of the guide work', { timeout: 600_000 }, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-guide-'));
