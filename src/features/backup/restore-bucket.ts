@@ -7,12 +7,13 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
+import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket } from '../../store/catalog/buckets.ts';
 import { allowFeatures } from '../../store/catalog/format-level.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
-import { requireWriter, sharedSettings } from '../../store/catalog/replicated.ts';
+import { requireWriter } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
@@ -105,24 +106,17 @@ function originOf({ snapshot, saved }: BucketTask): string {
 
 /** A new bucket gets this store's default number of copies, because its disks may be different. */
 function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
-  const { createdAtMs, blockBytes, isRootOnly, sites } = saved;
-  const privately =
-    name !== saved.name &&
-    ({ policy: undefined, acl: undefined, notifications: undefined, ownership: 'BucketOwnerEnforced' } as const);
+  const { sites } = saved;
+  const settings =
+    name === saved.name
+      ? fieldsFor('restore', saved)
+      : { ...fieldsFor('renamedRestore', saved), ownership: 'BucketOwnerEnforced' as const };
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
   const independent = sites && {
     ...{ self: sites.self, selfNumber: sites.selfNumber, home: sites.self, replicas: [] },
     ...{ epoch: sites.epoch, changeCount: 0, lineage: newId<string>(random) },
   };
-  const settings = {
-    ...sharedSettings(saved),
-    createdAtMs,
-    blockBytes,
-    isRootOnly,
-    // The versions keep their dates, so lifecycle rules could at once delete what was restored.
-    lifecycle: saved.lifecycle && withRulesDisabled(saved.lifecycle),
-    lockPreparedAt: undefined,
-    ...privately,
-  };
-  return { ...bucketDefaults, ...settings, id: newId<BucketId>(random), name, sites: independent };
+  // The versions keep their dates, so lifecycle rules could at once delete what was restored.
+  const lifecycle = settings.lifecycle && withRulesDisabled(settings.lifecycle);
+  return { ...bucketDefaults, ...settings, lifecycle, id: newId<BucketId>(random), name, sites: independent };
 }

@@ -6,19 +6,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
 import { removesOnlyAtHome } from '../../store/catalog/object-lock.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../store/catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../../store/catalog/records/link.ts';
-import {
-  isReplica,
-  isReplicated,
-  requireHome,
-  sharedSettings,
-  sitesOf,
-  sourcesOf,
-} from '../../store/catalog/replicated.ts';
+import { isReplica, isReplicated, requireHome, sitesOf, sourcesOf } from '../../store/catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import { catchUpWith } from './catch-up.ts';

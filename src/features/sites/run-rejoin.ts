@@ -3,10 +3,11 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { RejoinReport } from '../../clients/admin/replication-status.ts';
+import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { LinkRecord } from '../../store/catalog/records/link.ts';
-import { isReplica, isWriter, readLink, sharedSettings } from '../../store/catalog/replicated.ts';
+import { isReplica, isWriter, readLink } from '../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { readHead } from './link/messages.ts';
 import { requestRejoin } from './link/rejoin.ts';

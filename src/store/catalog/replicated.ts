@@ -93,32 +93,6 @@ export function requireWriter(bucket: BucketRecord): void {
   if (!isReplica(bucket) || !acceptsWrites(bucket.sites)) requireHome(bucket);
 }
 
-/** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */
-export function sharedSettings(bucket: BucketRecord) {
-  const { versioning, tags, policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted, md5Etags } = bucket;
-  const { settingsCount, lockTerm, unknownFields = [] } = bucket;
-  return {
-    versioning,
-    tags,
-    policy,
-    cors,
-    publicAccessBlock,
-    lifecycle: bucket.lifecycle,
-    acl,
-    ownership,
-    isOwnershipDeleted,
-    md5Etags,
-    objectLock: bucket.objectLock,
-    lockPreparedAt: bucket.lockPreparedAt,
-    encryption: bucket.encryption,
-    notifications: bucket.notifications,
-    hubOwners: bucket.hubOwners,
-    settingsCount,
-    lockTerm,
-    unknownFields,
-  };
-}
-
 /** Returns how far this site has read the log of `source`, or undefined if that link has never committed. */
 export async function readLink(kv: Kv, bucket: BucketId, source: string, options: CallOptions) {
   return (await readRecord(kv, linkCodec, linkKey(bucket, source), options))?.record;

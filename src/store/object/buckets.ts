@@ -8,6 +8,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import type { BucketChangeOptions } from '../../base/notifications.ts';
 import { changedOwners, noOwners } from '../../clients/hub/format/owners.ts';
+import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
@@ -85,7 +86,11 @@ export async function changeBucket(
   const change = (bucket: BucketRecord) => {
     const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
     const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners });
-    const isShared = Object.keys({ ...rest, ...owners }).length > 0 || changed.md5Etags !== bucket.md5Etags;
+    const named = { ...rest, ...owners };
+    // An option counts only if its value changes, so that a replica accepts a request which repeats a shared option.
+    const isShared = sharedFields.some(
+      (field) => field in named || (field in (set ?? {}) && changed[field] !== bucket[field]),
+    );
     if (isShared) requireHome(bucket);
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;

@@ -13,6 +13,7 @@ import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import { type EdgeSecret, readerKeyOf } from '../../../store/access/edge-keys.ts';
+import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
   type EdgeRecord,
@@ -178,24 +179,7 @@ async function storeReport(
 
 /** The edge gets only the settings that it needs to answer reads. */
 async function describe({ parts }: Upstream, bucket: BucketRecord, options: CallOptions): Promise<GrantedBucket> {
-  const record = {
-    id: bucket.id,
-    name: bucket.name,
-    createdAtMs: bucket.createdAtMs,
-    copies: bucket.copies,
-    writeQuorum: bucket.writeQuorum,
-    blockBytes: bucket.blockBytes,
-    md5Etags: bucket.md5Etags,
-    versioning: bucket.versioning,
-    lifecycle: bucket.lifecycle,
-    objectLock: bucket.objectLock,
-    policy: bucket.policy,
-    cors: bucket.cors,
-    publicAccessBlock: bucket.publicAccessBlock,
-    acl: bucket.acl,
-    ownership: bucket.ownership,
-    isOwnershipDeleted: bucket.isOwnershipDeleted,
-  };
+  const record = fieldsFor('edge', bucket);
   if (!isReplicated(bucket)) return { record, behindMs: 0, readsLatest: false };
   const { readsLatest = false } = bucket.sites;
   if (mayLackVersions(bucket)) return { record, readsLatest };

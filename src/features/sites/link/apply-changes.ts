@@ -3,6 +3,7 @@
 import { assert } from '../../../base/assert.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { breaksCompliance } from '../../../store/catalog/object-lock.ts';
 import { planUsage } from '../../../store/catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
@@ -15,7 +16,7 @@ import {
   versionCodec,
   versionKey,
 } from '../../../store/catalog/records/version.ts';
-import { type ReplicatedBucket, sharedSettings } from '../../../store/catalog/replicated.ts';
+import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { operationsPerContent } from '../../../store/catalog/shared-content.ts';
 import { reserveRemoved } from '../../../store/catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../../store/catalog/stored.ts';

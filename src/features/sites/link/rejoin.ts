@@ -6,6 +6,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type BucketId, newId } from '../../../base/ids.ts';
+import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { findReplaceable } from '../../../store/catalog/find-version.ts';
 import { planUsage } from '../../../store/catalog/quotas.ts';
@@ -63,22 +64,22 @@ export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replac
   const { kv, stamps } = run.parts.context;
   await run.transact(async () => {
     await run.waitWhilePaused();
-    const target = await openSetAsideBucket(run);
+    const holder = await openSetAsideBucket(run);
     const { stored } = await readLocal(run, name);
     if (stored === undefined || onlyIf?.(stored.record) === false) return {};
     const added = replace === undefined ? [] : [replace(stored.record)];
     const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], isReceived: true }, run.call);
-    const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
-    const { moved, isFree } = await withFreeId(run, target.record, { ...stored.record, isNull: false });
+    const to = await planUsage(kv, holder.record, { added: [stored.record], isReceived: true }, run.call);
+    const { moved, isFree } = await withFreeId(run, holder.record, { ...stored.record, isNull: false });
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
     const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;
     if (isOwn) stamps.next(name.stamp);
     const reserved = isOwn ? await reserveRemoved(kv, name.stamp, run.call) : { expect: [], put: [] };
     return {
-      expect: [unchanged(stored), unchanged(target), isFree, ...from.expect, ...to.expect, ...reserved.expect],
+      expect: [unchanged(stored), unchanged(holder), isFree, ...from.expect, ...to.expect, ...reserved.expect],
       put: [
-        { key: versionKey(target.record.id, moved), value: versionCodec.encode(moved) },
-        ...(moved.lock === undefined ? [] : [lockedBucketPut(target)]),
+        { key: versionKey(holder.record.id, moved), value: versionCodec.encode(moved) },
+        ...(moved.lock === undefined ? [] : [lockedBucketPut(holder)]),
         ...added.map((record) => ({ key: stored.key, value: versionCodec.encode(record) })),
         ...from.put,
         ...to.put,
@@ -96,12 +97,12 @@ function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
 }
 
 /**
- * Returns the version with an id that is free in `target`. A site that was restored can use an id twice, and the second
+ * Returns the version with an id that is free in `holder`. A site that was restored can use an id twice, and the second
  * write must not replace the first one if that was set aside earlier. Nothing may replace a locked version.
  */
-async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord) {
+async function withFreeId(run: LinkRun, holder: BucketRecord, version: VersionRecord) {
   for (let { stamp } = version; ; stamp++) {
-    const key = versionKey(target.id, { ...version, stamp });
+    const key = versionKey(holder.id, { ...version, stamp });
     const other = await readRecord(run.parts.context.kv, versionCodec, key, run.call);
     if (other === undefined || (isSameWrite(other.record, version) && other.record.lock === undefined))
       return { moved: { ...version, stamp }, isFree: asRead(key, other) };
@@ -138,17 +139,17 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
  */
 async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Promise<Commit> {
   const { kv, stamps } = run.parts.context;
-  const target = await openSetAsideBucket(run);
-  const { current } = await findReplaceable(kv, target.record, key, run.call);
+  const holder = await openSetAsideBucket(run);
+  const { current } = await findReplaceable(kv, holder.record, key, run.call);
   const hasSuccessor = current !== undefined && current.record.stamp > stamp && !current.record.isDeleteMarker;
   if (hasSuccessor && run.bucket.versioning !== 'enabled') return {};
-  const markerKey = versionKey(target.record.id, { key, stamp, site });
+  const markerKey = versionKey(holder.record.id, { key, stamp, site });
   // An earlier rejoin may have set this very version aside.
   if ((await kv.get(markerKey, run.call)) !== undefined) return {};
   // The marker names the version that was removed, which distinguishes it from a marker that a client has made.
   const name = { stamp, site, undoOf: realIdOf({ stamp, site }) };
   const marker = { ...deleteMarker(key), ...name, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
-  return { expect: [unchanged(target)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
+  return { expect: [unchanged(holder)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
 }
 
 function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDeletes') {
@@ -165,12 +166,11 @@ async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
       'site.refused',
       `The rejoin needs the name ${name} for a new bucket. Delete the bucket that has it`,
     );
-  const { copies, writeQuorum, blockBytes, md5Etags, classId } = run.bucket;
-  const storage = { copies, writeQuorum, blockBytes, md5Etags, classId };
+  const inherited = fieldsFor('setAside', run.bucket);
   const identity = { id: newId<BucketId>(random), name, createdAtMs: stamps.next().modifiedAtMs };
   await addBucket(
     kv,
-    { ...identity, ...storage, versioning: 'enabled', isRootOnly: true, setAsideFrom: run.bucket.id },
+    { ...inherited, ...identity, versioning: 'enabled', isRootOnly: true, setAsideFrom: run.bucket.id },
     run.call,
   );
   return openSetAsideBucket(run);

@@ -2,9 +2,9 @@
 
 import { equalBytes } from '../../../base/bytes.ts';
 import type { DifferenceKind } from '../../../clients/admin/verification.ts';
+import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { type VersionName, type VersionRecord, versionCodec } from '../../../store/catalog/records/version.ts';
-import { sharedSettings } from '../../../store/catalog/replicated.ts';
 import type { VersionCopy } from './messages.ts';
 
 /** One version, as the replica and the home have it. */

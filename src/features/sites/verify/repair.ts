@@ -9,6 +9,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
+import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { removesOnlyAtHome, weakens } from '../../../store/catalog/object-lock.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
@@ -19,7 +20,7 @@ import {
   versionCodec,
   versionKey,
 } from '../../../store/catalog/records/version.ts';
-import { acceptsWrites, type ReplicatedBucket, sharedSettings } from '../../../store/catalog/replicated.ts';
+import { acceptsWrites, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { decodeNode, walkContent } from '../../../store/object/content/manifest.ts';

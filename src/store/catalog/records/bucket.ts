@@ -74,6 +74,7 @@ const hubOwnersFields = {
   isRestricted: optional(2, flagField),
 };
 
+/** Each field also has a row in ../bucket-travel.ts. */
 const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
