@@ -3,8 +3,8 @@ import { readFile } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { extname, join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { dropOldest } from '../../base/recent-ids.ts';
 import type { ConsoleParts } from './parts.ts';
 import type { Visit } from './visit.ts';
 
@@ -24,7 +24,7 @@ const notBuilt = `The web console is not built. Run this in the directory of Cop
 export class Pages {
   readonly #parts: Pick<ConsoleParts, 'files' | 'random'>;
   /** The names of assets contain their hash, so they never change. All responses share one copy of each. */
-  readonly #assets = new Map<string, Buffer>();
+  readonly #assets = new BoundedMap<string, Buffer>(maxCachedFiles);
 
   constructor(parts: Pick<ConsoleParts, 'files' | 'random'>) {
     this.#parts = parts;
@@ -70,7 +70,7 @@ export class Pages {
 
   async #read(path: string): Promise<Buffer | undefined> {
     const bytes = this.#assets.get(path) ?? (await readFile(join(this.#parts.files, path)).catch(ignoreMissing));
-    if (bytes !== undefined && path.startsWith('/assets/')) dropOldest(this.#assets.set(path, bytes), maxCachedFiles);
+    if (bytes !== undefined && path.startsWith('/assets/')) this.#assets.set(path, bytes);
     return bytes;
   }
 }

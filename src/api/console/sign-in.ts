@@ -1,8 +1,8 @@
 /** Checks the access key or the link with which a visitor signs in. */
 import { hash, timingSafeEqual } from 'node:crypto';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { dropOldest } from '../../base/recent-ids.ts';
 import type { SignIn } from '../../clients/admin/console-contract.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hideInternals } from '../admin/key-gate.ts';
@@ -15,7 +15,7 @@ const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };
 export class SignIns {
   readonly #parts: ConsoleParts;
   readonly #finder: CredentialFinder;
-  readonly #attempts = new Map<string, { readonly sinceMs: number; count: number }>();
+  readonly #attempts = new BoundedMap<string, { readonly sinceMs: number; count: number }>(attempts.addresses);
 
   constructor(parts: ConsoleParts) {
     this.#parts = parts;
@@ -49,8 +49,7 @@ export class SignIns {
     const known = this.#attempts.get(address);
     if (known !== undefined && nowMs < known.sinceMs + attempts.windowMs) return known;
     const fresh = { sinceMs: nowMs, count: 0 };
-    this.#attempts.delete(address);
-    dropOldest(this.#attempts.set(address, fresh), attempts.addresses);
+    this.#attempts.set(address, fresh);
     return fresh;
   }
 

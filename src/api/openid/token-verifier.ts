@@ -1,5 +1,6 @@
 /** Verifies the JSON Web Tokens with which people and pods assume roles. Sources: RFC 7519 and RFC 8725. */
 import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
@@ -16,7 +17,7 @@ const maxIssuers = 256;
 
 export class TokenVerifier {
   readonly #clock: Clock;
-  readonly #issuers = new Map<string, IssuerKeys>();
+  readonly #issuers = new BoundedMap<string, IssuerKeys>(maxIssuers);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -65,7 +66,6 @@ export class TokenVerifier {
       return { ...payload, sub: payload.sub };
     };
     if (jwks !== undefined) return await check(createLocalJWKSet(JSON.parse(jwks)));
-    if (this.#issuers.size > maxIssuers) this.#issuers.clear();
     const keys = getOrCreate(this.#issuers, `${issuer} ${ca}`, () => new IssuerKeys(issuer, ca, this.#clock));
     try {
       return await check(await keys.current());

@@ -1,6 +1,7 @@
 /** The policies, ACLs and CORS rules of buckets, read from the store for every request that needs them. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { type Policy, parsePolicy, type Statement } from '../../store/access/policy.ts';
@@ -65,7 +66,7 @@ const maxCachedBuckets = 64;
  */
 export class ParsedDocuments<T> {
   readonly #parse: DocumentParser<T>;
-  readonly #cache = new Map<string, { readonly text: string; readonly parsed: T }>();
+  readonly #cache = new BoundedMap<string, { readonly text: string; readonly parsed: T }>(maxCachedBuckets);
 
   constructor(parse: DocumentParser<T>) {
     this.#parse = parse;
@@ -76,17 +77,8 @@ export class ParsedDocuments<T> {
     const cached = this.#cache.get(bucket);
     if (cached?.text === text) return cached.parsed;
     const parsed = this.#parse(text, bucket);
-    this.#add(bucket, { text, parsed });
+    this.#cache.set(bucket, { text, parsed });
     return parsed;
-  }
-
-  #add(bucket: string, entry: { readonly text: string; readonly parsed: T }): void {
-    this.#cache.delete(bucket);
-    for (const oldest of this.#cache.keys()) {
-      if (this.#cache.size < maxCachedBuckets) break;
-      this.#cache.delete(oldest);
-    }
-    this.#cache.set(bucket, entry);
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -38,7 +39,7 @@ export type CacheParts = CallOptions & { readonly admin: LocalityService; readon
 export class LocationCache {
   readonly #parts: CacheParts;
   /** In the order in which the lookups began. */
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new BoundedMap<string, Entry>(cacheLimits.dataSets);
   #lookups = 0;
 
   constructor(parts: CacheParts) {
@@ -73,10 +74,7 @@ export class LocationCache {
       lookup,
       location: this.#entries.get(name)?.location,
     };
-    this.#entries.delete(name);
     this.#entries.set(name, entry);
-    const [oldest = ''] = this.#entries.keys();
-    if (this.#entries.size > cacheLimits.dataSets) this.#entries.delete(oldest);
     return entry;
   }
 

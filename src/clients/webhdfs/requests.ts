@@ -10,6 +10,7 @@ import { anySignal, type CallOptions, throwIfAborted } from '../../base/async/ab
 import { retry } from '../../base/async/retry.ts';
 import { type Permit, Semaphore } from '../../base/async/semaphore.ts';
 import { BodyReader, type BodyRequest } from '../../base/body-reader.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { concatBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { http } from '../../base/node-http.ts';
@@ -56,7 +57,7 @@ export class Requests {
   readonly #bodies: BodyReader;
   readonly #closed = new AbortController();
   /** The data node that is known to have each part of a file (see `partOf`), oldest entry first. */
-  readonly #dataNodes = new Map<string, DataNode>();
+  readonly #dataNodes = new BoundedMap<string, DataNode>(maxRememberedParts);
   /** The number of failovers so far. Modulo the number of name nodes, it is the index of the name node in use. */
   #failovers = 0;
 
@@ -144,7 +145,7 @@ export class Requests {
         signal: both,
       });
       if (body === undefined) this.#dataNodes.delete(part);
-      else if (known === undefined) this.#remember(part, node);
+      else if (known === undefined) this.#dataNodes.set(part, node);
       return body;
     } catch (error) {
       throwIfBug(error);
@@ -157,7 +158,7 @@ export class Requests {
     const url = new URL(node.origin + node.path);
     url.pathname = `/webhdfs/v1${encodePath(path)}`;
     url.searchParams.set('op', 'OPEN');
-    this.#remember(partOf({ path, query: { offset: 0 } }), { ...node, path: url.pathname + url.search });
+    this.#dataNodes.set(partOf({ path, query: { offset: 0 } }), { ...node, path: url.pathname + url.search });
   }
 
   async #findDataNode(request: HdfsRequest, failed: FailedNodes, options: CallOptions): Promise<DataNode> {
@@ -202,12 +203,6 @@ export class Requests {
     } finally {
       permit.release();
     }
-  }
-
-  #remember(part: string, node: DataNode): void {
-    const [oldest] = this.#dataNodes.keys();
-    if (this.#dataNodes.size >= maxRememberedParts && oldest !== undefined) this.#dataNodes.delete(oldest);
-    this.#dataNodes.set(part, node);
   }
 
   async #askNameNode(request: HdfsRequest, options: CallOptions): Promise<Response> {

@@ -11,8 +11,8 @@
 
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { dropOldest } from '../../base/recent-ids.ts';
 import { MiB } from '../../base/units.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
@@ -74,7 +74,7 @@ type Choose<T> = (reader: ObjectReader) => AsyncIterable<T>;
 class Reads {
   readonly #parts: EdgeStoreParts;
   /** Where the last ranges have ended. A range that begins there belongs to a client that reads in order. */
-  readonly #ends = new Set<string>();
+  readonly #ends = new BoundedMap<string, true>(maxRememberedReads);
   #coldReads = 0;
 
   constructor(parts: EdgeStoreParts) {
@@ -144,7 +144,7 @@ class Reads {
     if (range.to === version.bytes) return;
     const endAt = (at: number) => `${read.bucket} ${version.stamp} ${version.key} ${at}`;
     const isInOrder = this.#ends.delete(endAt(range.from));
-    dropOldest(this.#ends.add(endAt(range.to)), maxRememberedReads);
+    this.#ends.set(endAt(range.to), true);
     if (!isInOrder || fetcher.upstream.failure !== undefined) return;
     // The amount grows with the offset, so that a client which reads only a header costs little.
     const next = { from: range.from, to: range.to + Math.min(range.to, this.#aheadBytes()) };

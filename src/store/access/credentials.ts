@@ -1,5 +1,6 @@
 /** The identity of a request's sender, and the access keys that prove that identity. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -121,7 +122,7 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
     identity: { kind: 'root', accessKeyId: root.accessKeyId, arn: rootArn(accountId) },
   };
   const box = new SecretBox({ dataKey, rootSecret: root.secretAccessKey });
-  const cache = new Map<string, { readonly version: string; readonly credential: Credential }>();
+  const cache = new BoundedMap<string, { readonly version: string; readonly credential: Credential }>(maxCachedKeys);
   const read = (accessKeyId: string, chain: readonly AccessKeyRecord[]): Credential | undefined => {
     const [record, ...parents] = chain;
     if (record === undefined) return undefined;
@@ -134,7 +135,6 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
       ? { kind: 'role', accessKeyId, roles: [roleOf(record, accountId)] }
       : { kind: 'user', accessKeyId, users };
     const credential = { accessKeyId, secretAccessKey, identity };
-    if (cache.size >= maxCachedKeys) cache.clear();
     cache.set(accessKeyId, { version, credential });
     return credential;
   };

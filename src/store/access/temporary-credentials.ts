@@ -13,6 +13,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
@@ -109,7 +110,10 @@ export async function issueTemporaryCredentials(
 export class CredentialFinder {
   readonly #parts: Parts;
   /** Decrypted tokens, by access key id. */
-  readonly #cache = new Map<string, { readonly token: string; readonly secrets: string; readonly opened: Opened }>();
+  readonly #cache = new BoundedMap<
+    string,
+    { readonly token: string; readonly secrets: string; readonly opened: Opened }
+  >(maxCachedSessions);
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -134,7 +138,6 @@ export class CredentialFinder {
     const known = this.#cache.get(accessKeyId);
     const isKnown = known?.token === token && known.secrets === secrets;
     const opened = isKnown ? known.opened : open(accessKeyId, sealed, sources);
-    if (!isKnown && this.#cache.size >= maxCachedSessions) this.#cache.clear();
     if (!isKnown) this.#cache.set(accessKeyId, { token, secrets, opened });
     if (clock.wallMs() >= opened.expiresAtMs)
       throw new CopysetError('access.denied', 'The provided token has expired', { details: { s3: 'ExpiredToken' } });

@@ -2,6 +2,8 @@
  * An in-memory cache of the records that nearly every request reads and that seldom change. It saves round trips to the
  * database. The cache follows the commits of its own process; its owner calls `clear` after those of other processes.
  */
+
+import { BoundedMap } from '../../base/bounded-map.ts';
 import type { Commit, CommitResult, Entry } from '../kv/kv.ts';
 import { keyPrefixes } from './codec/keys.ts';
 
@@ -10,7 +12,7 @@ const cachedKinds: readonly string[] = [bucket, accessKey, removed];
 const maxRecords = 1_000;
 
 export class RecordCache {
-  readonly #records = new Map<string, Entry>();
+  readonly #records = new BoundedMap<string, Entry>(maxRecords);
   /** Increases whenever records are evicted. The result of a read that overlaps an eviction is not cached. */
   #evictions = 0;
 
@@ -25,7 +27,6 @@ export class RecordCache {
     const evictions = this.#evictions;
     const entry = await read();
     if (entry === undefined || evictions !== this.#evictions) return entry;
-    if (this.#records.size >= maxRecords) this.#records.clear();
     this.#records.set(name, entry);
     return entry;
   }

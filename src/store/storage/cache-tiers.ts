@@ -1,6 +1,7 @@
 /** Opens the cache tiers that the option `cache` lists. The URLs are explained in docs/operating/cache.md. */
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import {
@@ -49,11 +50,10 @@ export function readCounter(metrics: Metrics): CountRead {
     'copyset_bucket_read_bytes_total',
     'Bytes of objects that were read, by bucket and tier: `memory`, `volumes` or a cache tier.',
   );
-  const known = new Map<string, Map<string, CounterSeries>>();
+  const known = new BoundedMap<string, Map<string, CounterSeries>>(maxCachedBuckets);
   return (tier, bytes, bucket) => {
     if (tier !== 'memory' && tier !== 'volumes') ofTiers.add(bytes, { tier });
     if (bucket === undefined) return;
-    if (known.size > maxCachedBuckets) known.clear();
     const byTier = getOrCreate(known, bucket, () => new Map());
     getOrCreate(byTier, tier, () => ofBuckets.with({ bucket, tier })).add(bytes);
   };

@@ -4,6 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
@@ -98,7 +99,7 @@ const maxRecent = 2048;
  */
 export class RecentChecksums {
   /** The checksums by volume and address, with the most recently used entry last. */
-  readonly #copies = new Map<string, BlockChecksums>();
+  readonly #copies = new BoundedMap<string, BlockChecksums>(maxRecent);
 
   async read(
     volume: BlockSource,
@@ -108,7 +109,7 @@ export class RecentChecksums {
     const key = volume.id + addressKey(address);
     const known = this.#copies.get(key);
     if (known !== undefined) {
-      this.#keep(key, known);
+      this.#copies.set(key, known);
       return known;
     }
     const [header, end] = await Promise.all([
@@ -116,15 +117,8 @@ export class RecentChecksums {
       volume.read(address, { from: storedHeaderBytes + payloadBytes, to: storedBytesOf(payloadBytes) }, { signal }),
     ]);
     const read = { header, table: end.subarray(0, -digestBytes) };
-    if (isProven(read, end.subarray(-digestBytes), address.name)) this.#keep(key, read);
+    if (isProven(read, end.subarray(-digestBytes), address.name)) this.#copies.set(key, read);
     return read;
-  }
-
-  #keep(key: string, checksums: BlockChecksums): void {
-    this.#copies.delete(key);
-    this.#copies.set(key, checksums);
-    const [oldest] = this.#copies.keys();
-    if (this.#copies.size > maxRecent && oldest !== undefined) this.#copies.delete(oldest);
   }
 }
 

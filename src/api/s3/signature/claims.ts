@@ -3,6 +3,7 @@
  * these claims but does not verify the signature.
  */
 
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { amzDate, parseAmzDate, type Scope, signingAlgorithm } from '../../../clients/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
@@ -81,7 +82,7 @@ type Authorization = Omit<Claim, 'payloadHash' | 'amzDate'>;
 
 /** Parses the Authorization header and the related headers. The part that precedes the signature is cached. */
 export class HeaderClaims {
-  readonly #cache = new Map<string, Omit<Authorization, 'signature'>>();
+  readonly #cache = new BoundedMap<string, Omit<Authorization, 'signature'>>(maxCachedHeaders);
   /** The most recently used cache entry. Comparing a header with this entry is faster than hashing it for the map. */
   #last: { readonly before: string; readonly cached: Omit<Authorization, 'signature'> } | undefined;
   /** The most recently parsed date. It is cached because busy clients send many requests in the same second. */
@@ -130,7 +131,6 @@ export class HeaderClaims {
   }
 
   #addToCache(before: string, { accessKeyId, scope, signedHeaders }: Authorization): void {
-    if (this.#cache.size >= maxCachedHeaders) this.#cache.clear();
     this.#cache.set(before, { accessKeyId, scope, signedHeaders });
   }
 }

@@ -4,6 +4,7 @@
  * no garbage.
  */
 import { createHmac, hash } from 'node:crypto';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { hex } from '../../../base/bytes.ts';
 import { sha256 } from '../../../base/hash.ts';
 import { type Scope, scopeText } from './canonical.ts';
@@ -55,12 +56,11 @@ function hmacSha256(key: Uint8Array | string, text: string): Uint8Array {
  * invalid requests cannot evict good keys.
  */
 export class SigningKeyCache {
-  readonly #capacity: number;
-  readonly #keys = new Map<string, SigningKey>();
+  readonly #keys: BoundedMap<string, SigningKey>;
   #latest: (Scope & { readonly secret: string; readonly key: SigningKey }) | undefined;
 
   constructor(capacity: number) {
-    this.#capacity = capacity;
+    this.#keys = new BoundedMap(capacity);
   }
 
   get size(): number {
@@ -75,12 +75,7 @@ export class SigningKeyCache {
     if (this.#latest?.key === key) return;
     this.#latest = { ...scope, secret, key };
     const id = cacheKey(secret, scope);
-    if (this.#keys.has(id)) return;
-    for (const oldest of this.#keys.keys()) {
-      if (this.#keys.size < this.#capacity) break;
-      this.#keys.delete(oldest);
-    }
-    this.#keys.set(id, key);
+    if (!this.#keys.has(id)) this.#keys.set(id, key);
   }
 
   /** Returns the most recently verified key if it matches. This shortcut avoids building a cache key. */

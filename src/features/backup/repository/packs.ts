@@ -3,6 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import type { BlockName } from '../../../base/block-name.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes, fromUtf8, hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash.ts';
@@ -151,7 +152,9 @@ export class BlockReader {
   readonly #index: BlockIndex;
   readonly #options: CallOptions;
   /** The windows that were read last, with the oldest first. */
-  readonly #windows = new Map<string, { readonly key: FileKey; readonly bytes: Promise<Uint8Array> }>();
+  readonly #windows = new BoundedMap<string, { readonly key: FileKey; readonly bytes: Promise<Uint8Array> }>(
+    maxWindows,
+  );
 
   constructor(packs: Packs, index: BlockIndex, options: CallOptions) {
     this.#packs = packs;
@@ -190,8 +193,6 @@ export class BlockReader {
       const { key, read } = this.#packs.file(pack.id, pack.bytes);
       window = { key, bytes: read(from, from + windowBytes + maxSmallBytes, this.#options) };
       this.#windows.set(name, window);
-      for (const oldest of this.#windows.keys().take(Math.max(0, this.#windows.size - maxWindows)))
-        this.#windows.delete(oldest);
     }
     return openBlock(window.key, location, (await window.bytes).subarray(offset, offset + bytes));
   }

@@ -1,7 +1,8 @@
 /** Finds the details of a revision. A card is read when a client asks, so older commits have details too. */
+
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
-import { dropOldest } from '../../../base/recent-ids.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Details, parseDetails, printDetails } from '../../../clients/hub/format/details.ts';
 import { hashOf } from '../../../clients/hub/format/documents.ts';
@@ -15,7 +16,7 @@ const maxReadBytes = MiB / 2;
 const maxCached = 128;
 
 /** The printed details, by the keys and hashes of the files from which they come. */
-const cache = new Map<string, string>();
+const cache = new BoundedMap<string, string>(maxCached);
 
 /** Uses only the files that the sender may read, and never makes a mirror fetch one. */
 export async function readDetails(call: HubCall, revision: Revision): Promise<Details> {
@@ -34,7 +35,6 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   // Another request may have parsed the same texts meanwhile.
   const name = nameOf(files.map((each, at) => (texts[at] === undefined ? undefined : each)));
   const details = getOrCreate(cache, name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
-  dropOldest(cache, maxCached);
   return parseDetails(details);
 }
 

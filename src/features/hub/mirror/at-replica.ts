@@ -10,10 +10,10 @@ import type { SideCall } from '../../../api/s3/hub-api.ts';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { HeaderFields } from '../../../api/s3/request.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import { deadline } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { dropOldest } from '../../../base/recent-ids.ts';
 import { isCommitId } from '../../../clients/hub/format/layout.ts';
 import { isHubError } from '../errors.ts';
 import { bodyOf } from '../hub-bucket.ts';
@@ -36,7 +36,7 @@ const senderHeaders = ['host', 'authorization', 'referer', 'user-agent'];
 
 export class AtReplica {
   readonly #settings: MirrorSettings;
-  readonly #checks = new Map<string, Check>();
+  readonly #checks = new BoundedMap<string, Check>(maxChecks);
 
   constructor(settings: MirrorSettings) {
     this.#settings = settings;
@@ -61,8 +61,7 @@ export class AtReplica {
     if (check === undefined || atMs - check.atMs >= this.#settings.refreshMs) {
       check = { atMs, commit: askForCommit(call, wanted) };
       check.commit.catch(() => undefined); // requests for a commit id do not wait for the answer
-      this.#checks.delete(key);
-      dropOldest(this.#checks.set(key, check), maxChecks);
+      this.#checks.set(key, check);
     }
     // A commit never changes. The question only makes the home check whether the repository has become gated.
     if (isCommitId(revision)) return false;

@@ -1,7 +1,8 @@
 /** Keeps the names of local owners from the upstream. Every request of the mirror passes this check. */
+
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { dropOldest } from '../../../base/recent-ids.ts';
 import { stateOf } from '../../../clients/hub/format/owners.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { noteLocalOwner, readOwners, surveyOwner } from '../owners.ts';
@@ -12,7 +13,7 @@ const maxKept = 1000;
 
 export class LocalOwners {
   readonly #clock: Clock;
-  readonly #mirroredAtMs = new Map<string, number>();
+  readonly #mirroredAtMs = new BoundedMap<string, number>(maxKept);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -32,7 +33,7 @@ export class LocalOwners {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - (this.#mirroredAtMs.get(owner) ?? Number.NEGATIVE_INFINITY) < keptMs) return false;
     const found = await surveyOwner(bucket, owner);
-    if (found === 'mirrored') dropOldest(this.#mirroredAtMs.set(owner, nowMs), maxKept);
+    if (found === 'mirrored') this.#mirroredAtMs.set(owner, nowMs);
     if (found === 'own') await noteLocalOwner(bucket, owner);
     return found === 'own';
   }

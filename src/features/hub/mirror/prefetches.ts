@@ -5,8 +5,8 @@
  * files in its cache asks for none.
  */
 import { mapBounded } from '../../../base/async/promises.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { dropOldest } from '../../../base/recent-ids.ts';
 import { MiB } from '../../../base/units.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
 import type { HubFile } from '../../../clients/hub/format/documents.ts';
@@ -30,7 +30,7 @@ export class Prefetches {
   readonly #fetches: Fetches;
   readonly #slots = new FairSlots('background fetches of revisions', 4);
   /** When each revision may be fetched again, by its prefix. */
-  readonly #pausedUntilMs = new Map<string, number>();
+  readonly #pausedUntilMs = new BoundedMap<string, number>(maxRemembered);
 
   constructor(context: MirrorContext, fetches: Fetches) {
     this.#context = context;
@@ -42,10 +42,10 @@ export class Prefetches {
     const { clock, run } = this.#context;
     const prefix = revisionPrefix(revision.place, revision.commit);
     if (clock.monotonicMs() < (this.#pausedUntilMs.get(prefix) ?? 0)) return;
-    dropOldest(this.#pausedUntilMs.set(prefix, Number.POSITIVE_INFINITY), maxRemembered);
+    this.#pausedUntilMs.set(prefix, Number.POSITIVE_INFINITY);
     const work = (bucket: HubBucket) =>
       this.#slots.use(cause, () => this.#fetchSmallFiles(bucket, revision, cause), bucket.options).catch(throwIfBug);
-    const end = () => dropOldest(this.#pausedUntilMs.set(prefix, clock.monotonicMs() + repeatMs), maxRemembered);
+    const end = () => void this.#pausedUntilMs.set(prefix, clock.monotonicMs() + repeatMs);
     run(cause, prefix, work).then(end, end);
   }
 

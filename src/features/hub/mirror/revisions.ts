@@ -3,8 +3,8 @@
  * answer. A client whose revision is stored hardly waits for the upstream, and never sees its failures.
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
-import { dropOldest } from '../../../base/recent-ids.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
 import { ownerOf } from '../../../clients/hub/format/owners.ts';
@@ -36,9 +36,9 @@ export class Revisions {
   readonly #onMoved: OnMoved;
   readonly #context: MirrorContext;
   readonly #slots = new FairSlots('questions to the upstream hub', 16);
-  readonly #descriptions = new Map<string, Question<RevisionInfo>>();
-  readonly #publishers = new Map<string, Question<boolean>>();
-  readonly #updates = new Map<string, Question<void>>();
+  readonly #descriptions = new BoundedMap<string, Question<RevisionInfo>>(maxQuestions);
+  readonly #publishers = new BoundedMap<string, Question<boolean>>(maxQuestions);
+  readonly #updates = new BoundedMap<string, Question<void>>(maxQuestions);
 
   constructor(context: MirrorContext, onMoved: OnMoved) {
     this.#onMoved = onMoved;
@@ -93,7 +93,7 @@ export class Revisions {
 
   /** Returns the running or recent question with this key, or starts a new one. */
   #ask<T>(
-    questions: Map<string, Question<T>>,
+    questions: BoundedMap<string, Question<T>>,
     { key, cause, keptMs: kept }: Asking,
     work: (bucket: HubBucket) => Promise<T>,
   ) {
@@ -111,8 +111,7 @@ export class Revisions {
       () => end('success'),
       (error: unknown) => end(refusalOf(error) === undefined ? 'failure' : 'refusal'),
     );
-    questions.delete(key);
-    dropOldest(questions.set(key, question), maxQuestions);
+    questions.set(key, question);
     return question;
   }
 

@@ -8,6 +8,7 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { BodyMemory } from '../../../base/async/memory-budget.ts';
 import { InFlight } from '../../../base/async/promises.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Counter, Metrics } from '../../../base/observe/metrics/metrics.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
@@ -43,7 +44,7 @@ export class ReadAhead {
   readonly #options: ReadAheadOptions;
   readonly #streams: Streams;
   readonly #pieces: Pieces;
-  readonly #contents = new Map<string, Content & { readonly bytes: number }>();
+  readonly #contents: BoundedMap<string, Content & { readonly bytes: number }>;
   readonly #stopped = new AbortController();
   readonly #inFlight = new InFlight();
   readonly #fetchedBytes: Counter;
@@ -63,6 +64,7 @@ export class ReadAhead {
       maxStreams: 128,
       maxAheadBytes: heldBytes,
     };
+    this.#contents = new BoundedMap(this.#limits.maxStreams);
     this.#streams = new Streams(this.#limits);
     const { fetched, used, wasted, dropped } = countersOf(options.metrics);
     this.#fetchedBytes = fetched;
@@ -86,7 +88,7 @@ export class ReadAhead {
     if (this.#stopped.signal.aborted || (range.from === 0 && range.to === of)) return;
     if (isImmediate && this.#streams.count === 0) return;
     const object = identityOf(content);
-    if (!isImmediate) this.#remember(object, content);
+    if (!isImmediate) this.#contents.set(object, content);
     this.#perform(this.#streams.read({ object, ...range, of, isImmediate, isSafetensors: isSafetensorsKey(key) }));
   }
 
@@ -121,13 +123,6 @@ export class ReadAhead {
     this.#queue = [];
     await this.settled();
     this.#pieces.clear();
-  }
-
-  #remember(object: string, content: Content & { readonly bytes: number }): void {
-    this.#contents.delete(object);
-    this.#contents.set(object, content);
-    const [oldest] = this.#contents.keys();
-    if (this.#contents.size > this.#limits.maxStreams && oldest !== undefined) this.#contents.delete(oldest);
   }
 
   #perform(effects: readonly AheadEffect[]): void {

@@ -2,6 +2,8 @@
  * What one process has observed about the speed of volumes and nodes. Reads use it to choose a copy, and
  * outliers.ts to find what stays slow. Callers pass in times of the monotonic clock.
  */
+
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -76,10 +78,8 @@ export class NodeSpeed extends Speed {
 
   /** Adds a call, and returns the duration that counts for the node. */
   fastestWith(volume: VolumeId, callClass: number, ms: number): number {
-    const latest = getOrCreate(this.#latest, callClass, () => new Map());
-    latest.delete(volume);
+    const latest = getOrCreate(this.#latest, callClass, () => new BoundedMap(witnesses));
     latest.set(volume, ms);
-    if (latest.size > witnesses) latest.delete(latest.keys().next().value as VolumeId);
     return Math.min(...latest.values());
   }
 }
