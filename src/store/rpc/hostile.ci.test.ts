@@ -7,12 +7,12 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
+import { maxNewcomers } from '../../base/newcomers.ts';
 import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { maxCallsPerQueue } from './call-budget.ts';
 import { encodeCallFields, encodeFrame, errorFrame, type Frame, frameKinds } from './frames.ts';
 import { type Hello, tlsClient, tlsServer, type Welcome } from './handshake.ts';
-import { maxNewcomers } from './newcomers.ts';
 import { encodeJson, jsonOperation, type RpcHandlers } from './rpc.ts';
 
 const unreachable = (text = '') => ({ code: 'node.unreachable', message: expect.stringContaining(text) });

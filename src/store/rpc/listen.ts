@@ -12,13 +12,14 @@ import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { type Newcomer, Newcomers } from '../../base/newcomers.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { CallBudget } from './call-budget.ts';
 import type { RpcAddress } from './client-session.ts';
-import { defaultSilenceMs, FramedSocket, type SocketTiming } from './framed-socket.ts';
+import { defaultSilenceMs, FramedSocket, handshakeTimeoutMs, type SocketTiming } from './framed-socket.ts';
 import { errorFrame, frameKinds, jsonSink, violation } from './frames.ts';
 import {
   commonVersion,
@@ -32,7 +33,6 @@ import {
   type VersionRange,
   type Welcome,
 } from './handshake.ts';
-import { type Newcomer, Newcomers } from './newcomers.ts';
 import { encodeJson, type RpcHandlers } from './rpc.ts';
 import { ServerSession } from './server-session.ts';
 
@@ -118,7 +118,7 @@ class SocketListener implements RpcListener {
     this.#log = options.log ?? silentLog;
     this.#budget = new CallBudget(budgetBytes, clock);
     this.#memory = options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 });
-    this.#newcomers = new Newcomers(this.#timing);
+    this.#newcomers = new Newcomers(this.#timing.clock, handshakeTimeoutMs(this.#timing));
     server.on('connection', (socket) => this.#accept(socket));
     server.once('listening', () => server.on('error', (error) => this.#log.warn('cannot accept a node', { error })));
   }

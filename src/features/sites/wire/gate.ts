@@ -1,15 +1,11 @@
-/**
- * Turns accepted sockets into authenticated ones. Anyone can connect, so the number of handshakes and their duration
- * are limited. When there are too many, the oldest handshake of the busiest address is closed; otherwise idle
- * connections could lock out the peers.
- */
+/** Turns accepted sockets into authenticated ones. `Newcomers` limits the number and the duration of handshakes. */
 import type { Socket } from 'node:net';
 import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import { type Newcomer, Newcomers } from '../../../base/newcomers.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { newSecureContext } from './protocol.ts';
 
-export const maxHandshakes = 512;
 /** The keys are read again at most this often. */
 const refreshPauseMs = 50;
 
@@ -28,8 +24,7 @@ type GateOptions = {
 export class Gate {
   readonly #options: GateOptions;
   readonly #secureContext = newSecureContext();
-  /** The sockets whose handshake has not ended, oldest first. */
-  readonly #strangers = new Set<Socket>();
+  readonly #newcomers: Newcomers;
   /** Resolves when the next refresh may start. */
   #pause: Promise<unknown> = Promise.resolve();
   /** The refresh that has not started yet. All connections that arrive before it starts wait for it. */
@@ -37,31 +32,26 @@ export class Gate {
 
   constructor(options: GateOptions) {
     this.#options = options;
+    this.#newcomers = new Newcomers(options.clock, options.handshakeMs);
   }
 
   /** The socket must be paused. Never rejects. */
   async admit(socket: Socket): Promise<void> {
     const { clock, handshakeMs } = this.#options;
-    if (this.#strangers.size >= maxHandshakes) this.#closeOne();
-    this.#strangers.add(socket);
-    const cancel = clock.timer(handshakeMs, () => socket.destroy());
-    const leave = () => {
-      cancel();
-      this.#strangers.delete(socket);
-    };
+    const newcomer = this.#newcomers.add(socket);
     // Errors need no handling, because a `close` event follows each one.
-    socket.on('error', () => undefined).once('close', leave);
+    socket.on('error', () => undefined);
     // The keys that are already known must keep working while the catalog does not answer.
     await settlesWithin(this.#refresh(), handshakeMs / 10, { clock });
-    if (!socket.destroyed) this.#startTls(socket, leave);
+    if (!socket.destroyed) this.#startTls(socket, newcomer);
   }
 
   close(): void {
-    for (const socket of this.#strangers) socket.destroy();
+    this.#newcomers.closeAll();
   }
 
   /** The listener has no certificate, so the handshake succeeds only with a known key. */
-  #startTls(socket: Socket, leave: () => void): void {
+  #startTls(socket: Socket, newcomer: Newcomer): void {
     let proof: Proof | undefined;
     const pskCallback = (_: unknown, identity: string) => {
       const key = this.#options.findKey(identity);
@@ -73,7 +63,7 @@ export class Gate {
     secure.on('error', () => secure.destroy());
     secure.once('secure', () => {
       if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
-      leave();
+      newcomer.admit();
       this.#options.onSecure(secure, proof);
     });
   }
@@ -87,13 +77,5 @@ export class Gate {
       return done;
     });
     return this.#nextRefresh;
-  }
-
-  /** Closes the oldest connection of the address that has the most. */
-  #closeOne(): void {
-    const groups = Map.groupBy(this.#strangers, ({ remoteAddress }) => remoteAddress).values();
-    const [oldest] = groups.reduce((most, group) => (group.length > most.length ? group : most));
-    oldest?.destroy();
-    this.#strangers.delete(oldest as Socket);
   }
 }

@@ -1,19 +1,22 @@
 /**
- * The connections that have not joined a session yet. Anyone can open them, so their number and their time are limited.
- * When there are too many, an old one is closed rather than the new one refused; otherwise idle connections could lock
- * out the nodes.
+ * The connections of a listener whose handshake has not ended. Anyone can open them, so their number and their time are
+ * limited. When there are too many, an old one is closed rather than the new one refused; otherwise idle connections
+ * could lock out the real nodes or sites.
  */
 import type { Socket } from 'node:net';
-import { CopysetError } from '../../base/errors.ts';
-import { type FramedSocket, handshakeTimeoutMs, type SocketTiming } from './framed-socket.ts';
+import type { Clock } from './clock.ts';
+import { CopysetError } from './errors.ts';
 
 export const maxNewcomers = 512;
+
+/** The object of a protocol that wraps a socket, and through which the socket must be closed from then on. */
+type Connection = { onClose: (reason: CopysetError) => void; close(reason: CopysetError): void };
 
 export type Newcomer = {
   /** Aborts when the connection is closed before it has been admitted. */
   readonly signal: AbortSignal;
   /** Reports that a connection has taken over the socket, and whether the peer has proved that it has the secret. */
-  becomes(connection: FramedSocket, hasSecret: boolean): void;
+  becomes(connection: Connection, hasSecret: boolean): void;
   /** Ends the limits for this connection. */
   admit(): void;
 };
@@ -21,18 +24,20 @@ export type Newcomer = {
 type Entry = { readonly address: string; hasSecret: boolean; readonly close: () => void };
 
 export class Newcomers {
-  readonly #timing: SocketTiming;
+  readonly #clock: Clock;
+  readonly #handshakeMs: number;
   /** In the order of their arrival. */
   readonly #entries = new Set<Entry>();
 
-  constructor(timing: SocketTiming) {
-    this.#timing = timing;
+  constructor(clock: Clock, handshakeMs: number) {
+    this.#clock = clock;
+    this.#handshakeMs = handshakeMs;
   }
 
   add(socket: Socket): Newcomer {
     if (this.#entries.size >= maxNewcomers) this.#leastPromising()?.close();
     const abort = new AbortController();
-    let connection: FramedSocket | undefined;
+    let connection: Connection | undefined;
     const admit = () => {
       this.#entries.delete(entry);
       stopTimer();
@@ -44,10 +49,10 @@ export class Newcomers {
       else connection.close(new CopysetError('closed', 'the handshake was not completed'));
     };
     const entry: Entry = { address: socket.remoteAddress ?? '', hasSecret: false, close };
-    const stopTimer = this.#timing.clock.timer(handshakeTimeoutMs(this.#timing), close);
+    const stopTimer = this.#clock.timer(this.#handshakeMs, close);
     this.#entries.add(entry);
     socket.once('close', close);
-    const becomes = (successor: FramedSocket, hasSecret: boolean) => {
+    const becomes = (successor: Connection, hasSecret: boolean) => {
       socket.off('close', close);
       connection = successor;
       connection.onClose = close;
