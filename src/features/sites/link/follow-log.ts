@@ -46,7 +46,8 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
     await receive(run, (call) => pagesOfLog(run, outcome, call));
   } catch (error) {
     // The source no longer has the blocks of a version in its log. Skipping that version would apply the later deletes
-    // without it, and could leave no complete checkpoint. A scan is safe, because it removes last.
+    // without it, and could leave no complete checkpoint. A scan is safe, because it removes versions only after it has
+    // added the new ones.
     if (await isOutdatedVersion(run, error)) return 'needs-scan';
     throw error;
   }

@@ -59,7 +59,7 @@ export class LinkRun {
   /** Whether the run was begun with `beside`. */
   #isBeside = false;
   /** Commits run one at a time, because each expects the record that the previous commit wrote. */
-  readonly #turn = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
+  readonly #commitLock = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
 
   private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
     this.parts = parts;
@@ -110,7 +110,7 @@ export class LinkRun {
    * changed.
    */
   commit(change: LinkCommit): Promise<number | undefined> {
-    return this.#turn.use(1, () => this.#commit(change), this.call);
+    return this.#commitLock.use(1, () => this.#commit(change), this.call);
   }
 
   async #commit({ link, bucket, ...change }: LinkCommit): Promise<number | undefined> {

@@ -111,7 +111,7 @@ function changeReportOf(
 ): Promise<LinkReport> {
   const next = (stored: LinkReport | undefined) => {
     // A site that was rebuilt has a new number, and the report of its predecessor does not apply to it. A report with
-    // the number 0 does, because a new home has made it before the first contact.
+    // the number 0 applies to any site of that name, because a new home has made the report before the first contact.
     const before = stored?.siteNumber === peer.number || stored?.siteNumber === 0 ? stored : undefined;
     return { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
   };

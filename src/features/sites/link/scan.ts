@@ -56,7 +56,7 @@ export async function beginScan(run: LinkRun): Promise<void> {
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
   const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? endOfNext ?? applied, floor });
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
-  // last chance to notice one.
+  // last chance to notice a restore.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({

@@ -212,8 +212,8 @@ export class ArbiterWatch {
     const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
     const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
     const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
-    // The sequence number must not fall under the same roles, or a restored standby could erase the evidence against
-    // it.
+    // The sequence number must not fall under the same roles, or a restored standby could erase the evidence of
+    // its restore.
     const earlier = claim !== undefined && compareRoles(claim, sites) === 0 ? claim.sequence : 0;
     await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
   }

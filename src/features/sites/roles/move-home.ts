@@ -46,7 +46,7 @@ export async function moveHere(
   await adoptNewerRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
 }
 
-/** Creates the old home's side. */
+/** Creates the method with which the old home answers the request for a planned move. */
 export function serveMoves(parts: SiteParts): PeerMethod {
   return answering(requestHome, async (request, peer, options) => {
     const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;

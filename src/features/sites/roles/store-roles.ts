@@ -104,7 +104,8 @@ export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard
     const link = await readRecord(kv, linkCodec, key, options);
     const transition = adoptRoles(sites, heard, link?.record);
     // Under a new home, the link's position decides whether this site may continue, so the commit must expect the link.
-    // It does not otherwise, because a busy link changes all the time and would make the commit fail.
+    // Under the same home, the commit ignores the link, because a busy link changes all the time and would make the
+    // commit fail.
     const restsOnLink = heard.writers === undefined && !haveSameHome(heard, sites);
     return transition && { ...transition, also: { expect: restsOnLink ? [asRead(key, link)] : [] } };
   };
