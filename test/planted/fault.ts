@@ -24,7 +24,9 @@ type Listed = Partial<Edit & Pick<PlantedFault, 'edits' | 'suite' | 'seed' | 'ex
   readonly name: string;
 };
 
-export async function readFaults(list: 'simulation' | 'journal' | 'nodes' | 'failover'): Promise<PlantedFault[]> {
+export const faultLists = ['simulation', 'journal', 'nodes', 'failover'] as const;
+
+export async function readFaults(list: (typeof faultLists)[number]): Promise<PlantedFault[]> {
   const listed: Listed[] = JSON.parse(await readFile(new URL(`${list}.json`, import.meta.url), 'utf8'));
   const withered = listed.find(({ seed, expectFoundBy }) => seed === undefined && expectFoundBy === undefined);
   if (withered !== undefined) throw new Error(`nothing is to find the fault "${withered.name}" of ${list}.json`);

@@ -33,9 +33,14 @@ export async function copyProgram(directory: string, names: readonly string[]): 
   await symlink(join(projectRoot, 'node_modules'), join(directory, 'node_modules'));
 }
 
-/** Rejects if the file does not contain the original exactly once: then the fault is outdated and proves nothing. */
-export async function plantIn(directory: string, { file, original, planted }: Plant): Promise<void> {
-  const [before, after, ...others] = (await readFile(join(directory, file), 'utf8')).split(original);
+export async function plantIn(directory: string, plant: Plant): Promise<void> {
+  const path = join(directory, plant.file);
+  await writeFile(path, plantedText(await readFile(path, 'utf8'), plant));
+}
+
+/** Throws if the text does not contain the original exactly once: then the fault is outdated and proves nothing. */
+export function plantedText(text: string, { file, original, planted }: Plant): string {
+  const [before, after, ...others] = text.split(original);
   if (after === undefined || others.length > 0) throw new Error(`${file} holds not exactly one "${original}"`);
-  await writeFile(join(directory, file), `${before}${planted}${after}`);
+  return `${before}${planted}${after}`;
 }
