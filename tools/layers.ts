@@ -164,7 +164,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
   'store/object': {
-    imports: ['clients/hub/format', 'store/kv', 'store/layout', 'store/catalog', 'store/replica', 'store/cache'],
+    imports: ['clients/hub/format', 'store/kv', 'store/catalog', 'store/replica', 'store/cache'],
     purpose: [
       'The object API: buckets, objects, versions and multipart uploads.',
       'It cuts objects into blocks and collects the blocks that are no longer used.',
@@ -238,7 +238,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'api/admin': {
     imports: [
-      'clients/s3/sigv4',
       'clients/hub/format',
       'clients/admin',
       'store/kv',
@@ -253,10 +252,6 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/maintenance',
       'store/cluster',
       'api/s3',
-      'features/sites',
-      'features/backup',
-      'features/events',
-      'features/targets',
     ],
     purpose: [
       'Implements the admin API, and serves it over HTTP.',
@@ -272,18 +267,30 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'features/hub': {
     imports: [
-      'clients/s3/sigv4',
       'clients/hub/format',
       'clients/hub',
       'clients/admin',
+      'store/catalog',
       'store/access',
       'store/object',
+      'store/storage',
       'api/s3',
+      'api/admin',
     ],
     purpose: ['The Hugging Face Hub API on top of the object API.', 'The port of the S3 API serves it below `/_hf/`.'],
   },
   'features/sites': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/replica', 'store/access', 'store/object'],
+    imports: [
+      'clients/admin',
+      'store/kv',
+      'store/catalog',
+      'store/replica',
+      'store/access',
+      'store/object',
+      'store/storage',
+      'store/cluster',
+      'api/admin',
+    ],
     purpose: [
       'Connects sites to a group, and replicates buckets between them.',
       'It knows how far each replica has come.',
@@ -298,6 +305,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/volume',
       'store/replica',
       'store/object',
+      'api/admin',
       'features/sites',
     ],
     purpose: [
@@ -316,6 +324,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/replica',
       'store/access',
       'store/object',
+      'store/maintenance',
+      'api/admin',
     ],
     purpose: [
       'Writes encrypted, incremental snapshots of a store to a directory, an S3 service or HDFS.',
@@ -323,7 +333,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/events': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog'],
+    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/storage', 'api/admin'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
   'features/targets': {
@@ -335,7 +345,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/kv',
       'store/catalog',
       'store/object',
-      'features/sites',
+      'api/admin',
     ],
     purpose: [
       'Copies buckets continuously to S3 services, HDFS and directories, as plain objects.',
@@ -377,7 +387,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   planner: {
-    imports: ['clients/admin', 'clients/terminal', 'store/layout'],
+    imports: ['clients/admin', 'clients/terminal'],
     purpose: ['The capacity planner, a workspace beside `src/`.', 'The command line loads it for `copyset plan`.'],
   },
   console: {
@@ -388,14 +398,23 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'cli/doctor': {
-    imports: ['clients/hub', 'clients/admin', 'store/disk', 'store/kv', 'store/storage', 'api/s3', 'server'],
+    imports: [
+      'clients/hub',
+      'clients/admin',
+      'store/disk',
+      'store/kv',
+      'store/storage',
+      'api/s3',
+      'features/hub',
+      'server',
+    ],
     purpose: [
       'The program behind `copyset doctor`.',
       'It checks a machine and its configuration, and says how to fix what is wrong.',
     ],
   },
   'cli/scheduling': {
-    imports: ['clients/admin'],
+    imports: ['clients/admin', 'api/admin'],
     purpose: [
       'Brings jobs to their data, as a client of the admin API.',
       'It assigns files to workers, and has the scheduler extender for Kubernetes.',

@@ -3,20 +3,25 @@
 import type { Writable } from 'node:stream';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
-import type { WebhookSpec } from '../base/config/event-options.ts';
 import type { InitialVolumes } from '../base/config/initial-volumes.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';
+import type { CatalogCopySettings } from '../features/backup/catalog-copy/start.ts';
 import type { BackupSettings } from '../features/backup/service/parts.ts';
+import type { EventSettings } from '../features/events/start.ts';
+import type { HubSettings } from '../features/hub/settings.ts';
+import type { SiteSettings } from '../features/sites/start.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { NodeSettings } from '../store/cluster/open-node.ts';
 import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
-export type ServerOptions = OwnOptions & NodeSettings & BackupSettings & KeySettings & BackendSettings;
+export type ServerOptions = OwnOptions & NodeSettings & KeySettings & BackendSettings & FeatureSettings;
+
+type FeatureSettings = SiteSettings & BackupSettings & CatalogCopySettings & EventSettings & HubSettings;
 
 type OwnOptions = {
   /** Absolute path of the data directory. */
@@ -26,19 +31,6 @@ type OwnOptions = {
    * the catalog is in SQLite with journals.
    */
   readonly catalog: string | undefined;
-  /** The address that other sites call. By default, a free port on the host of `listen`, which survives restarts. */
-  readonly siteListen?: ListenAddress | undefined;
-  /** The address at which other sites reach this node, if it differs from `siteListen`. */
-  readonly siteAddress?: ListenAddress | undefined;
-  /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
-  readonly arbiter?: string | undefined;
-  /** These four are explained at `ReplicationLimits` in features/sites/replication.ts. */
-  readonly maxLogChanges?: number | undefined;
-  readonly keepTombstonesMs?: number | undefined;
-  readonly undoWindowMs?: number | undefined;
-  readonly massDeletePercent?: number | undefined;
-  /** How often each replica is compared with its home. With 0, that happens only on request. */
-  readonly siteVerifyPeriodMs?: number | undefined;
   /** URLs of cache tiers on other servers, in the order in which they are asked. */
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */
@@ -95,8 +87,6 @@ type OwnOptions = {
   readonly collectPeriodMs: number;
   /** How long deleted data stays readable for downloads that have begun. */
   readonly keepDeletedMs?: number | undefined;
-  /** How often the catalog is copied to volumes in storage engines. By default every minute, and never with 0. */
-  readonly catalogCopyPeriodMs?: number | undefined;
   /** A volume that is offline for this long is replaced. */
   readonly lostAfterMs: number;
   /** How long a disk or node must stay slow to be reported, and the least time between two incidents of disk errors. */
@@ -105,19 +95,6 @@ type OwnOptions = {
   readonly autoDrain: 'on' | 'off';
   /** The most bytes per second that repair writes to one volume. */
   readonly repairRate?: number | undefined;
-  /** Where buckets may send events, the directory with the secrets, and how many events may wait for each. */
-  readonly webhooks?: readonly WebhookSpec[] | undefined;
-  readonly webhookSecrets?: string | undefined;
-  readonly maxWaitingEvents?: number | undefined;
-  /** Whether the Hub API is served, and for which buckets. By default it is on for all. */
-  readonly hubApi?: 'on' | 'off' | undefined;
-  readonly hubApiBuckets?: readonly string[] | undefined;
-  /** The hub that `hubBucket` mirrors. config/hub-options.ts explains these options. */
-  readonly hubUpstream?: string | undefined;
-  readonly hubTokenFile?: string | undefined;
-  readonly hubBucket?: string | undefined;
-  readonly hubRepositories?: readonly string[] | undefined;
-  readonly hubRefreshMs?: number | undefined;
   /** How long running requests may continue after shutdown begins. */
   readonly drainTimeoutMs: number;
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error';

@@ -9,6 +9,7 @@ import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/
 import { systemClock } from '../base/clock.ts';
 import type { StoreStatus } from '../clients/admin/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
+import { hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
 import type { AccessKey, Account } from '../store/access/credentials.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
@@ -16,7 +17,6 @@ import { type Kv, withCommit } from '../store/kv/kv.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
 import type { Storage } from '../store/storage/storage.ts';
-import { hubBucketsOf } from './hub-buckets.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, startOnStore } from './start-on-store.ts';

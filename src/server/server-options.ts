@@ -1,11 +1,10 @@
 /** Turns the values of a server's options into `ServerOptions`. */
 
-import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
-import { readValue, secretKey } from '../base/config/value.ts';
 import { absoluteLocation } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
+import { readSecret } from '../store/storage/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import type { ServerOptions } from './running-server.ts';
 import { signOnOf } from './sign-on-options.ts';
@@ -72,14 +71,4 @@ export async function rootKeyOf(
   if (accessKeyId !== undefined && secretAccessKey !== undefined) return { accessKeyId, secretAccessKey };
   const missing = accessKeyId === undefined ? 'root-access-key-id' : 'root-secret-key-file';
   throw new CopysetError('request.invalid', `the root key is incomplete; also set ${missing}, or neither`);
-}
-
-/** Reads a secret key from a file, without the trailing newline that editors and secret stores add. */
-export async function readSecret(path: string): Promise<string> {
-  try {
-    return readValue(secretKey, (await readFile(path, 'utf8')).trimEnd(), path);
-  } catch (cause) {
-    if (cause instanceof CopysetError) throw cause;
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${(cause as Error).message}`, { cause });
-  }
 }

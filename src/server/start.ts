@@ -1,5 +1,6 @@
 import { hostname } from 'node:os';
 import { createAdminService } from '../api/admin/admin-service.ts';
+import { type Host, joinServices } from '../api/admin/feature.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
@@ -11,17 +12,17 @@ import { blake3Engine } from '../base/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
+import type { AdminService } from '../clients/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
 import { backendOf } from '../clients/balancer/backend.ts';
-import { connectCatalogCopies } from '../features/backup/catalog-copy/start.ts';
-import { connectBackups } from '../features/backup/start.ts';
-import { connectWebhooks } from '../features/events/start.ts';
-import { connectMirror } from '../features/hub/start.ts';
+import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
+import { startBackups } from '../features/backup/start.ts';
+import { startEvents } from '../features/events/start.ts';
+import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
-import { connectArbiter, connectSites, ServerAccount } from '../features/sites/start.ts';
-import { connectTargets } from '../features/targets/start.ts';
-import type { AccessKey } from '../store/access/credentials.ts';
+import { startSitesFeature } from '../features/sites/start.ts';
+import { startTargets } from '../features/targets/start.ts';
 import type { CacheTier } from '../store/cache/cache-tier.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
 import type { StoreEntry } from '../store/catalog/records/store-entry.ts';
@@ -43,16 +44,15 @@ import { cutReporter } from '../store/storage/cut-reports.ts';
 import { identifyHolder } from '../store/storage/directory/holder.ts';
 import { makeDirectory } from '../store/storage/directory/make-directory.ts';
 import { pathsOf } from '../store/storage/directory/open-directory.ts';
-import { saveNextRootKey } from '../store/storage/directory/root-key.ts';
 import { beginRun, endRun } from '../store/storage/directory/run.ts';
 import { openLocalStore } from '../store/storage/local-store.ts';
 import { Notices } from '../store/storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../store/storage/storage.ts';
 import { VolumeClaims } from '../store/storage/volumes/volume-claims.ts';
+import { openAccount, rootKeySaver } from './account.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
-import { hubBucketsOf } from './hub-buckets.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -125,16 +125,16 @@ async function startInto(
   const opened = await openStore(stack, options, call);
   const { shares, store, monitoring, cluster, catalog } = opened;
   const started = await startStorage(stack, opened, { ...options, ...call });
-  const account = new ServerAccount(opened, options, monitoring.log);
-  const arbiter = connectArbiter(stack, options, monitoring.log);
-  const parts = { ...opened, ...started, account, arbiter, options, log: monitoring.log };
-  const sites = await connectSites(parts, call);
-  stack.defer(() => sites.stop());
+  const host = hostOf(stack, opened, started, options);
+  const { account } = host;
+  const parts = { ...opened, ...started, account, options };
+  const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
+  const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
-  stack.adopt(startHubCleanup(storeOf({ ...started, sites, cluster }), parts), (job) => job.stop());
-  const backups = await connectBackups(stack, parts, call);
-  const notifier = await connectWebhooks(stack, parts);
-  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites, cluster }));
+  startHubCleanup(host, storeOf({ ...started, sites, cluster }));
+  const backups = await startBackups(host, call);
+  const events = await startEvents(host);
+  const { mirror, ...hub } = await startHub(host, storeOf({ ...started, sites, cluster }));
   const console = consoleAddressOf(options);
   const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
@@ -142,28 +142,43 @@ async function startInto(
   const { endpoint, backend } = await announce(opened, s3.address, options);
   warnAboutConfiguration(opened, started.storage, options);
   const writeQuorum = defaultQuorum(store.copies);
-  const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress: console, adminUrl: () => admin };
-  const service = createAdminService({
-    console: consoleService(host),
+  const consoleHost: ConsoleHost = { ...parts, sites, endpoint, consoleAddress: console, adminUrl: () => admin };
+  // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
+  const features = [
+    replication,
+    backups,
+    events,
+    hub,
+    startCatalogCopies(host, opened.history),
+    startTargets(host, sites.attachments),
+  ] as const;
+  const storeService = createAdminService({
     ...storageParts(opened, started),
-    ...{ signOn: options.signOn, history: opened.history, date: started.date, directory: opened.directory },
-    catalogCopies: connectCatalogCopies(stack, parts),
+    console: consoleService(consoleHost),
+    signOn: options.signOn,
+    history: opened.history,
+    date: started.date,
+    directory: opened.directory,
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,
     identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
-    ...{ endpoint: () => endpoint, front: () => s3.status(), hubBuckets: hubBucketsOf(options) },
+    endpoint: () => endpoint,
+    front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    ...{ sites, arbiter, backups, notifier, mirror, targets: connectTargets(stack, parts, sites) },
+    group: sites.group,
+    mirroredBucket: mirror?.settings.bucket,
+    features,
   });
-  const admin = await serveAdmin(stack, service, host);
+  const service: AdminService = { ...storeService, ...joinServices(features) };
+  const admin = await serveAdmin(stack, service, consoleHost);
   monitoring.show(service);
   reportReadiness({ ...parts, sites, s3, writeQuorum });
   return {
     endpoint,
     node: cluster?.name,
     admin,
-    console: consoleUrlOf(host),
+    console: consoleUrlOf(consoleHost),
     metrics: monitoring.url,
     get accessKeyId() {
       return account.current.key.accessKeyId;
@@ -179,6 +194,18 @@ async function startInto(
       await stack.disposeAsync();
     },
   };
+}
+
+function hostOf(
+  stack: AsyncDisposableStack,
+  opened: Opened,
+  { storage, duties }: Started,
+  options: ServerOptions,
+): Host<ServerOptions> {
+  const { store, dataKey, jobs, cluster } = opened;
+  const { log, metrics } = opened.monitoring;
+  const account = openAccount(opened, options, log);
+  return { options, stack, storage, store, dataKey, account, jobs, duties, cluster, log, metrics };
 }
 
 function reachableVolumes({ registry }: Storage, cluster: Cluster | undefined): RunningServer['volumes'] {
@@ -207,12 +234,6 @@ function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, ti
     wakeRepair: () => background.wakeRepair(),
     scrubJournals: (job: JobControl) => background.scrubJournals(job),
   };
-}
-
-/** Returns undefined if the root key is in the configuration, where only the operator can replace it. */
-function rootKeySaver({ rootKey, rootKeyDirectory, directory }: ServerOptions) {
-  const path = rootKey === undefined ? directory : rootKeyDirectory;
-  return path === undefined ? undefined : (next: AccessKey | undefined) => saveNextRootKey(openOsDisk(path), next);
 }
 
 function identityOf(store: StoreEntry, writeQuorum: number) {

@@ -18,12 +18,12 @@ import { newAccessKey } from '../../store/storage/directory/root-key.ts';
 import { replaceRootKey } from './replace-root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'sites'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group'>;
 
 export function accessKeyService(parts: Parts): AccessKeyService {
-  const { storage, account, dataKey, sites } = parts;
+  const { storage, account, dataKey, group } = parts;
   const { random, stamps } = storage.context;
-  const kv = sites.group.keyCatalog;
+  const kv = group.keyCatalog;
   const replacing = new Semaphore('replacements of the root key', 1, 10);
   const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
     const { accessKeyId, name, createdAtMs, policy, parent } = record;
@@ -64,7 +64,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
 
 /** A site that is not the home of its group can only disable a key for itself, and undo that. */
 export async function setKey(
-  { storage, sites: { group } }: Pick<Parts, 'storage' | 'sites'>,
+  { storage, group }: Pick<Parts, 'storage' | 'group'>,
   { accessKeyId, policy, enabled }: Parameters<AccessKeyService['setKey']>[0],
   options: CallOptions,
 ): Promise<AccessKeyRecord> {

@@ -1,16 +1,12 @@
-/** Implements the admin API (src/clients/admin/contract.ts). */
+/** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, withIssues } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
-import { ConflictCounter, conflictService, withConflicts } from '../../features/sites/admin/conflicts.ts';
-import { groupHealth } from '../../features/sites/admin/group-health.ts';
-import { replicationService } from '../../features/sites/admin/replication-service.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -34,6 +30,7 @@ import { dateService, withClocks } from './clocks.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { encryptionService, keyReport } from './encryption.ts';
+import { joinReports } from './feature.ts';
 import { lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
 import { gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
@@ -57,19 +54,17 @@ import { followRepair } from './wait-for-repair.ts';
 /** A scrub that an operator requests runs without pauses, because the operator is waiting for the result. */
 const fullSpeed = { restWhenBusy: 0, restWhenIdle: 0, maxRestMs: 0 };
 
-export function createAdminService(parts: ServiceParts): AdminService {
+export function createAdminService(parts: ServiceParts) {
   const { storage, jobs } = parts;
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
-  const conflicts = new ConflictCounter(storage.context.kv, systemClock);
   parts.cluster?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
     status: (_, options = {}) =>
-      withOldCatalog(parts, () => storeStatus(parts, losses, options), options)
-        .then((status) => withClocks(status, parts))
-        .then((status) => withConflicts(status, conflicts, options))
-        .then((status) => parts.targets.addTo(status, options)),
+      withOldCatalog(parts, () => storeStatus(parts, losses, options), options).then((status) =>
+        withClocks(status, parts),
+      ),
     ...volumeService(parts),
     ...nodeService(parts),
     ...oldCatalogService(parts),
@@ -92,21 +87,15 @@ export function createAdminService(parts: ServiceParts): AdminService {
     objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
     ...bucketService(parts),
-    ...conflictService(parts),
     ...lifecycleService(storage.context),
     ...localityService(parts),
     ...sharingService(parts),
-    ...replicationService(parts),
     ...accessKeyService(parts),
     ...roleService(parts),
     ...parts.console,
-    ...parts.backups.service,
-    ...parts.targets.service,
-    ...parts.sites.group.service,
-    ...parts.sites.edges.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
-  };
+  } satisfies Partial<AdminService>;
 }
 
 async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
@@ -123,7 +112,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
   const site = await siteStatus(parts, { volumes, members, reports: byNode }, options);
-  const { backups, issues: backupIssues } = await parts.backups.report(options);
+  const features = await joinReports(parts.features, buckets, options);
   const storeIssues = storeProblems({
     storage,
     lost,
@@ -134,10 +123,9 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     readOnly: catalog.readOnlyIssue(),
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     nodes: site?.nodes,
-    backupUrl: backups?.url,
+    backupUrl: features.fields.backups?.url,
     topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
   });
-  const sites = await groupHealth(parts, buckets, options);
   const observed = { volumes, own: parts, reports: byNode };
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
   const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
@@ -150,26 +138,24 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1,
     ...judgeSafety({
       ...facts,
-      linkDegradation: sites.degradation,
+      featureDegradation: features.degradation,
       copies,
       sharesOneDisk: isOneDisk,
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
-    ...sites.fields,
+    ...features.fields,
     ...facts,
     ...early,
     ...services.fields,
-    backups,
     endpoint: parts.endpoint(),
     front: parts.front(),
-    hubBuckets: parts.hubBuckets,
     ...(await uploadsAndLocks(storage, buckets, options)),
     jobs: siteJobs(parts, reports),
   };
-  const ofServices = [...backupIssues, ...services.issues, ...(await rootKeyProblems(parts, options))];
+  const ofServices = [...services.issues, ...(await rootKeyProblems(parts, options))];
   const ofSite = siteIssues(parts, status, byNode);
-  const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...sites.issues, ...ofServices];
+  const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
 }
 

@@ -25,7 +25,7 @@ import type { ServiceParts } from './service-parts.ts';
  * takes a fraction of a second.
  */
 export function bucketService(
-  { storage, jobs, mirror }: { readonly storage: Storage; readonly jobs: Jobs } & Pick<ServiceParts, 'mirror'>,
+  { storage, jobs, mirroredBucket }: Pick<ServiceParts, 'storage' | 'jobs' | 'mirroredBucket'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const store = createObjectStore(storage.context);
@@ -67,7 +67,7 @@ export function bucketService(
     },
     listHubOwners: async ({ bucket }, options) => (await findBucket(kv, bucket, options)).record.hubOwners ?? noOwners,
     setHubOwners: async ({ bucket, ...declare }, options) => {
-      await refuseUselessOwners(storage, { ...declare, bucket, mirrored: mirror?.status().bucket }, options);
+      await refuseUselessOwners(storage, { ...declare, bucket, mirrored: mirroredBucket }, options);
       return (await store.changeBucket(bucket, { hubOwners: { declare } }, options)).hubOwners ?? noOwners;
     },
     removeBucket: async ({ bucket }, options) => {

@@ -11,13 +11,9 @@ import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { ClassLayout } from '../../store/layout/layout.ts';
 import { findLostObjects } from '../../store/maintenance/loss-search.ts';
-import {
-  classesInUse,
-  haveLastCopies,
-  planRemoval,
-  type RemovalPlan,
-  volumeFacts,
-} from '../../store/maintenance/removal-plan.ts';
+import { classesInUse, planRemoval, type RemovalPlan } from '../../store/maintenance/removal-plan.ts';
+import { haveLastCopies } from '../../store/replica/core/last-copies.ts';
+import { volumeFacts } from '../../store/replica/readability.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { locateMembers } from './catalog-machines.ts';

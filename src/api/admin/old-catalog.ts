@@ -4,7 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { addIssues, issue, withIssues } from '../../clients/admin/issues.ts';
+import { issue, withIssues } from '../../clients/admin/issues.ts';
 import type { OldCatalogService } from '../../clients/admin/old-catalog.ts';
 import { readNewestMark } from '../../store/catalog/history.ts';
 import { raiseTokens } from '../../store/catalog/lock-tokens.ts';
@@ -30,7 +30,7 @@ export function oldCatalogService(parts: ServiceParts): OldCatalogService {
   };
 }
 
-/** Returns the status that `readStatus` reads, with the copies of the catalog, and an old catalog as a problem. */
+/** Returns the status that `readStatus` reads, with an old catalog as a problem. */
 export async function withOldCatalog(
   parts: ServiceParts,
   readStatus: () => Promise<StoreStatus>,
@@ -40,7 +40,7 @@ export async function withOldCatalog(
   // The check comes first, because the search for lost objects depends on it. It fails if the catalog is read-only.
   await history.check(options).catch(throwIfBug);
   const { missing } = history;
-  const status = await withCatalogCopies(parts, await readStatus(), options);
+  const status = await readStatus();
   if (missing.length === 0) return status;
   const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
   const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
@@ -64,19 +64,4 @@ export async function withOldCatalog(
     safety: status.safety === 'safe' ? 'degraded' : status.safety,
     summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
   };
-}
-
-/** Adds the copies of the catalog in storage engines to the status. */
-async function withCatalogCopies(parts: ServiceParts, status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
-  const catalogCopies = await parts.catalogCopies.status(options);
-  const problems = catalogCopies
-    .filter(({ isOverdue }) => isOverdue)
-    .map(({ volume, failure }) =>
-      issue(
-        'catalog.copy_failed',
-        { volume },
-        `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`,
-      ),
-    );
-  return addIssues({ ...status, catalogCopies }, problems);
 }

@@ -1,15 +1,14 @@
-import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';
 import { allVersions, type Content, versionCodec } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
-import { copysetOf } from '../../store/layout/layout.ts';
 import { blocksIn } from '../../store/maintenance/missing-copies.ts';
-import { type RegisteredVolume, withVolumeTimeout } from '../../store/replica/volume-registry.ts';
+import { isOnlyOn } from '../../store/replica/readability.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 
 /** The maximum number of objects that a job reports. A longer list would not help the operator. */
@@ -65,39 +64,4 @@ async function needsVolume(
   for await (const address of blocksIn(storage, content, options))
     if (await isOnlyOn(storage, leaving, address, options)) return true;
   return false;
-}
-
-/** Whether `leaving` has the only copies of the block. A volume there that does not answer is assumed to have one. */
-async function isOnlyOn(
-  storage: Storage,
-  leaving: readonly RegisteredVolume[],
-  address: BlockAddress,
-  options: CallOptions,
-): Promise<boolean> {
-  const copyset = copysetOf(await storage.layouts.current(address.classId, options), address.name);
-  const holding = storage.registry.holding().map(({ entry }) => entry.id);
-  for (const id of new Set([...copyset, ...holding])) {
-    if (leaving.some(({ entry }) => entry.id === id)) continue;
-    if ((await lookUp(storage, storage.registry.get(id), address, options)) === 'present') return false;
-  }
-  for (const each of leaving) if ((await lookUp(storage, each, address, options)) !== 'absent') return true;
-  return false;
-}
-
-/** Asks a volume for a block. The result is `unknown` if the volume is closed, is offline or does not answer. */
-async function lookUp(
-  { repair: { clock } }: Storage,
-  registered: RegisteredVolume | undefined,
-  address: BlockAddress,
-  options: CallOptions,
-): Promise<'present' | 'absent' | 'unknown'> {
-  const volume = registered?.volume;
-  if (volume === undefined || registered?.isOffline === true) return 'unknown';
-  try {
-    const stat = await withVolumeTimeout(clock, options, (call) => volume.stat(address, call));
-    return stat === undefined ? 'absent' : 'present';
-  } catch {
-    throwIfAborted(options.signal);
-    return 'unknown';
-  }
 }

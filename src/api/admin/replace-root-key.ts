@@ -18,17 +18,17 @@ import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/storage/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'sites'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group'>;
 type Input = Parameters<AccessKeyService['replaceRootKey']>[0];
 
 const maxExamples = 5;
 
 /** Calls must not overlap, because the saved key must be the one that the catalog accepts. */
 export async function replaceRootKey(parts: Parts, input: Input, options: CallOptions): Promise<RootKeyReplacement> {
-  const { storage, account, dataKey, saveRootKey, sites } = parts;
+  const { storage, account, dataKey, saveRootKey } = parts;
   const { secretAccessKey, keepAdminKeys: keepsAdminKeys = false } = input;
   const { kv, random } = storage.context;
-  const group = await sites.group.status(options);
+  const group = await parts.group.status(options);
   checkSecret(secretAccessKey, { isInGroup: group !== undefined, isConfigured: saveRootKey === undefined });
   const running = account().key;
   const key = secretAccessKey === undefined ? newAccessKey(random) : { ...running, secretAccessKey };

@@ -19,7 +19,7 @@ import { newAccessKey } from '../../store/storage/directory/root-key.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'sites' | 'signOn'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn'>;
 
 /** By default, a session can last for a working day. */
 const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };
@@ -32,9 +32,9 @@ const publicKey = v.looseObject({ kty: v.string(), d: v.optional(v.never()), k: 
 const publicKeySet = v.pipe(v.string(), v.parseJson(), v.object({ keys: v.pipe(v.array(publicKey), v.nonEmpty()) }));
 
 export function roleService(parts: Parts): RoleService {
-  const { storage, account, dataKey, sites } = parts;
+  const { storage, account, dataKey, group } = parts;
   const { random, stamps } = storage.context;
-  const kv = sites.group.keyCatalog;
+  const kv = group.keyCatalog;
   const newSecret = (id: string) => {
     const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
     return box.encrypt(id, newAccessKey(random).secretAccessKey, random);

@@ -13,8 +13,8 @@ export type SafetyFacts = Pick<
   readonly copies: readonly number[];
   /** Whether all volumes are on one file system. */
   readonly sharesOneDisk: boolean;
-  /** The worst problem of the replication between sites, as the end of a sentence. */
-  readonly linkDegradation?: string | undefined;
+  /** The degradation that a feature reports, as the end of a sentence. */
+  readonly featureDegradation?: string | undefined;
 };
 
 export function judgeSafety(facts: SafetyFacts): { readonly summary: string; readonly safety: Safety } {
@@ -30,7 +30,7 @@ export function judgeSafety(facts: SafetyFacts): { readonly summary: string; rea
         : `Data is lost unless ${volumesComePhrase(offline)} back: ${objects} no other copy.`;
     return { safety: 'lost', summary };
   }
-  const degradation = describeDegradation(facts, offline) ?? facts.linkDegradation;
+  const degradation = describeDegradation(facts, offline) ?? facts.featureDegradation;
   if (degradation !== undefined)
     return { safety: 'degraded', summary: `Your data is intact but not fully protected: ${degradation}.` };
   return { safety: 'safe', summary: describeSafe(facts) };

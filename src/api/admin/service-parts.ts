@@ -1,28 +1,25 @@
 /** The parts of a running server that the admin service uses. */
 
+import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import type { ConsoleService } from '../../clients/admin/console-service.ts';
 import type { CatalogStatus, ServingState, StoreStatus } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
+import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import type { Issue } from '../../clients/admin/issues.ts';
-import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
-import type { CatalogCopies } from '../../features/backup/catalog-copy/copies.ts';
-import type { Backups } from '../../features/backup/service/backups.ts';
-import type { Notifier } from '../../features/events/notifier.ts';
-import type { Sites } from '../../features/sites/start-sites.ts';
-import type { Targets } from '../../features/targets/targets.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
 import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts';
 import type { StoreDate } from '../../store/maintenance/store-date.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
-import type { Arbiter } from '../../store/storage/catalog/arbiter.ts';
 import type { StoreDirectory } from '../../store/storage/directory/store-directory.ts';
 import type { Storage } from '../../store/storage/storage.ts';
+import type { Feature } from './feature.ts';
 
 export type ServiceParts = {
   readonly storage: Storage;
@@ -37,7 +34,6 @@ export type ServiceParts = {
   readonly jobs: Jobs;
   readonly history: CatalogHistory;
   readonly date: StoreDate;
-  readonly catalogCopies: Pick<CatalogCopies, 'status'>;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
   readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyIssue(): Issue | undefined };
@@ -63,12 +59,16 @@ export type ServiceParts = {
   /** Undefined for a store on one machine. */
   readonly cluster?: Cluster | undefined;
   readonly console: ConsoleService;
-  readonly backups: Backups;
-  readonly notifier: Notifier;
-  readonly hubBuckets?: readonly string[] | undefined;
-  /** Undefined unless a bucket mirrors another hub. */
-  readonly mirror?: { status(): MirrorStatus } | undefined;
-  readonly targets: Targets;
-  readonly sites: Sites;
-  readonly arbiter?: Arbiter | undefined;
+  readonly group: KeyGroup;
+  /** The bucket that mirrors another hub, if there is one. */
+  readonly mirroredBucket?: string | undefined;
+  readonly features: readonly Feature[];
+};
+
+/** What access keys and roles need from the group of sites that shares them. */
+type KeyGroup = {
+  /** Changes of keys are committed to this catalog, so that they reach the other sites. */
+  readonly keyCatalog: Kv;
+  /** Resolves with undefined if this site is in no group. */
+  status(options: CallOptions): Promise<GroupStatus | undefined>;
 };

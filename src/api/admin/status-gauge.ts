@@ -3,3 +3,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 
 /** Defines a gauge whose values are read from the status of the store at each scrape. */
 export type StatusGauge = (name: string, help: string, read: (status: StoreStatus) => readonly Sample[]) => void;
+
+export function inSeconds(ms: number | undefined): number | undefined {
+  return ms === undefined ? undefined : ms / 1000;
+}

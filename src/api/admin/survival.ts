@@ -1,127 +1,24 @@
-/** Calculates which failures a site survives now, from the copies that it really has. */
+/** Says which failures a site survives now. store/replica/survival.ts calculates the numbers. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { partitionOf } from '../../base/block-name.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
-import { scanRepairQueue } from '../../store/catalog/repair-queue.ts';
-import { type ClassLayout, type Copyset, copysetOf, domainLevels } from '../../store/layout/layout.ts';
-import { isQuorum, startWriteSet } from '../../store/replica/core/write-set.ts';
-import type { VolumeRegistry } from '../../store/replica/volume-registry.ts';
+import { type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/storage/failure-domain.ts';
 import type { Storage } from '../../store/storage/storage.ts';
-
-/** A placement class that some bucket uses. */
-export type UsedClass = { readonly classId: number; readonly writeQuorum: number };
-
-/** The queue is in the order of block names, which are hashes. So its first entries are a fair sample. */
-const maxQueueEntries = 5_000;
-
-export type SurvivalQuestion = {
-  readonly nodesUp: number;
-  /** Nodes that count as down although they may be up. */
-  readonly without?: readonly string[];
-};
 
 /** Calculates the survival for the placement classes and write quorums of all buckets. */
 export async function siteSurvival(storage: Storage, question: SurvivalQuestion, call: CallOptions): Promise<Survival> {
   const buckets = await listBuckets(storage.context.kv, call);
   const { copies, writeQuorum } = storage.context.bucketDefaults;
   const used = buckets.map((bucket) => ({ classId: classOf(bucket), writeQuorum: bucket.writeQuorum }));
-  return survivalOf(
-    storage,
-    { ...question, classes: used.length > 0 ? used : [{ classId: copies, writeQuorum }] },
-    call,
-  );
-}
-
-export async function survivalOf(
-  storage: Storage,
-  { classes, nodesUp, without = [] }: SurvivalQuestion & { readonly classes: readonly UsedClass[] },
-  call: CallOptions,
-): Promise<Survival> {
-  const { registry, layouts } = storage;
-  // A volume in S3 or HDFS survives the failure of the node that has it open.
-  const nodeOf = (id: VolumeId) => (isUrl(registry.get(id)?.entry.path ?? '') ? undefined : registry.get(id)?.node);
-  const available = (ids: Copyset) =>
-    ids.filter((id) => registry.isAvailable(id) && !without.includes(nodeOf(id) ?? ''));
-  const stored: Copyset[] = await incompleteCopysets(storage, call);
-  let nodesForWrites = nodesUp - 1;
-  for (const { classId, writeQuorum } of new Map(classes.map((each) => [JSON.stringify(each), each])).values()) {
-    const layout = await layouts.current(classId, call);
-    stored.push(...holdersOfAll(layout));
-    for (const copyset of distinct(layout.copysets)) {
-      const writable = available(copyset).filter((id) => registry.get(id)?.isFull !== true);
-      const spare = spareNodes(writable, nodeOf, writesSucceed(registry, copyset, writeQuorum));
-      nodesForWrites = Math.min(nodesForWrites, spare);
-    }
-  }
-  const copies = distinct(stored).map(available);
-  const least = (start: number, spare: (copyset: Copyset) => number) =>
-    copies.reduce((fewest, copyset) => Math.min(fewest, spare(copyset)), start);
-  const nodesForReads = least(nodesUp - 1, (copyset) => spareNodes(copyset, nodeOf, (left) => left.length > 0));
-  const spareAt = (level: (typeof domainLevels)[number]) => {
-    const domainOf = (id: VolumeId) =>
-      registry
-        .get(id)
-        ?.entry.domain.slice(0, domainLevels.indexOf(level) + 1)
-        .join('/');
-    const count = (ids: Copyset) => new Set(ids.map(domainOf)).size;
-    const isDivided = level === 'disk' || count(registry.holding().map(({ entry }) => entry.id)) > 1;
-    return isDivided ? least(Number.MAX_SAFE_INTEGER, (copyset) => count(copyset) - 1) : undefined;
-  };
-  const hasRacks = registry.holding().some(({ entry }) => namedLevel(entry.domain, 'rack') !== undefined);
-  const numbers = {
-    nodesForReads,
-    nodesForWrites,
-    volumes: spareAt('disk') ?? 0,
-    racksForReads: hasRacks ? spareAt('rack') : undefined,
-    zonesForReads: spareAt('zone'),
-  };
+  const classes = used.length > 0 ? used : [{ classId: copies, writeQuorum }];
+  const spare = await survivalOf(storage, { ...question, classes }, call);
+  const hasRacks = storage.registry.holding().some(({ entry }) => namedLevel(entry.domain, 'rack') !== undefined);
+  const numbers = { ...spare, racksForReads: hasRacks ? spare.racksForReads : undefined };
   return { ...numbers, summary: describeSurvival(numbers) };
-}
-
-/** While a partition moves, some blocks are only on its old volumes and some only on its new ones. */
-function holdersOfAll({ copysets, moving }: ClassLayout): Copyset[] {
-  return [...copysets, ...[...moving.values()].filter((previous) => previous.length > 0)];
-}
-
-/** The copysets of the blocks in the repair queue, without the volumes that lack the block. */
-async function incompleteCopysets({ layouts, repair }: Storage, call: CallOptions): Promise<Copyset[]> {
-  const found: Copyset[] = [];
-  for await (const { record } of scanRepairQueue(repair.kv, call)) {
-    const layout = await layouts.current(record.classId, call);
-    const previous = layout.moving.get(partitionOf(record.name)) ?? [];
-    const copysets = [copysetOf(layout, record.name), ...(previous.length > 0 ? [previous] : [])];
-    const holders = copysets.map((copyset) => copyset.filter((id) => !record.volumes.includes(id)));
-    if (found.push(...holders) >= maxQueueEntries) break;
-  }
-  return found;
-}
-
-function distinct(copysets: readonly Copyset[]): Copyset[] {
-  return [...new Map(copysets.map((copyset) => [copyset.toSorted().join(), copyset])).values()];
-}
-
-function writesSucceed(registry: VolumeRegistry, targets: Copyset, quorum: number): (left: Copyset) => boolean {
-  const set = startWriteSet({ targets, quorum, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
-  return (left) => isQuorum(set, left);
-}
-
-/** How many nodes can fail so that the remaining copies are enough. */
-function spareNodes(
-  left: Copyset,
-  nodeOf: (id: VolumeId) => string | undefined,
-  areEnough: (left: Copyset) => boolean,
-): number {
-  if (!areEnough(left)) return -1;
-  const nodes = new Set(left.flatMap((id) => nodeOf(id) ?? []));
-  const without = (node: string) => left.filter((id) => nodeOf(id) !== node);
-  return Math.min(...[...nodes].map((node) => 1 + spareNodes(without(node), nodeOf, areEnough)));
 }
 
 export function describeSurvival(survival: Omit<Survival, 'summary'>): string {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { JobProgress } from '../../clients/admin/contract.ts';
 import { systemClock } from '../clock.ts';
 import { CopysetError } from '../errors.ts';
+import type { JobProgress } from './job-progress.ts';
 import { type JobControl, Jobs } from './jobs.ts';
 
 const scrub = { kind: 'scrub', unit: 'bytes' } as const;

@@ -3,10 +3,10 @@
  * running, it gets the progress of the running job.
  */
 
-import type { Finding, JobKind, JobProgress } from '../../clients/admin/contract.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../async/abort.ts';
 import type { Clock } from '../clock.ts';
 import { CopysetError, toCopysetError } from '../errors.ts';
+import type { Finding, JobKind, JobProgress } from './job-progress.ts';
 
 export type JobWork = (job: JobControl) => Promise<void>;
 

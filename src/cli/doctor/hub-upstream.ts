@@ -4,7 +4,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { refusalOf } from '../../clients/hub/failure.ts';
 import { HubClient } from '../../clients/hub/hub-client.ts';
-import { readHubToken } from '../../features/hub/start.ts';
+import { readHubToken } from '../../features/hub/settings.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { Diagnosis } from './diagnosis.ts';
 

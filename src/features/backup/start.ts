@@ -1,34 +1,24 @@
-/** Gives the `backup` module what it needs from this server. */
+/** Starts the scheduled backups, and the operations that create and restore backups. */
 import { join } from 'node:path';
+import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { Jobs } from '../../base/jobs/jobs.ts';
-import type { Log } from '../../base/observe/log.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
-import type { Cluster } from '../../store/cluster/cluster.ts';
-import type { Duties } from '../../store/maintenance/duties.ts';
-import type { OpenStore } from '../../store/storage/prepare-store.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import type { ServerAccount } from '../sites/start.ts';
+import type { BackupService } from '../../clients/admin/backup-service.ts';
+import type { AccessKey } from '../../store/access/credentials.ts';
 import { Backups } from './service/backups.ts';
-import type { BackupParts } from './service/parts.ts';
+import type { BackupParts, BackupSettings } from './service/parts.ts';
 import { Repositories } from './service/repositories.ts';
 import { followAccountId } from './service/restore-store.ts';
 
-type Parts = Pick<OpenStore, 'store' | 'dataKey'> & {
-  readonly options: ServerOptions;
-  readonly account: ServerAccount;
-  readonly storage: Storage;
-  readonly jobs: Jobs;
-  readonly duties: Duties;
-  readonly cluster?: Cluster | undefined;
-  readonly log: Log;
+type Settings = BackupSettings & {
+  /** A restore must not replace a root key that is configured. */
+  readonly rootKey?: AccessKey | undefined;
 };
 
-export async function connectBackups(stack: AsyncDisposableStack, server: Parts, call: CallOptions): Promise<Backups> {
-  const { options, account, dataKey, jobs, cluster, log } = server;
+export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
+  const { options, stack, account, dataKey, jobs, cluster, log } = host;
   const parts: BackupParts = {
-    ...{ settings: options, context: server.storage.context, storeId: server.store.id, clock: systemClock },
+    ...{ settings: options, context: host.storage.context, storeId: host.store.id, clock: systemClock },
     ...{ account, dataKey, jobs, log },
     saveRootKey: options.rootKey === undefined ? account.saveRootKey : undefined,
     repositories: new Repositories(join(options.directory, 'backup-cache')),
@@ -36,12 +26,20 @@ export async function connectBackups(stack: AsyncDisposableStack, server: Parts,
       [...((await cluster?.reports(each)) ?? [])].flatMap(([node, report]) =>
         report.jobs.map((job) => ({ ...job, node })),
       ),
-    isCatalogOld: () => server.storage.history?.isOld === true,
-    isCoordinator: () => server.duties.isCoordinator(),
+    isCatalogOld: () => host.storage.history?.isOld === true,
+    isCoordinator: () => host.duties.isCoordinator(),
   };
   if (cluster !== undefined) {
     cluster.onSettings((each) => followAccountId(parts, each));
     await followAccountId(parts, call);
   }
-  return stack.adopt(new Backups(parts), (backups) => backups.stop());
+  const backups = new Backups(parts);
+  stack.defer(() => backups.stop());
+  return {
+    service: backups.service,
+    report: async (_, each) => {
+      const { issues, ...fields } = await backups.report(each);
+      return { fields, issues };
+    },
+  };
 }

@@ -32,7 +32,7 @@ import { defineRecord, optional, type RecordOf, required } from '../../store/cat
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import type { EdgeReport } from '../../store/catalog/records/edge.ts';
 import { versionsIn } from '../../store/catalog/records/version.ts';
-import { readRecord } from '../../store/catalog/stored.ts';
+import { deleteRange, readRecord } from '../../store/catalog/stored.ts';
 import { commonLimits, type Kv, type KvLimits } from '../../store/kv/kv.ts';
 import {
   changePositionField,
@@ -42,7 +42,6 @@ import {
   type VersionEntry,
 } from '../sites/edges/messages.ts';
 import { rangeAfter } from '../sites/link/serve-links.ts';
-import { deleteRange } from '../sites/log/trim-log.ts';
 import { ask } from '../sites/peers.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 

@@ -1,32 +1,24 @@
-/** Gives the `events` module what it needs from this server, above all the webhooks and their secrets. */
+/** Reads the secrets of the webhooks, and starts sending events to them. */
 
-import { join, resolve } from 'node:path';
-import { asBuffer, utf8 } from '../../base/bytes.ts';
+import type { Feature, Host } from '../../api/admin/feature.ts';
+import { asBuffer } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { eventOptions } from '../../base/config/event-options.ts';
+import { eventOptions, type WebhookSpec } from '../../base/config/event-options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Log } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
-import { readSecret } from '../../server/server-options.ts';
-import { openOsDisk } from '../../store/disk/os/os-disk.ts';
-import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
-import type { Duties } from '../../store/maintenance/duties.ts';
-import { makeDirectory } from '../../store/storage/directory/make-directory.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import { Notifier } from '../events/notifier.ts';
-import type { ServerAccount } from '../sites/start.ts';
+import { ensureSecretFile, readSecret, secretPath } from '../../store/storage/secret-files.ts';
+import { Notifier } from './notifier.ts';
 
-type Parts = {
-  readonly options: ServerOptions;
-  readonly account: ServerAccount;
-  readonly storage: Storage;
-  readonly duties: Duties;
-  readonly log: Log;
+export type EventSettings = {
+  /** Where buckets may send events, the directory with the secrets, and how many events may wait for each. */
+  readonly webhooks?: readonly WebhookSpec[] | undefined;
+  readonly webhookSecrets?: string | undefined;
+  readonly maxWaitingEvents?: number | undefined;
+  readonly region: string;
 };
 
-export async function connectWebhooks(stack: AsyncDisposableStack, parts: Parts): Promise<Notifier> {
-  const { options, account, storage, duties, log } = parts;
+export async function startEvents(host: Host<EventSettings>): Promise<Feature> {
+  const { options, stack, account, storage, duties, log } = host;
   const webhooks = [];
   for (const spec of options.webhooks ?? [])
     webhooks.push({ ...spec, secret: await readWebhookSecret(await findSecretFile(options, spec.name)) });
@@ -37,24 +29,30 @@ export async function connectWebhooks(stack: AsyncDisposableStack, parts: Parts)
     sender: () => ({ region: options.region, accountId: account.current.accountId }),
     isCoordinator: () => duties.isCoordinator(),
   });
-  return stack.adopt(notifier, () => notifier.stop());
+  stack.defer(() => notifier.stop());
+  return {
+    service: {},
+    report: async (_, call) => {
+      const { issues, ...fields } = await notifier.report(call);
+      return { fields, issues };
+    },
+  };
 }
 
 const howToCreate = '`echo "whsec_$(openssl rand -base64 32)"` prints one';
 
 /** A node never creates a secret, because all nodes must sign with the same one. */
-async function findSecretFile({ webhookSecrets, directory, catalog }: ServerOptions, name: string): Promise<string> {
-  if (webhookSecrets !== undefined) return resolve(webhookSecrets, name);
+async function findSecretFile(
+  { webhookSecrets, directory, catalog }: Host<EventSettings>['options'],
+  name: string,
+): Promise<string> {
+  if (webhookSecrets !== undefined) return secretPath(webhookSecrets, name);
   if (catalog !== undefined) {
     const advice = `Set webhook-secrets to a directory with the file ${name}, the same on all nodes; ${howToCreate}`;
     throw new CopysetError('request.invalid', `Webhook ${name} needs a secret. ${advice}`);
   }
-  const path = join(directory, 'webhook-secrets');
-  await makeDirectory(path);
-  const disk = openOsDisk(path);
-  if ((await readWholeFile(disk, name)) === undefined)
-    await replaceFile(disk, name, utf8(`whsec_${asBuffer(systemRandom.bytes(32)).toString('base64')}\n`));
-  return join(path, name);
+  const generate = () => `whsec_${asBuffer(systemRandom.bytes(32)).toString('base64')}`;
+  return await ensureSecretFile(`${directory}/webhook-secrets`, name, generate);
 }
 
 async function readWebhookSecret(path: string): Promise<Uint8Array> {

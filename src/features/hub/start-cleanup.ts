@@ -1,24 +1,15 @@
 /** Starts the job that removes what interrupted uploads have left in hubs. One node of a site runs it. */
+
+import type { Host } from '../../api/admin/feature.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import { BackgroundJob } from '../../base/jobs/background-job.ts';
-import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
 import { systemRandom as random } from '../../base/random.ts';
-import type { Monitoring } from '../../server/monitoring/monitoring.ts';
-import type { Duties } from '../../store/maintenance/duties.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
-import type { Storage } from '../../store/storage/storage.ts';
 
 const minuteMs = 60_000;
 
-type Parts = {
-  readonly storage: Storage;
-  readonly duties: Duties;
-  readonly jobs: Jobs;
-  readonly monitoring: Monitoring;
-};
-
-export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, monitoring }: Parts): BackgroundJob {
-  const { log, metrics } = monitoring;
+export function startHubCleanup({ stack, storage, duties, jobs, log, metrics }: Host, store: ObjectStore): void {
   const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
   for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
   const round = async (signal: AbortSignal) => {
@@ -26,7 +17,7 @@ export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, mon
     await clock.sleep(10 * minuteMs, { signal });
     // An old copy of the catalog may list a commit as unfinished that was finished since.
     if (!duties.isCoordinator() || storage.history?.isOld === true) return;
-    const { removeLeftovers } = await import('../hub/changes/leftovers.ts');
+    const { removeLeftovers } = await import('./changes/leftovers.ts');
     const nowMs = storage.context.stamps.passedMs();
     const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress, nowMs });
     try {
@@ -37,5 +28,6 @@ export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, mon
       throw error;
     }
   };
-  return new BackgroundJob({ name: 'cleanup of hubs', clock, log, pauseMs: 350 * minuteMs, round });
+  const job = new BackgroundJob({ name: 'cleanup of hubs', clock, log, pauseMs: 350 * minuteMs, round });
+  stack.defer(() => job.stop());
 }

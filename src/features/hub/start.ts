@@ -1,42 +1,49 @@
 /** Starts the hub's mirror, if the operator has named an upstream. */
-import { readFile } from 'node:fs/promises';
+
+import type { Feature, Host } from '../../api/admin/feature.ts';
 import { systemClock } from '../../base/clock.ts';
 import { hubOptions } from '../../base/config/hub-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { hubBucketsOf } from '../../server/hub-buckets.ts';
-import type { Monitoring } from '../../server/monitoring/monitoring.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { mirrorMetrics } from './mirror/metrics.ts';
+import type { Mirror } from './mirror/mirror.ts';
+import { mirrorWarnings } from './mirror/warnings.ts';
+import { type HubSettings, hubBucketsOf, readHubToken } from './settings.ts';
 
-type Parts = { readonly options: ServerOptions; readonly monitoring: Monitoring };
+/** The S3 API serves the requests of the Hub API, and needs the mirror for them. */
+type HubFeature = Feature & { readonly mirror: Mirror | undefined };
+
+export async function startHub(host: Host<HubSettings>, store: ObjectStore): Promise<HubFeature> {
+  const mirror = await startMirror(host, store);
+  const hubBuckets = hubBucketsOf(host.options);
+  return {
+    mirror,
+    service: {},
+    report: async (buckets) => {
+      const status = mirror?.status();
+      const issues = status === undefined ? [] : mirrorWarnings(status, buckets);
+      return { fields: { mirror: status, hubBuckets }, issues };
+    },
+  };
+}
 
 /** The upstream is not asked, so that its outage cannot delay the start. */
-export async function connectMirror(stack: AsyncDisposableStack, parts: Parts, store: ObjectStore) {
-  const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = parts.options;
-  const { hubBucket: bucket = hubOptions.hubBucket.default } = parts.options;
-  const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = parts.options;
-  const { log, metrics } = parts.monitoring;
+async function startMirror({ options, stack, log, metrics }: Host<HubSettings>, store: ObjectStore) {
+  const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = options;
+  const { hubBucket: bucket = hubOptions.hubBucket.default } = options;
+  const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = options;
   const counters = mirrorMetrics(metrics);
   if (url === undefined) return undefined;
   checkBucketName(bucket);
-  if (hubBucketsOf(parts.options)?.includes(bucket) === false) {
+  if (hubBucketsOf(options)?.includes(bucket) === false) {
     const advice = 'remove hub-upstream, or allow the bucket with hub-api and hub-api-buckets';
     throw new CopysetError('request.invalid', `the Hub API is off for the mirror's bucket ${bucket}; ${advice}`);
   }
   const token = hubTokenFile && (await readHubToken(hubTokenFile));
   const services = { store, log, counters, clock: systemClock, random: systemRandom };
-  const { Mirror } = await import('../hub/mirror/mirror.ts');
+  const { Mirror } = await import('./mirror/mirror.ts');
   const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
   return stack.adopt(mirror, () => mirror.stop());
-}
-
-export async function readHubToken(path: string): Promise<string> {
-  const text = await readFile(path, 'utf8').catch((cause: Error) => {
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}`, { cause });
-  });
-  if (/^[!-~]+$/.test(text.trim())) return text.trim();
-  throw new CopysetError('request.invalid', `${path} must contain a token for the upstream hub, and nothing else`);
 }

@@ -12,9 +12,15 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { LogPosition } from '../../store/catalog/records/log-position.ts';
-import { type ReplicatedBucket, readLink, sourcesOf, waitsToWrite } from '../../store/catalog/replicated.ts';
+import {
+  type ReplicatedBucket,
+  readLink,
+  readOwnReport,
+  sourcesOf,
+  waitsToWrite,
+} from '../../store/catalog/replicated.ts';
 import { awaitPosition, readHead } from './link/messages.ts';
-import { isSilent, readOwnReport } from './link/reports.ts';
+import { isSilent } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { answering, type PeerMethod } from './peers.ts';
 import { askAbout, findAgreed, isSiteFailure, type Partner } from './roles/agree.ts';

@@ -20,6 +20,7 @@ import {
   isReplicated,
   isWriter,
   type ReplicatedBucket,
+  readOwnReport,
   requireHome,
   sourcesOf,
 } from '../../store/catalog/replicated.ts';
@@ -30,7 +31,7 @@ import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } 
 import type { CatchUp } from './catch-up.ts';
 import { hasKeptHistory } from './core/roles.ts';
 import { enableObjectLock } from './enable-object-lock.ts';
-import { isSilent, readOwnReport } from './link/reports.ts';
+import { isSilent } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
 import type { RoleExchange } from './roles/role-exchange.ts';

@@ -8,9 +8,8 @@ import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/r
 import { allLogHeads, logCursorKey } from '../../store/catalog/records/bucket-log.ts';
 import { stagedBlockCodec, stagedBlocksFrom } from '../../store/catalog/records/link.ts';
 import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../../store/catalog/replicated.ts';
-import { emptyRange, type KeyRange, readRecord, unchanged } from '../../store/catalog/stored.ts';
+import { deleteRange, emptyRange, type KeyRange, readRecord, unchanged } from '../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../store/kv/kv.ts';
-import { deleteRange } from './log/trim-log.ts';
 
 /**
  * The kinds of records to clean up, each with a test of whether a bucket still uses them. Their keys begin with the id

@@ -13,12 +13,13 @@ import {
   type ReplicatedBucket,
   readersOf,
   readLinkReports,
+  readOwnReport,
   sitesOf,
   sourcesOf,
 } from '../../store/catalog/replicated.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import { pendingOf } from './link/record-progress.ts';
-import { isSilent, readOwnReport } from './link/reports.ts';
+import { isSilent } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
 import { readResults } from './verify/results.ts';

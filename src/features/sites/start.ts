@@ -1,74 +1,77 @@
-/** Gives the `site` module what it needs from this server: its addresses, its nodes and its root key. */
+/** Plugs the sites into a server, with its addresses, its nodes and its root key. */
 
+import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { Address } from '../../base/config/value.ts';
-import type { Log } from '../../base/observe/log.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
-import type { AccessKey, Account } from '../../store/access/credentials.ts';
-import { accountIdOfStore } from '../../store/catalog/records/store-entry.ts';
-import type { Cluster } from '../../store/cluster/cluster.ts';
+import type { ConflictService } from '../../clients/admin/conflict-service.ts';
+import type { EdgeService } from '../../clients/admin/edge-service.ts';
+import type { GroupService } from '../../clients/admin/group-service.ts';
+import type { ReplicationService } from '../../clients/admin/replication-service.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
-import { openOsDisk } from '../../store/disk/os/os-disk.ts';
-import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
-import type { Duties } from '../../store/maintenance/duties.ts';
-import { seemsIntact } from '../../store/maintenance/loss-search.ts';
+import { seemsIntact } from '../../store/replica/readability.ts';
 import { Arbiter } from '../../store/storage/catalog/arbiter.ts';
-import { replaceRootKey } from '../../store/storage/directory/root-key.ts';
-import type { OpenStore } from '../../store/storage/prepare-store.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import type { RunningAccount, SiteAddresses } from './group/parts.ts';
+import { ConflictCounter, conflictService } from './admin/conflicts.ts';
+import { groupHealth } from './admin/group-health.ts';
+import { replicationService } from './admin/replication-service.ts';
+import type { SiteAddresses } from './group/parts.ts';
 import { type Sites, startSites } from './start-sites.ts';
 
-/** The root key and account id of a running server. They change when the site joins a group. */
-export class ServerAccount implements RunningAccount {
-  current: Account;
-  readonly saveRootKey: RunningAccount['saveRootKey'];
-  #onSwitch: ((account: Account) => void) | undefined;
-
-  constructor({ key, store, directory }: OpenStore, options: ServerOptions, log: Log) {
-    this.current = { key, accountId: accountIdOfStore(store) };
-    const isOwn = options.rootKey === undefined;
-    const path = isOwn ? options.directory : options.rootKeyDirectory;
-    this.saveRootKey =
-      path === undefined
-        ? undefined
-        : (next: AccessKey) =>
-            replaceRootKey({ home: openOsDisk(path), volumes: isOwn ? directory.local : [], log }, next);
-  }
-
-  switchTo(account: Account): void {
-    this.current = account;
-    this.#onSwitch?.(account);
-  }
-
-  /** Calls `act` now, and whenever the account changes. */
-  onSwitch(act: (account: Account) => void): void {
-    this.#onSwitch = act;
-    act(this.current);
-  }
-}
-
-type Parts = {
-  readonly options: ServerOptions;
-  readonly account: RunningAccount;
-  readonly dataKey: Uint8Array | undefined;
-  readonly storage: Storage;
-  readonly background: BackgroundJobs;
-  readonly duties: Duties;
-  readonly cluster?: Cluster | undefined;
-  readonly arbiter: Arbiter | undefined;
-  readonly log: Log;
+export type SiteSettings = {
+  /** The address of the S3 API. */
+  readonly listen: Address;
+  /** The address that other sites call. By default, a free port on the host of `listen`, which survives restarts. */
+  readonly siteListen?: Address | undefined;
+  /** The address at which other sites reach this node, if it differs from `siteListen`. */
+  readonly siteAddress?: Address | undefined;
+  /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
+  readonly arbiter?: string | undefined;
+  /** These four are explained at `ReplicationLimits` in replication.ts. */
+  readonly maxLogChanges?: number | undefined;
+  readonly keepTombstonesMs?: number | undefined;
+  readonly undoWindowMs?: number | undefined;
+  readonly massDeletePercent?: number | undefined;
+  /** How often each replica is compared with its home. With 0, that happens only on request. */
+  readonly siteVerifyPeriodMs?: number | undefined;
 };
 
+type SitesHost = Host<SiteSettings> & {
+  /** Whether the volumes are so full that garbage collection must free space. */
+  readonly isSpaceNeeded: () => boolean;
+};
+
+/** The S3 API, the access keys and the targets use `sites` directly. */
+type SitesFeature = Feature<ConflictService & ReplicationService & GroupService & EdgeService> & {
+  readonly sites: Sites;
+};
+
+export async function startSitesFeature(host: SitesHost, call: CallOptions): Promise<SitesFeature> {
+  const { stack, storage, jobs } = host;
+  const arbiter = connectArbiter(host);
+  const sites = await connectSites(host, arbiter, call);
+  stack.defer(() => sites.stop());
+  const parts = { storage, jobs, sites, arbiter };
+  const conflicts = new ConflictCounter(storage.context.kv, systemClock);
+  return {
+    sites,
+    service: {
+      ...conflictService(parts),
+      ...replicationService(parts),
+      ...sites.group.service,
+      ...sites.edges.service,
+    },
+    report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
+  };
+}
+
 /** Returns at once, whether or not the arbiter answers. */
-export function connectArbiter(stack: AsyncDisposableStack, { arbiter: url }: ServerOptions, log: Log) {
+function connectArbiter({ stack, options: { arbiter: url }, log }: SitesHost): Arbiter | undefined {
   if (url === undefined) return undefined;
   return stack.adopt(new Arbiter({ url, clock: systemClock, log }), (arbiter) => arbiter.close());
 }
 
-export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
-  const { options, account, dataKey, storage, background, duties, cluster, log } = parts;
+function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallOptions): Promise<Sites> {
+  const { options, account, dataKey, storage, duties, cluster, log } = host;
   const { keepTombstonesMs, maxLogChanges = options.catalog?.startsWith('etcd') ? 1_000_000 : undefined } = options;
   const { undoWindowMs, massDeletePercent } = options;
   const limits = {
@@ -79,13 +82,13 @@ export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
   };
   return startSites(
     {
-      ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter: parts.arbiter },
+      ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter },
       verifyPeriodMs: options.siteVerifyPeriodMs,
       seemsIntact: (block, each) => seemsIntact(storage, block, each),
       node: cluster?.name,
       nodes: () => cluster?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),
-      isSpaceNeeded: () => background.collection.isSpaceNeeded,
+      isSpaceNeeded: host.isSpaceNeeded,
       findAddresses: () => findAddresses(options),
     },
     call,
@@ -93,7 +96,8 @@ export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
 }
 
 /** By default, other sites reach a node on the same network as the clients of its S3 API. */
-async function findAddresses({ siteListen, siteAddress, listen: s3, catalog }: ServerOptions): Promise<SiteAddresses> {
+async function findAddresses(options: SitesHost['options']): Promise<SiteAddresses> {
+  const { siteListen, siteAddress, listen: s3, catalog } = options;
   const fallback: Address = siteAddress === undefined ? { ...s3, port: 0 } : { ...siteAddress, host: '0.0.0.0' };
   const listen = siteListen ?? fallback;
   if (siteAddress !== undefined) return { listen, address: siteAddress };

@@ -25,9 +25,8 @@ import {
   type TargetRecord,
 } from '../../store/catalog/records/target.ts';
 import { listedVersionDecoder, versionsIn, versionTailBytes } from '../../store/catalog/records/version.ts';
-import { isReplicated, sourcesOf } from '../../store/catalog/replicated.ts';
+import { isReplicated, readOwnReport, sourcesOf } from '../../store/catalog/replicated.ts';
 import type { Change } from '../../store/kv/kv.ts';
-import { readOwnReport } from '../sites/link/reports.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
 import { isRetryDue } from './key-copy.ts';
 import type { TargetParts } from './parts.ts';

@@ -6,7 +6,7 @@
 import { LinkedAbort } from '../../base/async/abort.ts';
 import { Bandwidth } from '../../base/async/bandwidth.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
-import { groupCodec, groupKey } from '../../store/catalog/records/group.ts';
+import { groupCodec, groupKey, selfOf } from '../../store/catalog/records/group.ts';
 import {
   type TargetProgress,
   type TargetRecord,
@@ -17,7 +17,6 @@ import {
 } from '../../store/catalog/records/target.ts';
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
-import { selfOf } from '../sites/group/site-list.ts';
 import { Backlog } from './backlog.ts';
 import { Copier } from './copier.ts';
 import { Follower } from './follower.ts';

@@ -1,21 +1,24 @@
-/** Gives the `targets` module what it needs from this server. */
+/** Starts copying buckets to their targets. */
+
+import type { Feature, Host } from '../../api/admin/feature.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { Log } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
-import type { Duties } from '../../store/maintenance/duties.ts';
+import type { TargetService } from '../../clients/admin/target-service.ts';
+import type { TargetChecks } from '../../store/catalog/records/target.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import type { Sites } from '../sites/start-sites.ts';
-import { Targets } from '../targets/targets.ts';
+import type { TargetParts } from './parts.ts';
+import { Targets } from './targets.ts';
 
-type Parts = { readonly options: ServerOptions; readonly storage: Storage; readonly duties: Duties; readonly log: Log };
+type Settings = {
+  /** A target must not write to the location of the backups. */
+  readonly backupUrl?: string | undefined;
+};
 
-export function connectTargets(
-  stack: AsyncDisposableStack,
-  { options, storage, duties, log }: Parts,
-  { attachments }: Sites,
-): Targets {
+/** A target can move to another site of the group. The server connects these two calls to the sites. */
+type Attachments = Pick<TargetParts, 'whenCurrent'> & { useTargets(checks: TargetChecks): void };
+
+export function startTargets(host: Host<Settings>, attachments: Attachments): Feature<TargetService> {
+  const { options, stack, storage, duties, log } = host;
   const { directory, backupUrl } = options;
   const targets = new Targets({
     ...{ kv: storage.context.kv, store: createObjectStore(storage.context) },
@@ -30,5 +33,6 @@ export function connectTargets(
     ],
   });
   attachments.useTargets(targets.checks);
-  return stack.adopt(targets, () => targets.stop());
+  stack.defer(() => targets.stop());
+  return { service: targets.service, report: (_, call) => targets.report(call) };
 }

@@ -3,19 +3,18 @@
  * coordinator runs them. The code that copies is loaded only if the store has a target.
  */
 
+import type { Report } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { BackgroundJob } from '../../base/jobs/background-job.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { addIssues } from '../../clients/admin/issues.ts';
-import type { TargetService, TargetStatus } from '../../clients/admin/target-service.ts';
-import { targetIssues } from '../../clients/admin/target-service.ts';
+import { type TargetService, type TargetStatus, targetIssues } from '../../clients/admin/target-service.ts';
 import {
   allTargetStates,
   allTargets,
   retriesAt,
   retryCodec,
   statesOfTarget,
+  type TargetChecks,
   type TargetRecord,
   targetCodec,
   targetKey,
@@ -24,14 +23,13 @@ import {
 } from '../../store/catalog/records/target.ts';
 import {
   collectRecords,
+  deleteRange,
   readRecord,
   type Stored,
   scanRecords,
   transact,
   unchanged,
 } from '../../store/catalog/stored.ts';
-import type { TargetChecks } from '../sites/attachments/attachments.ts';
-import { deleteRange } from '../sites/log/trim-log.ts';
 import type { TargetParts } from './parts.ts';
 import { readStatus } from './status.ts';
 
@@ -93,11 +91,10 @@ export class Targets {
     };
   }
 
-  /** Adds the targets and their problems to the status of the store. */
-  async addTo(status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
+  async report(options: CallOptions): Promise<Report> {
     const targets = await this.#list(options);
     const issues = targets.flatMap((target) => targetIssues(target, this.#parts.clock.wallMs()));
-    return addIssues({ ...status, targets }, issues);
+    return { fields: { targets }, issues };
   }
 
   async stop(): Promise<void> {

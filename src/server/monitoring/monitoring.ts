@@ -8,13 +8,13 @@ import { createLog, type Log, type LogFields, type LogLevel } from '../../base/o
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
-import { stsMetrics } from '../../features/sites/metrics/role-metrics.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
 import { boundedWriter, logRequest } from './request-log.ts';
 import { processMetrics, requestMetrics } from './request-metrics.ts';
+import { stsMetrics } from './role-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 import { statusMetrics } from './status-metrics.ts';
 import { TrafficHistory } from './traffic-history.ts';

@@ -6,7 +6,14 @@ import type { BucketId } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import type { BucketSites, SiteRoles } from './records/bucket-sites.ts';
-import { type LinkReport, linkCodec, linkKey, linkReportCodec, linkReportsFrom } from './records/link.ts';
+import {
+  type LinkReport,
+  linkCodec,
+  linkKey,
+  linkReportCodec,
+  linkReportKey,
+  linkReportsFrom,
+} from './records/link.ts';
 import { readRecord, type Stored, scanRecords } from './stored.ts';
 
 export type ReplicatedBucket = BucketRecord & { readonly sites: BucketSites };
@@ -113,4 +120,9 @@ export async function readLinkReports(
 /** Whether this site's copy of the bucket may lack versions, because it is being scanned or must rejoin. */
 export function mayLackVersions({ sites }: BucketRecord): boolean {
   return sites?.isIncomplete === true || sites?.hold === 'restored';
+}
+
+/** Reads the report of the link from `source` to this site. */
+export function readOwnReport(kv: Kv, { id, sites }: ReplicatedBucket, source: string, options: CallOptions) {
+  return readRecord(kv, linkReportCodec, linkReportKey(id, { from: source, to: sites.self }), options);
 }

@@ -161,3 +161,19 @@ function firstThatFit<C extends Commit>(changes: readonly C[], maxOperations: nu
   });
   return beyond < 0 ? [...changes] : changes.slice(0, Math.max(1, beyond));
 }
+
+const deletesPerCommit = 64;
+
+/** Deletes all records of the range. It stops early if an expectation fails. */
+export async function deleteRange(
+  kv: Kv,
+  range: KeyRange,
+  expect: readonly Expectation[],
+  options: CallOptions,
+): Promise<void> {
+  for (;;) {
+    const { entries } = await kv.range({ ...range, limit: deletesPerCommit }, options);
+    if (entries.length === 0) return;
+    if (!(await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options)).committed) return;
+  }
+}

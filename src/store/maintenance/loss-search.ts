@@ -8,10 +8,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { LostData, LostObject } from '../../clients/admin/object-data.ts';
 import { listBuckets } from '../catalog/buckets.ts';
@@ -21,9 +19,9 @@ import { type Content, versionCodec, versionsIn } from '../catalog/records/versi
 import { versionIdOf } from '../catalog/stamps.ts';
 import { collectRecords, scanRecords } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
-import type { ClassLayout } from '../layout/layout.ts';
+import { classesAtRisk, countUnreadable, seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../storage/storage.ts';
-import { blocksIn, isAnywhere } from './missing-copies.ts';
+import { blocksIn } from './missing-copies.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
@@ -53,27 +51,6 @@ async function lostBlocksOf(storage: Storage, content: Content, options: CallOpt
   return lost;
 }
 
-/** Whether an available volume has the block, and repair has not found it unreadable. The block is not read. */
-export async function seemsIntact(
-  storage: Storage,
-  { name, classId }: Pick<BlockAddress, 'name' | 'classId'>,
-  options: CallOptions,
-): Promise<boolean> {
-  const { own, elsewhere } = storage.unreadable;
-  const block = `${classId} ${name}`;
-  if (own.has(block) || elsewhere.has(block)) return false;
-  return isAnywhere(storage, await storage.layouts.current(classId, options), { name, classId, fragment: 0 }, options);
-}
-
-function countUnreadable({ unreadable }: Storage): number {
-  return unreadable.own.size + unreadable.elsewhere.size;
-}
-
-/** The volumes that cannot be read now, including lost ones that the store has not forgotten. */
-function volumesAway({ registry }: Storage): VolumeId[] {
-  return registry.all().flatMap(({ entry, volume, isOffline }) => (volume === undefined || isOffline ? entry.id : []));
-}
-
 /**
  * Returns the buckets that may have lost objects. A bucket that is being moved counts regardless of its number of
  * copies, because some of its objects may still have fewer.
@@ -84,14 +61,7 @@ async function bucketsAtRisk(storage: Storage, options: CallOptions): Promise<re
   if (away.length === 0 && countUnreadable(storage) === 0) return [];
   const { kv } = storage.repair;
   const moving = new Set((await collectRecords(kv, moveCodec, allMoves, options)).map(({ bucket }) => bucket));
-  const { nodeOf = String } = storage.registry;
-  const countNodes = (ids: readonly VolumeId[]) => new Set(ids.map(nodeOf)).size;
-  const nodesAway = countNodes(away);
-  const mayBeAway = (layout: ClassLayout) => {
-    const holders = [...layout.copysets, ...layout.moving.values()];
-    return (layout.copysets[0]?.length ?? 0) <= away.length && holders.some((ids) => countNodes(ids) <= nodesAway);
-  };
-  const atRisk = new Set((await storage.layouts.loadAll(options)).filter(mayBeAway).map(({ classId }) => classId));
+  const atRisk = await classesAtRisk(storage, away, options);
   return (await listBuckets(kv, options)).filter(
     (bucket) => countUnreadable(storage) > 0 || moving.has(bucket.name) || atRisk.has(classOf(bucket)),
   );

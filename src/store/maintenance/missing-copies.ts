@@ -14,12 +14,11 @@ import { allVersions, type Content, versionCodec } from '../catalog/records/vers
 import type { RepairEntry } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import type { Change, Revision } from '../kv/kv.ts';
-import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
+import { copysetOf } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark.ts';
 import { walkContent } from '../object/content/manifest.ts';
-import { withVolumeTimeout } from '../replica/volume-registry.ts';
+import { hasCopy, isAnywhere } from '../replica/readability.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { Volume } from '../volume/volume.ts';
 
 const changesPerPage = 500;
 
@@ -91,26 +90,6 @@ export async function* findLost(storage: Storage, options: CallOptions): AsyncGe
   };
   for await (const { record } of scanRecords(kv, partCodec, allParts, options)) yield* lostOf(record);
   for await (const { record } of scanRecords(kv, versionCodec, allVersions, options)) yield* lostOf(record);
-}
-
-/** Whether any available volume has a copy of the block. The copy is not verified, so it may be corrupt. */
-export async function isAnywhere(
-  { repair: { registry, clock } }: Storage,
-  layout: ClassLayout,
-  address: BlockAddress,
-  options: CallOptions,
-): Promise<boolean> {
-  const holders = holdersOf(layout, address.name);
-  for (const id of [...holders, ...registry.others(holders)]) {
-    const volume = registry.isOffline(id) ? undefined : registry.volume(id);
-    if (volume === undefined) continue;
-    if (await withVolumeTimeout(clock, options, (call) => hasCopy(volume, address, call))) return true;
-  }
-  return false;
-}
-
-async function hasCopy(volume: Volume, address: BlockAddress, options: CallOptions): Promise<boolean> {
-  return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
 }
 
 function movesPartitions({ puts }: Change): boolean {

@@ -8,7 +8,6 @@ import { classOf } from '../catalog/records/bucket.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
 import { previewLayouts } from '../replica/change-volumes.ts';
-import { hasLastCopies, type VolumeFacts } from '../replica/core/last-copies.ts';
 import { estimateSizes, type PartitionSize } from '../replica/partition-sizes.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -64,22 +63,4 @@ export async function planRemoval(
 export async function classesInUse({ repair, context }: Storage, call: CallOptions): Promise<ReadonlySet<number>> {
   const buckets = await listBuckets(repair.kv, call);
   return new Set(buckets.length === 0 ? [context.bucketDefaults.copies] : buckets.map(classOf));
-}
-
-/** What `hasLastCopies` needs to know, for these entries of the catalog. The `leaving` volumes count as unreadable. */
-export function volumeFacts(
-  { registry }: Storage,
-  volumes: readonly VolumeEntry[],
-  leaving: readonly VolumeId[],
-): VolumeFacts {
-  const entries = new Map(volumes.map((volume) => [volume.id, volume]));
-  return {
-    domainOf: (id) => entries.get(id)?.domain,
-    isReadable: (id) => entries.get(id)?.state !== 'lost' && registry.isAvailable(id) && !leaving.includes(id),
-  };
-}
-
-/** Whether some data in these layouts may have no readable copy without the volumes. */
-export function haveLastCopies(ids: readonly VolumeId[], layouts: readonly ClassLayout[], facts: VolumeFacts): boolean {
-  return ids.some((id) => hasLastCopies(id, layouts, facts));
 }

@@ -16,11 +16,12 @@ import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes, setVolumeState } from '../replica/change-volumes.ts';
 import { hasLastCopies } from '../replica/core/last-copies.ts';
 import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from '../replica/core/volume-health.ts';
+import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Volume } from '../volume/volume.ts';
-import { classesInUse, volumeFacts } from './removal-plan.ts';
+import { classesInUse } from './removal-plan.ts';
 
 export type VolumeMonitorOptions = {
   readonly storage: Storage;

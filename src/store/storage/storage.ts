@@ -22,11 +22,11 @@ import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../o
 import { ReadAhead, type ReadAheadOptions } from '../object/read-ahead/read-ahead.ts';
 import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
 import type { BucketOptions } from '../object/store.ts';
-import type { ReadContext } from '../replica/cached-copies.ts';
-import { VerifiedPlaces } from '../replica/cached-copies.ts';
+import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
 import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
+import type { ReplicaState } from '../replica/readability.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
 import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
@@ -78,11 +78,7 @@ export type Storage = {
   readonly repair: ScrubContext;
   readonly collector: Collector;
   readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
-  /**
-   * The blocks for which the last repair found no intact copy, on this node and on the others. Each entry is a class
-   * id, a space and a block name.
-   */
-  readonly unreadable: { own: ReadonlySet<string>; elsewhere: ReadonlySet<string> };
+  readonly unreadable: ReplicaState['unreadable'];
   /** What this process has repaired or moved since it started. */
   readonly repaired: { blocks: number; bytes: number };
 };

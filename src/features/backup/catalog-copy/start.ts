@@ -1,28 +1,21 @@
 /** Connects the copies of the catalog in storage engines to a starting server. */
 import { join } from 'node:path';
+import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { Log } from '../../../base/observe/log.ts';
-import type { ServerOptions } from '../../../server/running-server.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
-import type { Duties } from '../../../store/maintenance/duties.ts';
-import type { OpenStore } from '../../../store/storage/prepare-store.ts';
-import type { Storage } from '../../../store/storage/storage.ts';
-import type { ServerAccount } from '../../sites/start.ts';
 import { CatalogCopies } from './copies.ts';
 
-type Parts = Pick<OpenStore, 'store'> & {
-  readonly storage: Storage;
-  readonly history: CatalogHistory;
-  readonly duties: Duties;
-  readonly account: ServerAccount;
-  readonly options: ServerOptions;
-  readonly log: Log;
+export type CatalogCopySettings = {
+  /** How often the catalog is copied to volumes in storage engines. By default every minute, and never with 0. */
+  readonly catalogCopyPeriodMs?: number | undefined;
 };
 
 const defaultPeriodMs = 60_000;
 
-export function connectCatalogCopies(stack: AsyncDisposableStack, parts: Parts): CatalogCopies {
-  const { storage, store, history, duties, account, options, log } = parts;
+export function startCatalogCopies(host: Host<CatalogCopySettings>, history: CatalogHistory): Feature {
+  const { stack, storage, store, duties, account, options, log } = host;
   const { kv, blocks, writes, stamps } = storage.context;
   const copies = new CatalogCopies({
     source: { kv, blocks, writes, stamps, storeId: store.id },
@@ -36,5 +29,17 @@ export function connectCatalogCopies(stack: AsyncDisposableStack, parts: Parts):
     log,
   });
   stack.defer(() => copies.stop());
-  return copies;
+  return {
+    service: {},
+    report: async (_, call) => {
+      const catalogCopies = await copies.status(call);
+      const overdue = catalogCopies.filter(({ isOverdue }) => isOverdue);
+      return { fields: { catalogCopies }, issues: overdue.map(describeOverdue) };
+    },
+  };
+}
+
+function describeOverdue({ volume, failure }: CatalogCopyStatus): Issue {
+  const message = `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`;
+  return issue('catalog.copy_failed', { volume }, message);
 }

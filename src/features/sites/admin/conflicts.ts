@@ -1,14 +1,12 @@
 /** Lists and counts the conflicts of multi-primary buckets. */
 
-import type { ServiceParts } from '../../../api/admin/service-parts.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { counted } from '../../../base/counted.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import type { ConflictCount, ConflictingVersion, ConflictService } from '../../../clients/admin/conflict-service.ts';
-import type { StoreStatus } from '../../../clients/admin/contract.ts';
-import { addIssues, issue } from '../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
 import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../../../store/catalog/conflicts.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -16,8 +14,9 @@ import { siteNumberOf } from '../../../store/catalog/records/version.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { realIdOf } from '../../../store/catalog/stamps.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import type { AdminParts } from './parts.ts';
 
-export function conflictService({ storage, sites }: ServiceParts): ConflictService {
+export function conflictService({ storage, sites }: AdminParts): ConflictService {
   return {
     async *listConflicts({ bucket: name, prefix }, options = {}) {
       const { kv } = storage.context;
@@ -55,14 +54,9 @@ async function find(kv: Kv, name: string, options: CallOptions): Promise<BucketR
   throw new CopysetError('precondition_failed', `bucket ${name} is not replicated, so it cannot have conflicts`);
 }
 
-/** Adds the counts to the status, and one warning for each bucket that has conflicts. */
-export async function withConflicts(
-  status: StoreStatus,
-  counter: ConflictCounter,
-  options: CallOptions,
-): Promise<StoreStatus> {
-  const counts = status.group === undefined ? [] : await counter.current(options);
-  const warnings = counts.flatMap(({ bucket, count, isAll }) => {
+/** Returns one warning for each bucket that has conflicts. */
+export function conflictWarnings(counts: readonly ConflictCount[]): Issue[] {
+  return counts.flatMap(({ bucket, count, isAll }) => {
     if (count === 0) return [];
     const conflicts = `${isAll ? '' : 'at least '}${counted(count, 'conflict')}`;
     return issue(
@@ -73,7 +67,6 @@ export async function withConflicts(
         `${show(`copyset conflicts s3://${bucket}`)} shows the versions that are hidden.`,
     );
   });
-  return addIssues({ ...status, conflicts: counts }, warnings);
 }
 
 /** `status` waits this long for a step, which is enough for small buckets. */

@@ -1,9 +1,8 @@
 /** The part of `status` about this site's group and its replicated buckets. */
 
-import type { ServiceParts } from '../../../api/admin/service-parts.ts';
+import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { StoreStatus } from '../../../clients/admin/contract.ts';
 import type { EdgeStatus } from '../../../clients/admin/edge-service.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
@@ -16,21 +15,13 @@ import {
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
+import type { AdminParts } from './parts.ts';
 import { describeUnreplicated, judgeRoles } from './role-problems.ts';
 import { judgeVerifications } from './verification-problems.ts';
-
-type GroupHealth = {
-  readonly fields: Pick<
-    StoreStatus,
-    'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'dropped' | 'receivedBytes' | 'kept'
-  >;
-  readonly issues: readonly Issue[];
-  /** The worst problem, as the end of the status summary. */
-  readonly degradation: string | undefined;
-};
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
 const maxCounted = 1_000;
@@ -38,10 +29,11 @@ const maxCounted = 1_000;
 const greetingGapMs = 6_000;
 
 export async function groupHealth(
-  parts: ServiceParts,
+  parts: AdminParts,
+  conflictCounter: ConflictCounter,
   buckets: readonly BucketRecord[],
   options: CallOptions,
-): Promise<GroupHealth> {
+): Promise<Report> {
   await parts.sites.group.probe(options);
   const group = await parts.sites.group.status(options);
   const replication = withoutContact(await parts.sites.replication.status(options), group);
@@ -60,8 +52,9 @@ export async function groupHealth(
   const isOfOutage = ({ code, about }: Issue) =>
     code.endsWith('unreachable') && outages.down.includes(about.site ?? '');
   const verified = judgeVerifications(replication);
+  const conflicts = group === undefined ? [] : await conflictCounter.current(options);
   return {
-    fields: { group, edges, replication, arbiter, unreplicated, dropped, receivedBytes, kept },
+    fields: { group, edges, replication, arbiter, unreplicated, dropped, receivedBytes, kept, conflicts },
     issues: [
       ...outages.issues,
       ...roles.issues,
@@ -74,6 +67,7 @@ export async function groupHealth(
       ...describeUnreplicated(unreplicated),
       ...kept.flatMap(describeGivenUp),
       ...edges.flatMap(warnAboutEdge),
+      ...conflictWarnings(conflicts),
     ],
     degradation:
       roles.degradation ??

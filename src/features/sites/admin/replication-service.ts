@@ -1,6 +1,5 @@
 /** The admin operations that start, stop, move and repair the replication of a bucket between sites. */
 
-import type { ServiceParts } from '../../../api/admin/service-parts.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -11,8 +10,9 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import type { Replication, RoleChange } from '../replication.ts';
 import { withoutContact } from './group-health.ts';
+import type { AdminParts } from './parts.ts';
 
-export function replicationService(parts: ServiceParts): ReplicationService {
+export function replicationService(parts: AdminParts): ReplicationService {
   const statusOf = async (replication: Replication, bucket: string, options?: CallOptions) => {
     const found = (await replication.status(options)).find((each) => each.bucket === bucket);
     if (found !== undefined) return found;
@@ -61,7 +61,7 @@ function droppedStatus(bucket: string, { self, epoch }: BucketSites): BucketRepl
   return { bucket, home: self, sites: [self], links: [], epoch, readsLatest: false, failsOverAutomatically: false };
 }
 
-async function replicationOf({ sites }: ServiceParts): Promise<Replication> {
+async function replicationOf({ sites }: AdminParts): Promise<Replication> {
   if ((await sites.group.view()) !== undefined) return sites.replication;
   if (sites.group.removal !== undefined) await sites.group.requireMember();
   throw new CopysetError(
@@ -74,7 +74,7 @@ const progressMs = 1_000;
 
 /** The progress counts all data that arrives from the home, so it includes that of other buckets. */
 async function rejoin(
-  { storage }: ServiceParts,
+  { storage }: AdminParts,
   { replication, status }: { readonly replication: Replication; readonly status: BucketReplicationStatus },
   job: JobControl,
 ): Promise<void> {

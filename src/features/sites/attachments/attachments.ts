@@ -18,12 +18,12 @@ import { BackgroundJob } from '../../../base/jobs/background-job.ts';
 import type { AttachmentRecord } from '../../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { maxEdges } from '../../../store/catalog/records/edge.ts';
-import type { GroupRecord, SiteEntry } from '../../../store/catalog/records/group.ts';
-import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
+import type { TargetChecks } from '../../../store/catalog/records/target.ts';
 import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { GroupParts } from '../group/parts.ts';
-import { peersOf, removedError, selfOf } from '../group/site-list.ts';
+import { peersOf, removedError } from '../group/site-list.ts';
 import type { PeerMethod, Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
@@ -42,16 +42,6 @@ export type Attachment = {
    * The site that owned the attachment before its first move. The field is cleared when the attachment returns there.
    */
   readonly formerSite?: string | undefined;
-};
-
-/** What the `targets` module does for a target that comes from another site. Both calls reject with the obstacle. */
-export type TargetChecks = {
-  /**
-   * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.
-   */
-  check(target: TargetRecord, options: CallOptions): Promise<void>;
-  /** Prepares the destination for the target's new id, which also shows that this site may write there. */
-  prepare(target: TargetRecord, options: CallOptions): Promise<void>;
 };
 
 type Parts = Pick<GroupParts, 'kv' | 'clock' | 'random' | 'log' | 'dataKey' | 'account' | 'isCoordinator'> & {

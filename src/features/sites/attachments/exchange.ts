@@ -24,9 +24,9 @@ import {
 } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { type AttachmentRecord, attachmentCodec } from '../../../store/catalog/records/attachment.ts';
+import { selfOf } from '../../../store/catalog/records/group.ts';
 import { idOfCaller } from '../group/pair-keys.ts';
 import type { GroupParts } from '../group/parts.ts';
-import { selfOf } from '../group/site-list.ts';
 import { answering, ask, type Peer, type PeerMethod, type Peers } from '../peers.ts';
 import { type AttachmentRecords, belongsTo } from './records.ts';
 import { isNewer, isRemoved, movedTo } from './versions.ts';

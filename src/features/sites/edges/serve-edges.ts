@@ -23,7 +23,7 @@ import {
 } from '../../../store/catalog/records/edge.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
-import { isReplicated, mayLackVersions, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { isReplicated, mayLackVersions, readOwnReport, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
@@ -32,7 +32,6 @@ import { answerForwarded } from '../forward.ts';
 import type { GroupParts } from '../group/parts.ts';
 import { peersOf } from '../group/site-list.ts';
 import type { WantedBlock } from '../link/messages.ts';
-import { readOwnReport } from '../link/reports.ts';
 import { serveBlocks } from '../link/serve-blocks.ts';
 import { answering, type Peer, type PeerMethod } from '../peers.ts';
 import {

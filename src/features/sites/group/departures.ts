@@ -3,11 +3,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { needsForce } from '../../../base/errors.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { selfOf } from '../../../store/catalog/records/group.ts';
 import { refuseToAbandon } from './changes.ts';
 import type { Greetings } from './greetings.ts';
 import type { GroupRecords } from './group-records.ts';
 import type { Dependents } from './parts.ts';
-import { findPeer, peersOf, requireHome, selfOf } from './site-list.ts';
+import { findPeer, peersOf, requireHome } from './site-list.ts';
 
 export type Departures = {
   readonly records: GroupRecords;

@@ -15,7 +15,7 @@ import {
   readSiteSupport,
   supportedFormatLevel,
 } from '../../../store/catalog/format-level.ts';
-import type { SiteEntry } from '../../../store/catalog/records/group.ts';
+import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
@@ -23,7 +23,7 @@ import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { isHome, mergeSites, peersOf, selfOf, withoutSite, withSite } from './site-list.ts';
+import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';
 
 /** The outcome of this node's latest greetings to one site. */

@@ -3,9 +3,9 @@
 import type { CopysetError } from '../../../base/errors.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue, messagesOf, offerFrom } from '../../../clients/admin/issues.ts';
-import type { GroupRecord, SiteEntry } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
-import { homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
+import { homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
 
 /** If clocks differ by more than this, watermarks mislead, and the earlier of two concurrent writes often wins. */
 const maxSkewMs = 5_000;

@@ -9,7 +9,7 @@ import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { BackgroundJob } from '../../../base/jobs/background-job.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
-import type { GroupRecord, SiteEntry } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { answering, type GroupView, type PeerMethod } from '../peers.ts';
 import { connectToPeers, type PeerClient } from '../wire/connect.ts';
@@ -30,7 +30,7 @@ import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
-import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
+import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
 
 const pauseMs = 1_000;
 /** Nodes other than the coordinator greet less often, because they need the answers only for `status`. */

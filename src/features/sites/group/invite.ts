@@ -18,7 +18,7 @@ import {
   readStore,
 } from '../../../store/catalog/format-level.ts';
 import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../../store/catalog/records/access-key.ts';
-import { type GroupRecord, groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, groupCodec, groupKey, selfOf } from '../../../store/catalog/records/group.ts';
 import { sitesOf } from '../../../store/catalog/replicated.ts';
 import { absent } from '../../../store/catalog/stored.ts';
 import type { Peer } from '../peers.ts';
@@ -30,7 +30,7 @@ import type { SiteListener } from './listener.ts';
 import type { JoinRequest, SharedKey, Welcome } from './messages.ts';
 import { admissionKey, invitationKey } from './pair-keys.ts';
 import type { Dependents } from './parts.ts';
-import { findPeer, membersOf, nextNumber, requireHome, selfOf, withoutSite, withSite } from './site-list.ts';
+import { findPeer, membersOf, nextNumber, requireHome, withoutSite, withSite } from './site-list.ts';
 
 type InviteInput = Parameters<GroupService['inviteSite']>[0];
 

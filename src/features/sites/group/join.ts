@@ -30,7 +30,13 @@ import {
   requireSiteSupport,
   safeguardFormatLevel,
 } from '../../../store/catalog/format-level.ts';
-import { groupCodec, groupKey, groupPositionCodec, groupPositionKey } from '../../../store/catalog/records/group.ts';
+import {
+  groupCodec,
+  groupKey,
+  groupPositionCodec,
+  groupPositionKey,
+  selfOf,
+} from '../../../store/catalog/records/group.ts';
 import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../../store/catalog/stored.ts';
 import { ask, maxMessageBytes } from '../peers.ts';
@@ -42,7 +48,7 @@ import type { Invitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import { type JoinRequest, joining, type SharedKey, type Welcome } from './messages.ts';
 import { invitationIdentity } from './pair-keys.ts';
-import { homeOf, removedError, selfOf } from './site-list.ts';
+import { homeOf, removedError } from './site-list.ts';
 
 /** Does nothing if this site has already joined with this invitation. */
 export async function join(

@@ -3,11 +3,11 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { type Address, printAddress } from '../../../base/config/value.ts';
-import { siteListenerCodec, siteListenerKey, siteListenerRange } from '../../../store/catalog/records/group.ts';
+import { selfOf, siteListenerCodec, siteListenerKey, siteListenerRange } from '../../../store/catalog/records/group.ts';
 import { collectRecords } from '../../../store/catalog/stored.ts';
 import type { PeerListener } from '../wire/listen.ts';
 import type { GroupRecords } from './group-records.ts';
-import { selfOf, withSite } from './site-list.ts';
+import { withSite } from './site-list.ts';
 
 export class SiteListener {
   readonly #records: GroupRecords;

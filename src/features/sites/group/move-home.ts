@@ -9,18 +9,17 @@
  * 4. The new home takes the changes that other sites have and it lacks, before they may copy from it (copy-group.ts).
  */
 
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { throwIfAborted } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { GroupTakeOver } from '../../../clients/admin/group-service.ts';
-import type { SiteEntry } from '../../../store/catalog/records/group.ts';
+import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { Greetings } from './greetings.ts';
 import type { GroupRecords } from './group-records.ts';
 import { type HandOver, handingOver } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { homeOf, isHome, peersOf, removedError, selfOf } from './site-list.ts';
+import { homeOf, isHome, peersOf, removedError } from './site-list.ts';
 import { adoptTerm, termOf } from './term.ts';
 
 export type MoveParts = { readonly records: GroupRecords; readonly greetings: Greetings; readonly peers: Peers };

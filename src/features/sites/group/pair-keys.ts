@@ -13,12 +13,12 @@ import { utf8 } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { agreeOnKey } from '../../../base/encryption/key-agreement.ts';
 import { hmacSha256 } from '../../../base/hash.ts';
-import type { GroupRecord, GroupSecrets } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type GroupSecrets, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Peer } from '../peers.ts';
 import type { Caller } from '../wire/answer.ts';
 import type { Route } from '../wire/dial.ts';
 import { greeting, joining } from './messages.ts';
-import { isHome, membersOf, peersOf, selfOf } from './site-list.ts';
+import { isHome, membersOf, peersOf } from './site-list.ts';
 
 /** The group's record with its decrypted secrets. */
 export type OpenGroup = { readonly group: GroupRecord; readonly secrets: GroupSecrets };

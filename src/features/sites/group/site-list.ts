@@ -2,16 +2,9 @@
 import { present } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { pick, type Random } from '../../../base/random.ts';
-import type { GroupRecord, SiteEntry } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 
 const maxSiteNumber = 255;
-
-export function selfOf({ sites, self }: GroupRecord): SiteEntry {
-  return present(
-    sites.find(({ id }) => id === self),
-    'this site in its group',
-  );
-}
 
 export function homeOf({ sites, home }: GroupRecord): SiteEntry {
   return present(

@@ -16,13 +16,13 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../../base/erro
 import { BackgroundJob } from '../../../base/jobs/background-job.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
-import { readLink } from '../../../store/catalog/replicated.ts';
+import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import type { Peer } from '../peers.ts';
 import { askAbout } from '../roles/agree.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkParts, LinkRun } from './link-run.ts';
 import { reportProgress } from './messages.ts';
-import { changeReport, readOwnReport } from './reports.ts';
+import { changeReport } from './reports.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
   readonly self: Peer;

@@ -14,11 +14,6 @@ export function isSilent({ contactMs, periodMs }: Pick<LinkReport, 'contactMs' |
   return contactMs !== undefined && nowMs - contactMs > Math.max(minSilenceMs, 3 * periodMs);
 }
 
-/** Reads the report of the link from `source` to this site. */
-export function readOwnReport(kv: Kv, { id, sites }: ReplicatedBucket, source: string, options: CallOptions) {
-  return readRecord(kv, linkReportCodec, linkReportKey(id, { from: source, to: sites.self }), options);
-}
-
 /** Replaces a report with the result of `change`. Rejects with `conflict` if this site's role has changed. */
 export function changeReport(
   kv: Kv,

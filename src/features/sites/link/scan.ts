@@ -33,6 +33,7 @@ import {
   versionKey,
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
+import { readOwnReport } from '../../../store/catalog/replicated.ts';
 import { isNewer, isSameWrite } from '../core/merge.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { readLocal, withSettings } from './apply-changes.ts';
@@ -42,7 +43,6 @@ import { countVersions, lookUpVersions, readHead, readTombstones, readVersions }
 import { diverged, unreadableInSource } from './problems.ts';
 import { receive, type Step } from './receive.ts';
 import { discardLocalState, setAside } from './rejoin.ts';
-import { readOwnReport } from './reports.ts';
 import { rangeAfter } from './serve-links.ts';
 
 const lookupsPerPage = 500;

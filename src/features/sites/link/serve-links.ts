@@ -17,7 +17,7 @@ import {
   versionKey,
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
-import { type ReplicatedBucket, readersOf, readLink } from '../../../store/catalog/replicated.ts';
+import { type ReplicatedBucket, readersOf, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { CatchUp } from '../catch-up.ts';
@@ -41,7 +41,6 @@ import {
   reportProgress,
 } from './messages.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
-import { readOwnReport } from './reports.ts';
 
 type Source = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
 

@@ -12,7 +12,7 @@ import { type LogHead, logBatchKey, logHeadCodec } from '../../../store/catalog/
 import { type LinkReport, linkReportKey } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
-import { asRead, type KeyRange, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import { asRead, deleteRange, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../../store/kv/kv.ts';
 import { encodeHead } from './invariants.ts';
 import { type BucketLog, readBatchHeader } from './read-log.ts';
@@ -33,7 +33,6 @@ export type SourceState = {
 
 /** When space is needed, the log is kept only for replicas that are in contact and not far behind. */
 const whenSpaceIsNeeded = { maxSilenceMs: 30_000, maxLagMs: 10 * 60_000 };
-const deletesPerCommit = 64;
 
 export async function trimLog(
   rules: TrimRules,
@@ -111,18 +110,4 @@ async function shouldTrimPast(
   // it begin its scan again and again.
   const next = await readBatchHeader(log, sequence + 1, options);
   return next !== undefined && rules.nowMs - next.sinceMs > whenSpaceIsNeeded.maxLagMs;
-}
-
-/** Deletes all records of the range. It stops early if an expectation fails. */
-export async function deleteRange(
-  kv: Kv,
-  range: KeyRange,
-  expect: readonly Expectation[],
-  options: CallOptions,
-): Promise<void> {
-  for (;;) {
-    const { entries } = await kv.range({ ...range, limit: deletesPerCommit }, options);
-    if (entries.length === 0) return;
-    if (!(await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options)).committed) return;
-  }
 }

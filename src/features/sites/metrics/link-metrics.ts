@@ -1,6 +1,6 @@
 /** The metrics of the replication between sites. Both ends of a link report it, with the same labels. */
 
-import type { StatusGauge } from '../../../api/admin/status-gauge.ts';
+import { inSeconds, type StatusGauge } from '../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type BucketLink, lagMsOf, linksOf } from '../../../clients/admin/replication-status.ts';
 import type { LastVerification } from '../../../clients/admin/verification.ts';
@@ -87,8 +87,4 @@ export function defineRoles(gauge: StatusGauge): void {
 
 function labelsOf({ bucket, from, to }: BucketLink) {
   return { bucket, from, to };
-}
-
-export function inSeconds(ms: number | undefined): number | undefined {
-  return ms === undefined ? undefined : ms / 1000;
 }

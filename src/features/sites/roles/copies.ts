@@ -3,10 +3,16 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { isReplicated, isWriter, type ReplicatedBucket, readLink, sitesOf } from '../../../store/catalog/replicated.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readLink,
+  readOwnReport,
+  sitesOf,
+} from '../../../store/catalog/replicated.ts';
 import { reachMs } from '../catch-up.ts';
 import { type Copy, readCopies } from '../link/messages.ts';
-import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { ignorePassing } from './agree.ts';

@@ -23,6 +23,7 @@ import {
   isReplicated,
   isWriter,
   type ReplicatedBucket,
+  readOwnReport,
   sitesOf,
   sourcesOf,
 } from '../../../store/catalog/replicated.ts';
@@ -32,7 +33,6 @@ import { forcedRoles, isReadyStandby, returningStandby } from '../core/change-ro
 import { haveSameRoles } from '../core/roles.ts';
 import { type Copy, requestFailover } from '../link/messages.ts';
 import { needsFailover, rolesChanged } from '../link/problems.ts';
-import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import type { TakeOverOptions } from '../replication.ts';

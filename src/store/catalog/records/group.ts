@@ -2,6 +2,8 @@
  * The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used, and
  * features/sites/group/invariants.ts asserts their invariants.
  */
+
+import { present } from '../../../base/assert.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
@@ -156,4 +158,11 @@ export const siteListenerRange = rangeOf('group', textKey('n'));
 
 export function siteListenerKey(node: string): Uint8Array {
   return keyOf('group', textKey('n'), textKey(node));
+}
+
+export function selfOf({ sites, self }: GroupRecord): SiteEntry {
+  return present(
+    sites.find(({ id }) => id === self),
+    'this site in its group',
+  );
 }

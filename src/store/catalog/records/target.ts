@@ -1,4 +1,6 @@
 /** The records of foreign targets. src/features/targets explains how they are used. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import { enumField, flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
@@ -130,3 +132,13 @@ export function retryKey(id: string, key: string): Uint8Array {
 export function retriesAt(id: string) {
   return stateRange(id, 'r');
 }
+
+/** What the `targets` module does for a target that comes from another site. Both calls reject with the obstacle. */
+export type TargetChecks = {
+  /**
+   * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.
+   */
+  check(target: TargetRecord, options: CallOptions): Promise<void>;
+  /** Prepares the destination for the target's new id, which also shows that this site may write there. */
+  prepare(target: TargetRecord, options: CallOptions): Promise<void>;
+};

@@ -54,3 +54,8 @@ export function hasLastCopies(
     return false;
   });
 }
+
+/** Whether some data in these layouts may have no readable copy without the volumes. */
+export function haveLastCopies(ids: readonly VolumeId[], layouts: readonly ClassLayout[], facts: VolumeFacts): boolean {
+  return ids.some((id) => hasLastCopies(id, layouts, facts));
+}

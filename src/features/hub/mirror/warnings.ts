@@ -1,0 +1,41 @@
+/** The warnings of `status` about the mirror. */
+
+import { shellWord } from '../../../base/shell-word.ts';
+import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+
+export function mirrorWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
+  const mirrored = buckets.filter(({ name }) => name === mirror.bucket);
+  return [...outageWarnings(mirror, buckets), ...mirrored.flatMap(mixedOwnerWarnings)];
+}
+
+function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
+  const { bucket, lastRequest } = mirror;
+  const about = { buckets: [bucket] };
+  if (!buckets.some(({ name }) => name === bucket)) {
+    const missing = 'The bucket for the mirror does not exist.';
+    return [
+      issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(`copyset mb s3://${bucket}`)}.`),
+    ];
+  }
+  if (lastRequest?.error === undefined) return [];
+  const message = `The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`;
+  return [issue('mirror.upstream_failed', about, message)];
+}
+
+/** Each owner has its own warning, because one command for several would decide the same for all of them. */
+const maxOwnerWarnings = 5;
+
+function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): Issue[] {
+  const mixed = hubOwners?.entries.filter(({ state }) => state === 'mixed').slice(0, maxOwnerWarnings) ?? [];
+  const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
+  return mixed.map(({ name }) => {
+    const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(name)} --bucket ${bucket}`;
+    const message = (offer: Offer) =>
+      `Bucket ${bucket} has both own and mirrored repositories of ${name}, so a job that asks for a ` +
+      `missing name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
+      `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
+    return issue('mirror.mixed_owner', { buckets: [bucket] }, message);
+  });
+}

@@ -1,0 +1,31 @@
+/** Connects the account of a server to the files that hold its root key. */
+
+import { ServerAccount } from '../api/admin/server-account.ts';
+import type { Log } from '../base/observe/log.ts';
+import type { AccessKey } from '../store/access/credentials.ts';
+import { accountIdOfStore } from '../store/catalog/records/store-entry.ts';
+import { openOsDisk } from '../store/disk/os/os-disk.ts';
+import { replaceRootKey, saveNextRootKey } from '../store/storage/directory/root-key.ts';
+import type { OpenStore } from '../store/storage/prepare-store.ts';
+import type { ServerOptions } from './running-server.ts';
+
+export function openAccount({ key, store, directory }: OpenStore, options: ServerOptions, log: Log): ServerAccount {
+  const account = { key, accountId: accountIdOfStore(store) };
+  const path = rootKeyDirectoryOf(options);
+  if (path === undefined) return new ServerAccount(account, undefined);
+  return new ServerAccount(account, (next) => {
+    const volumes = options.rootKey === undefined ? directory.local : [];
+    return replaceRootKey({ home: openOsDisk(path), volumes, log }, next);
+  });
+}
+
+/** Returns the function that stores the root key for the next start, if the server may replace that key. */
+export function rootKeySaver(options: ServerOptions) {
+  const path = rootKeyDirectoryOf(options);
+  return path === undefined ? undefined : (next: AccessKey | undefined) => saveNextRootKey(openOsDisk(path), next);
+}
+
+/** Returns undefined if the root key is in the configuration, where only the operator can replace it. */
+function rootKeyDirectoryOf({ rootKey, rootKeyDirectory, directory }: ServerOptions): string | undefined {
+  return rootKey === undefined ? directory : rootKeyDirectory;
+}

@@ -1,0 +1,35 @@
+/** Reads and creates the files in which an operator keeps secrets. */
+
+import { readFile } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import { utf8 } from '../../base/bytes.ts';
+import { readValue, secretKey } from '../../base/config/value.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
+import { makeDirectory } from './directory/make-directory.ts';
+
+/** Reads a secret key from a file, without the trailing newline that editors and secret stores add. */
+export async function readSecret(path: string): Promise<string> {
+  return readValue(secretKey, (await readSecretText(path)).trimEnd(), path);
+}
+
+/** Reads the file without checking its content. */
+export function readSecretText(path: string): Promise<string> {
+  return readFile(path, 'utf8').catch((cause: Error) => {
+    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}`, { cause });
+  });
+}
+
+/** Returns the absolute path of a secret in a directory that has one file for each secret. */
+export function secretPath(directory: string, name: string): string {
+  return resolve(directory, name);
+}
+
+/** Creates the file of a secret durably, unless the file exists. Returns its path. */
+export async function ensureSecretFile(directory: string, name: string, generate: () => string): Promise<string> {
+  await makeDirectory(directory);
+  const disk = openOsDisk(directory);
+  if ((await readWholeFile(disk, name)) === undefined) await replaceFile(disk, name, utf8(`${generate()}\n`));
+  return secretPath(directory, name);
+}
