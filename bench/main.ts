@@ -55,7 +55,13 @@ async function main({ rows, quick, json, write, repeats, cellMs, dir }: Options)
   const asked = askedBy(rows, workloads);
   const ready = await prepareContenders([...new Set(asked.flatMap(({ of }) => of))]);
   const { samples, peaks, ran, about, ...failed } = await measured({
-    ...{ names: ready.names, asked, streams: streamsOf(rows, quick), repeats, cellMs, dir, fresh: true },
+    names: ready.names,
+    asked,
+    streams: streamsOf(rows, quick),
+    repeats,
+    cellMs,
+    dir,
+    fresh: true,
   });
   const missing = { ...ready.missing, ...failed.missing };
   const verdicts = rows.map((row) => evaluate(row, { samples, peaks, workloads, missing }));

@@ -7,9 +7,21 @@ import { questionAbout } from './question.ts';
 const volumes = ['a', 'b', 'c', 'd'].flatMap((node, at) =>
   ['1', '2'].map(
     (disk): VolumeStatus => ({
-      ...{ id: node + disk, name: `${node}/${disk}`, node, path: `/mnt/${disk}`, device: disk, kind: 'disk' },
-      ...{ domain: `site/zone/rack${at % 2}/${node}/${disk}`, weight: 1, state: 'active', isLost: false },
-      ...{ blocks: 1, liveBytes: 3e12, usedBytes: 3e12, freeBytes: 7e12, engineCopies: 1 },
+      id: node + disk,
+      name: `${node}/${disk}`,
+      node,
+      path: `/mnt/${disk}`,
+      device: disk,
+      kind: 'disk',
+      domain: `site/zone/rack${at % 2}/${node}/${disk}`,
+      weight: 1,
+      state: 'active',
+      isLost: false,
+      blocks: 1,
+      liveBytes: 3e12,
+      usedBytes: 3e12,
+      freeBytes: 7e12,
+      engineCopies: 1,
     }),
   ),
 );

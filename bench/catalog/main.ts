@@ -79,7 +79,10 @@ async function main(options: Options): Promise<void> {
   const before = loadText();
   try {
     const load = {
-      ...{ program: loadProgram(cacheFolder()), planFolder, milliseconds: options.cellMs, signal: ending.signal },
+      program: loadProgram(cacheFolder()),
+      planFolder,
+      milliseconds: options.cellMs,
+      signal: ending.signal,
       print: (line: string) => console.error(line),
     };
     const about = () => `${machine()}; load average before ${before}, after ${loadText()}`;

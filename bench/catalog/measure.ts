@@ -59,8 +59,12 @@ export async function measureCatalog(
       options.print(`${keys} keys: ${question.what}`);
     }
     return {
-      ...{ keys, filledPerSecond, ...disk, answers },
-      ...{ readyAfterStopSeconds: stopped.seconds, readyAfterKillSeconds: killed.seconds },
+      keys,
+      filledPerSecond,
+      ...disk,
+      answers,
+      readyAfterStopSeconds: stopped.seconds,
+      readyAfterKillSeconds: killed.seconds,
       peakRssMiB: (await usageOf(killed.server.pid)).peakRssMiB,
     };
   } finally {

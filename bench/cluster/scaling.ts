@@ -138,8 +138,11 @@ function startMeters({ nodes, catalog }: Cluster, operation: ScalingRow['operati
   return (bytes: number): Omit<ScalingRow, keyof Clients | 'p99Ms' | 'failed'> => {
     const rate = bytes / ((performance.now() - startedMs) / 1000);
     return {
-      ...{ nodes: nodes.length, operation, megabytesPerSecond: rate / 1e6 },
-      ...{ links: rate / linkBytesPerSecond, limitLinks: nodes.length / passes },
+      nodes: nodes.length,
+      operation,
+      megabytesPerSecond: rate / 1e6,
+      links: rate / linkBytesPerSecond,
+      limitLinks: nodes.length / passes,
       traffic: (linkBytesOf(nodes)[direction] - linkBefore) / (bytes * passes),
       cpuSecondsPerGB: (cpuSecondsOf(machines) - cpuBefore) / (bytes / 1e9),
       peakRssMiBPerNode: Math.max(...nodes.map((node) => memoryMiBOf([node], 'VmHWM'))),

@@ -18,7 +18,9 @@ export class Site {
   readonly #directory: string;
 
   private constructor(parent: DevProcess, directory: string) {
-    [this.#parent, this.#ready, this.#directory] = [parent, parent.ready as SiteReady, directory];
+    this.#parent = parent;
+    this.#ready = parent.ready as SiteReady;
+    this.#directory = directory;
     this.nodes = this.#ready.nodes.map(({ name, endpoint }) => {
       const target = { ...parent.ready, endpoint };
       return { name, target, client: new S3Client(target) };

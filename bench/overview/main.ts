@@ -55,12 +55,21 @@ function chartOf(bars: readonly Bar[], settings: readonly string[]): string {
   const [ahead, behind] = [bars.filter(({ ratio }) => ratio >= 1), bars.filter(({ ratio }) => ratio < 1)];
   const svg = Plot.plot({
     document: parseHTML('<html></html>').document,
-    ...{ width: 960, height: 420, marginLeft: 150, marginTop: 44, marginBottom: 56 },
+    width: 960,
+    height: 420,
+    marginLeft: 150,
+    marginTop: 44,
+    marginBottom: 56,
     style: { fontSize: '15px', background: 'white', color: '#1f2937' },
     fx: { label: null, domain: settings },
     y: { label: null, domain: Object.keys(workloads), tickSize: 0, padding: 0.25 },
     x: {
-      ...{ type: 'log', domain, grid: true, labelAnchor: 'center', labelArrow: 'none', tickFormat: String },
+      type: 'log',
+      domain,
+      grid: true,
+      labelAnchor: 'center',
+      labelArrow: 'none',
+      tickFormat: String,
       ticks: [0.125, 0.25, 0.5, 1, 2, 4, 8, 16, 32].filter((tick) => tick >= domain[0] && tick <= domain[1]),
       label: "Copyset's throughput as a multiple of the fastest other store's",
     },

@@ -42,7 +42,12 @@ async function main({ only, isEncrypted, quick, json, write, repeats, cellMs, di
       of: ready.names.filter((name) => name !== 'fio' || workload.kind === 'get-cold'),
     }));
   const { samples, ran, about, ...result } = await measured({
-    ...{ names: ready.names, asked, repeats, cellMs, dir, fresh: false },
+    names: ready.names,
+    asked,
+    repeats,
+    cellMs,
+    dir,
+    fresh: false,
   });
   const rows = peerRows(
     samples,

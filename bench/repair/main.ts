@@ -47,10 +47,8 @@ async function lightLoad(endpoint: string, signal: AbortSignal) {
   const timed = async (request: () => Promise<unknown>) => {
     const startedMs = performance.now();
     await request().catch((error: Error) => result.failures.push(error.message));
-    [result.requests, result.slowestMs] = [
-      result.requests + 1,
-      Math.max(result.slowestMs, performance.now() - startedMs),
-    ];
+    result.requests = result.requests + 1;
+    result.slowestMs = Math.max(result.slowestMs, performance.now() - startedMs);
   };
   for (let turn = 0; !signal.aborted; turn++) {
     await timed(() => s3.putObject({ Bucket, Key: `new/${turn}`, Body: randomBytes(64 * 1024) }));

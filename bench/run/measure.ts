@@ -77,8 +77,14 @@ class Bench {
     await this.end();
     const { program, under } = this.#options;
     return {
-      ...{ samples, peaks, ran: this.#ran, missing: this.#missing, loadBefore, loadAfter: loadText() },
-      ...{ isLoadNative: program.isNative, isPinned: under.length > 0 },
+      samples,
+      peaks,
+      ran: this.#ran,
+      missing: this.#missing,
+      loadBefore,
+      loadAfter: loadText(),
+      isLoadNative: program.isNative,
+      isPinned: under.length > 0,
     };
   }
 
@@ -149,8 +155,13 @@ async function main(job: MeasureJob): Promise<void> {
   const folder = await mkdtemp(join(job.dir, 'copyset-bench-'));
   const planFolder = await mkdtemp(join(existsSync(memoryFolder) ? memoryFolder : tmpdir(), 'copyset-bench-'));
   const bench = new Bench(folder, job, {
-    ...{ program: loadProgram(cacheFolder()), under: pinnedTo([loadCore]), planFolder, cellMs: job.cellMs },
-    ...{ turns: job.turns, signal: ending.signal, print: (line) => console.error(line) },
+    program: loadProgram(cacheFolder()),
+    under: pinnedTo([loadCore]),
+    planFolder,
+    cellMs: job.cellMs,
+    turns: job.turns,
+    signal: ending.signal,
+    print: (line) => console.error(line),
   });
   try {
     console.log(JSON.stringify(await bench.run()));

@@ -72,8 +72,10 @@ type Compared = Pick<TableRow, 'what'> & {
 
 function versusNginx({ what, atLeast, workload, of = one }: Compared): TableRow {
   return {
-    ...{ what: `${what} / nginx`, accept: { atLeast } },
-    ...{ ours: rate(of, workload), limits: [rate('nginx', workload)] },
+    what: `${what} / nginx`,
+    accept: { atLeast },
+    ours: rate(of, workload),
+    limits: [rate('nginx', workload)],
   };
 }
 
@@ -81,14 +83,20 @@ const otherGets: readonly TableRow[] = [
   versusNginx({ what: 'GET 1 MiB c64', atLeast: 0.75, workload: 'getMedium' }),
   versusNginx({ what: 'GET 128 KiB c64', atLeast: 0.7, workload: 'getChunk' }),
   versusNginx({
-    ...{ what: 'GET 4 KiB c64, signed and looked up', atLeast: 0.4, workload: 'getSmall' },
+    what: 'GET 4 KiB c64, signed and looked up',
+    atLeast: 0.4,
+    workload: 'getSmall',
   }),
   versusNginx({
-    ...{ what: 'GET 64 MiB c8, every read verified', atLeast: 0.4, workload: 'getLarge' },
+    what: 'GET 64 MiB c8, every read verified',
+    atLeast: 0.4,
+    workload: 'getLarge',
     of: 'copyset-verifying',
   }),
   versusNginx({
-    ...{ what: 'GET 1 MiB c64, every read verified', atLeast: 0.4, workload: 'getMedium' },
+    what: 'GET 1 MiB c64, every read verified',
+    atLeast: 0.4,
+    workload: 'getMedium',
     of: 'copyset-verifying',
   }),
   versusNginx({ what: 'GET 64 MiB c6, cold', atLeast: 0.85, workload: 'getCold' }),

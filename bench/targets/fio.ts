@@ -50,8 +50,16 @@ export const fio: Target = {
 function outcomeOf({ jobs: [job] }: Report, objectBytes: number): WorkOutcome {
   const seconds = job.read.runtime / 1000;
   const outcome = {
-    ...{ congestion: '', seconds, cpuSeconds: 0, requests: job.read.io_bytes / objectBytes, p50Ms: null, p99Ms: null },
-    ...{ broken: 0, wrongLength: 0, cut: 0, statuses: {} },
+    congestion: '',
+    seconds,
+    cpuSeconds: 0,
+    requests: job.read.io_bytes / objectBytes,
+    p50Ms: null,
+    p99Ms: null,
+    broken: 0,
+    wrongLength: 0,
+    cut: 0,
+    statuses: {},
   };
   return { outcome, cpuSeconds: ((job.usr_cpu + job.sys_cpu) / 100) * (job.job_runtime / 1000), peakRssMiB: 0 };
 }

@@ -19,7 +19,10 @@ function newPool(): (bytes: number) => Uint8Array {
   let usedBytes = 0;
   return (bytes) => {
     if (bytes > poolBytes / 4) return new Uint8Array(bytes);
-    if (usedBytes + bytes > poolBytes) [pool, usedBytes] = [new ArrayBuffer(poolBytes), 0];
+    if (usedBytes + bytes > poolBytes) {
+      pool = new ArrayBuffer(poolBytes);
+      usedBytes = 0;
+    }
     usedBytes += bytes;
     return new Uint8Array(pool, usedBytes - bytes, bytes);
   };

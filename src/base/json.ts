@@ -36,7 +36,8 @@ export function parseJsonWithin(text: string, { maxDepth, maxValues, maxNamePair
       const name = text.slice(stringAt, at);
       if (pairs.add(previous + name).size > maxNamePairs) throw new SyntaxError('the objects differ too much');
       // A second colon after one string would otherwise take the same long text again.
-      [previous, stringAt] = [name, at];
+      previous = name;
+      stringAt = at;
     }
   }
   return JSON.parse(text);

@@ -92,7 +92,10 @@ const service: AdminService = {
   removeBucket: async () => {
     throw new CopysetError('not_empty', 'bucket models still holds objects');
   },
-  ...{ createRole: noRoles, listRoles: noRoles, setRole: noRoles, removeRole: noRoles },
+  createRole: noRoles,
+  listRoles: noRoles,
+  setRole: noRoles,
+  removeRole: noRoles,
   createKey: recorded({ ...accessKey, secretAccessKey: 'a-secret' }),
   listKeys: async () => [accessKey],
   setKey: recorded(accessKey),

@@ -59,7 +59,8 @@ async function* follow(following: Following, options: CallOptions): AsyncGenerat
   for (let failures = 0; ; failures++) {
     try {
       for await (const progress of source) {
-        [last, failures] = [progress, 0];
+        last = progress;
+        failures = 0;
         yield withoutSeen(progress, seen);
       }
       return;

@@ -63,7 +63,13 @@ export function connectConsole(
     const { createConsole } = await import('../api/console/console.ts');
     const { EndedTokens } = await import('../store/access/ended-tokens.ts');
     return createConsole({
-      ...{ ...access, ...admin, ...sealing(host), endpoint, s3Url, consoleUrl, version },
+      ...access,
+      ...admin,
+      ...sealing(host),
+      endpoint,
+      s3Url,
+      consoleUrl,
+      version,
       signOn: options.signOn && {
         settings: options.signOn,
         listRoles: (call) => roles.listRoles({}, call),

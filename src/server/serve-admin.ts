@@ -36,7 +36,11 @@ export async function serveAdmin(
   const credentials = credentialsOf(parts);
   const access = { credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock };
   const admin = await startAdmin({
-    ...{ service: { ...service, status }, directory, listen, log, audit },
+    service: { ...service, status },
+    directory,
+    listen,
+    log,
+    audit,
     gate: keyGate(access),
     browsers: connectConsole(parts, access, service),
     tls: current && tlsOptions(current),

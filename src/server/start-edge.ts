@@ -121,12 +121,18 @@ async function openContext(
   });
   stack.defer(() => kv.close());
   return assembleStorage({
-    ...{ kv, clock: steadyClock(systemClock), stamps: new Stamps(systemClock), random: systemRandom },
+    kv,
+    clock: steadyClock(systemClock),
+    stamps: new Stamps(systemClock),
+    random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
     memoryBytes: shares.bodyBytes,
     readMemory: new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes }),
     // An edge has no volumes and writes no objects, so the remaining options have no effect.
-    ...{ hash: 'sha256', verifiedForMs, onBadCopy: () => undefined, onFailure: () => undefined },
+    hash: 'sha256',
+    verifiedForMs,
+    onBadCopy: () => undefined,
+    onFailure: () => undefined,
     bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: MiB, md5Etags: true },
   }).context;
 }
@@ -154,8 +160,18 @@ async function serveReads(
   };
   const tls = files && (await readCertificate(files));
   const server = await startS3({
-    ...{ ...own, ...bucketRules(store), store, listen, region, trustedProxies, domains, tls },
-    ...{ credentials: { find }, accountId: () => view.accountId, clock: systemClock, random: systemRandom },
+    ...own,
+    ...bucketRules(store),
+    store,
+    listen,
+    region,
+    trustedProxies,
+    domains,
+    tls,
+    credentials: { find },
+    accountId: () => view.accountId,
+    clock: systemClock,
+    random: systemRandom,
     edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket) },
     openHub,
     hubBuckets: hubBucketsOf(options),

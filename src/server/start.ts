@@ -228,7 +228,17 @@ async function announce({ cluster, monitoring }: Opened, address: ListenAddress,
 function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, tiers, background, warnings }: Started) {
   const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
   return {
-    ...{ storage, tiers, dataKey, jobs, catalog, cluster, volumeMonitor, positions, adopt, remove, compareVolumes },
+    storage,
+    tiers,
+    dataKey,
+    jobs,
+    catalog,
+    cluster,
+    volumeMonitor,
+    positions,
+    adopt,
+    remove,
+    compareVolumes,
     garbageObstacle: () => background.collection.obstacle,
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),

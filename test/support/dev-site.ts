@@ -51,7 +51,9 @@ export class DevSite {
   hasEnded = false;
 
   constructor(directory: string, program: CopysetProgram, cleanUp?: () => Promise<void>) {
-    [this.directory, this.program, this.#cleanUp] = [directory, program, cleanUp];
+    this.directory = directory;
+    this.program = program;
+    this.#cleanUp = cleanUp;
     this.ready = JSON.parse(program.out.split('\n')[0] ?? '') as SiteReady;
     this.nodes = this.ready.nodes.map((line) => new DevNode(this, line)) as unknown as DevSite['nodes'];
     void program.ended.then(() => {
@@ -105,7 +107,10 @@ export class DevNode {
   #isPaused = false;
 
   constructor(site: DevSite, { name, endpoint, pid }: NodeLine) {
-    [this.#site, this.name, this.endpoint, this.#firstPid] = [site, name, endpoint, pid];
+    this.#site = site;
+    this.name = name;
+    this.endpoint = endpoint;
+    this.#firstPid = pid;
     this.directory = join(site.directory, 'nodes', name);
     this.admin = connectAdmin(this.directory);
     this.s3 = this.clientWith(site.ready);

@@ -17,7 +17,10 @@ export class TestSite implements AsyncDisposable {
   #server: Server | undefined;
 
   private constructor(name: string, root: string, settings: StartOptions) {
-    [this.name, this.#root, this.directory, this.#settings] = [name, root, join(root, 'data'), settings];
+    this.name = name;
+    this.#root = root;
+    this.directory = join(root, 'data');
+    this.#settings = settings;
   }
 
   /** Starts a site that is in no group yet. */

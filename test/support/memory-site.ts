@@ -49,7 +49,9 @@ export class MemorySite implements AsyncDisposable {
       if (this.refuses(commit)) throw new Error('the catalog has failed');
       return kv.commit(commit, options);
     });
-    [this.name, this.storedKey, this.#isConfigured] = [name, rootKey ?? newAccessKey(random), rootKey !== undefined];
+    this.name = name;
+    this.storedKey = rootKey ?? newAccessKey(random);
+    this.#isConfigured = rootKey !== undefined;
     this.account = { key: this.storedKey, accountId: '' };
   }
 

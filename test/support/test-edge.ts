@@ -16,8 +16,12 @@ type Upstream = Pick<AdminService, 'addEdge'>;
 
 const anyPort = { host: '127.0.0.1', port: 0 };
 const defaults = {
-  ...{ listen: anyPort, metricsListen: anyPort, hostDomains: [], region: 'us-east-1' },
-  ...{ memoryBytes: 256 * MiB, drainTimeoutMs: 1_000 },
+  listen: anyPort,
+  metricsListen: anyPort,
+  hostDomains: [],
+  region: 'us-east-1',
+  memoryBytes: 256 * MiB,
+  drainTimeoutMs: 1_000,
   logLevel: 'info',
 } as const;
 

@@ -3,10 +3,11 @@ import { glob, readFile } from 'node:fs/promises';
 import { root } from '../process.ts';
 import { bannedUses, noLeftovers, noModuleState } from './bans.ts';
 import { layering, noCycles } from './layering.ts';
+import { noPacking } from './packing.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
 
-const rules: readonly Rule[] = [layering, noCycles, sizes, bannedUses, noLeftovers, noModuleState];
+const rules: readonly Rule[] = [layering, noCycles, sizes, bannedUses, noLeftovers, noModuleState, noPacking];
 
 /** All source files except generated ones. */
 export async function readTree(): Promise<Source[]> {

@@ -185,3 +185,22 @@ describe('bans', () => {
     expect(messages('src/store/kv/x.ts', 'let count = 0;')).toEqual([expect.stringContaining('module state')]);
   });
 });
+
+describe('packed code', () => {
+  test.each([
+    ['const x = { ...{ a, b }, c };', 'write its fields directly'],
+    ['[this.a, this.b] = [a, b];', 'write one per line'],
+    ['[a, b] = [b, also];', 'write one per line'],
+  ])('%s is rejected', (code, advice) => {
+    expect(messages('src/base/x.ts', code)).toEqual([expect.stringContaining(advice)]);
+  });
+
+  test.each([
+    'const x = { ...a, ...(b && { b }) };',
+    '[this.a, this.b] = [this.b, this.a];',
+    '[a, b] = [b, a + b];',
+    '[a, b] = pair;',
+  ])('%s is allowed', (code) => {
+    expect(messages('src/base/x.ts', code)).toEqual([]);
+  });
+});

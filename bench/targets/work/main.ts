@@ -13,7 +13,10 @@ function outcomeOf({ bytes, seconds, cpuSeconds, tookMs }: Done, objectBytes: nu
     requests: bytes / objectBytes,
     p50Ms: percentile(tookMs, 0.5),
     p99Ms: percentile(tookMs, 0.99),
-    ...{ broken: 0, wrongLength: 0, cut: 0, statuses: {} },
+    broken: 0,
+    wrongLength: 0,
+    cut: 0,
+    statuses: {},
   };
   return { outcome, cpuSeconds, peakRssMiB: process.resourceUsage().maxRSS / 1024 };
 }

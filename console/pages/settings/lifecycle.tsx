@@ -71,7 +71,9 @@ function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>)
   const [Prefix, setPrefix] = useState('');
   const [days, setDays] = useState({ objects: '', versions: '', uploads: '' });
   const rule: LifecycleRule = {
-    ...{ ID, Status: 'Enabled', Filter: { Prefix } },
+    ID,
+    Status: 'Enabled',
+    Filter: { Prefix },
     ...(days.objects && { Expiration: { Days: Number(days.objects) } }),
     ...(days.versions && { NoncurrentVersionExpiration: { NoncurrentDays: Number(days.versions) } }),
     ...(days.uploads && { AbortIncompleteMultipartUpload: { DaysAfterInitiation: Number(days.uploads) } }),

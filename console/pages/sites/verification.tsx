@@ -29,7 +29,9 @@ type Props = { readonly replication: readonly BucketReplicationStatus[]; readonl
 export function Verifications({ replication, self }: Props) {
   const rows = replication.flatMap(({ bucket, home, sites, verifications = [] }) =>
     (home === self ? sites.slice(1) : [self]).map((replica) => ({
-      ...{ bucket, home, replica },
+      bucket,
+      home,
+      replica,
       last: verifications.find((each) => each.replica === replica),
     })),
   );

@@ -81,7 +81,10 @@ test.each<[string, CatalogDatabase, number, number, string]>([
   ],
 ])('the promises with %s', (_, database, spareNodes, racksForReads, text) => {
   expect(withCatalog(data, { database, nodes })).toEqual({
-    ...{ nodesForReads: spareNodes, nodesForWrites: spareNodes, racksForReads, volumes: 2 },
+    nodesForReads: spareNodes,
+    nodesForWrites: spareNodes,
+    racksForReads,
+    volumes: 2,
     summary: expect.stringContaining(text) as unknown,
   });
 });

@@ -24,8 +24,11 @@ test('blocks that the current objects under the prefix share count once', async 
   await put('b', random.bytes(KiB));
   const service = sharingService({ storage, jobs: new Jobs(storage.context.clock) });
   expect(await service.measureSharing({ bucket: 'models', prefix: 'a/' })).toEqual({
-    ...{ objects: 2, bytes: 640 * KiB + 150, distinctBytes: 320 * KiB + 150 },
-    ...{ isEstimate: false, isAll: true },
+    objects: 2,
+    bytes: 640 * KiB + 150,
+    distinctBytes: 320 * KiB + 150,
+    isEstimate: false,
+    isAll: true,
   });
   const first = await service.measureSharing({ bucket: 'models', prefix: '', countAtMost: 2 });
   expect(first).toMatchObject({ objects: 1, isAll: false });

@@ -55,7 +55,12 @@ export class Transfers {
     this.s3Api = new S3Api({ ...s3, clock, credentials, accountId, accessOf, limits });
     this.#sessions = sessions;
     this.#context = {
-      ...{ ...s3, s3Api: this.s3Api, clock, limits, sharesBodies: false, isDraining: () => false },
+      ...s3,
+      s3Api: this.s3Api,
+      clock,
+      limits,
+      sharesBodies: false,
+      isDraining: () => false,
       newRequestId: () => hex(random.bytes(idBytes)).toUpperCase() as RequestId,
       date: new HttpDate(clock),
       work: new LoadLimiter(limits),

@@ -46,7 +46,10 @@ export class SignOn {
     const { scopes_supported: offered = ['email', 'profile'] } = configuration.serverMetadata();
     const { scopes = ['email', 'profile', 'groups'].filter((scope) => offered.includes(scope)) } = this.#settings;
     const url = client.buildAuthorizationUrl(configuration, {
-      ...{ state, nonce, redirect_uri: redirectUri, scope: [...new Set(['openid', ...scopes])].join(' ') },
+      state,
+      nonce,
+      redirect_uri: redirectUri,
+      scope: [...new Set(['openid', ...scopes])].join(' '),
       code_challenge: await client.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
     });

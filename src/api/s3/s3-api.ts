@@ -267,7 +267,10 @@ function limitedStore(store: ObjectStore, limits: AclLimits): ObjectStore {
   };
   return {
     ...store,
-    ...{ acquireLock: noLocks, renewLock: noLocks, releaseLock: noLocks, listLocks: noLocks },
+    acquireLock: noLocks,
+    renewLock: noLocks,
+    releaseLock: noLocks,
+    listLocks: noLocks,
     ...(createsOnly ? { createUpload: noUploads, putPart: noUploads, completeUpload: noUploads } : {}),
     get: (bucket, key, options) => store.get(bucket, key, { ...options, acls, expectedTags }),
     head: (bucket, key, options) => store.head(bucket, key, { ...options, acls, expectedTags }),

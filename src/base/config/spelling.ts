@@ -21,7 +21,8 @@ function editDistance(left: string, right: string): number {
       const candidates = [cell(old, to) + 1, cell(row, to - 1) + 1, cell(old, to - 1) + same];
       row.push(Math.min(...candidates, ...(swapped ? [cell(older, to - 2) + 1] : [])));
     }
-    [older, old] = [old, row];
+    older = old;
+    old = row;
   }
   return cell(old, right.length);
 }

@@ -24,8 +24,13 @@ const add = defineCommand({
   run: async ({ args: [name = '', from = '', to = ''], options }, { connect, output }) => {
     const { bucket, key } = parseS3Location(from);
     const target = await connect(options.dir).addTarget({
-      ...{ name, bucket, prefix: prefixBelow(key), url: urlOf(to, options.toEndpoint, options.toCredentials) },
-      ...{ deletes: options.delete, overwrites: options.overwrite, bytesPerSecond: options.bandwidth },
+      name,
+      bucket,
+      prefix: prefixBelow(key),
+      url: urlOf(to, options.toEndpoint, options.toCredentials),
+      deletes: options.delete,
+      overwrites: options.overwrite,
+      bytesPerSecond: options.bandwidth,
     });
     const deletes = target.deletes ? '' : ' Deleted objects stay there; --delete changes that.';
     const started = `Target ${name} copies ${describeEnds(target)}.${deletes}`;

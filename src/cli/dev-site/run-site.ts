@@ -91,7 +91,9 @@ class SupervisedNode {
   #pause = new AbortController();
 
   constructor(options: NodeOptions, run: SiteRun, stopping: AbortSignal) {
-    [this.#options, this.#run, this.#stopping] = [options, run, stopping];
+    this.#options = options;
+    this.#run = run;
+    this.#stopping = stopping;
     this.#process = startNodeProcess(options.nodeName, options, stopping);
   }
 
@@ -119,7 +121,8 @@ class SupervisedNode {
       if (this.#stopping.aborted) return;
       this.#process = startNodeProcess(options.nodeName, options, this.#stopping);
       try {
-        [node, failure] = [await this.ready(), undefined];
+        node = await this.ready();
+        failure = undefined;
         onUp(node);
       } catch (error) {
         failure = `could not start: ${toCopysetError(error).message}`;

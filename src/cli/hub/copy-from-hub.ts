@@ -123,7 +123,9 @@ function downloads(
   return sources.map((source) => {
     const path = to.isBelow ? pathBelow(to.path, source.name) : to.path;
     return {
-      ...{ from: source.url, to: path, bytes: source.file.size },
+      from: source.url,
+      to: path,
+      bytes: source.file.size,
       ...(to.isBelow && { check: () => directory.claim(source.name) }),
       isUnchanged: () => hasContent(path, source.file),
       run: () => directory.makeParents(path).then(() => download(source, path, onBytes)),

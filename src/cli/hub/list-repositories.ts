@@ -33,9 +33,15 @@ async function summarize(reader: BucketReader, repository: StoredRepository, com
   const { missing, sites } = commit ? await presenceOf(reader, repository, commit) : { missing: [], sites: [] };
   const { files = [] } = commit ?? {};
   const summary = {
-    ...{ repository: printName(repository), traits: traitsOf(repository), upstream: repository.document.upstream },
-    ...{ commit: commit?.id, files: files.length, bytes: totalBytes(files) },
-    ...{ missingFiles: missing?.length, missingBytes: missing && totalBytes(missing), durableIn: sites },
+    repository: printName(repository),
+    traits: traitsOf(repository),
+    upstream: repository.document.upstream,
+    commit: commit?.id,
+    files: files.length,
+    bytes: totalBytes(files),
+    missingFiles: missing?.length,
+    missingBytes: missing && totalBytes(missing),
+    durableIn: sites,
   };
   return { summary, missing };
 }

@@ -52,7 +52,8 @@ beforeAll(async () => {
       userAgent: 'copyset-import', // ETags like those of AWS and MinIO
     }),
   );
-  [source, target] = [from as S3Client, to as S3Client];
+  source = from as S3Client;
+  target = to as S3Client;
 });
 
 afterAll(async () => {

@@ -38,7 +38,8 @@ export function planObject(
     );
     if (found < 0) continue;
     same.push({ source: version, target: target[found] as TargetVersion });
-    [at, copied] = [found, index + 1];
+    at = found;
+    copied = index + 1;
   }
   const matched = new Set(same.map((pair) => pair.target));
   const newest = target.at(-1);

@@ -115,7 +115,8 @@ export async function* objectsWithVersions(
     for (const listed of objects) {
       if (listed.key !== key) {
         yield* collected();
-        [key, versions] = [listed.key, []];
+        key = listed.key;
+        versions = [];
       }
       const { versionId, isDeleteMarker } = listed;
       versions.push({ ...versionFields(listed), versionId, isDeleteMarker });

@@ -128,7 +128,9 @@ class Receivers {
       for (const shard of shards) getOrCreate(groups, shard.worker[level], () => []).push(shard);
       return new Map([...groups].map(([name, members]) => [name, new Ranking(members, roomOf)]));
     };
-    [this.#all, this.#byNode, this.#byZone] = [new Ranking(shards, roomOf), rankBy('node'), rankBy('zone')];
+    this.#all = new Ranking(shards, roomOf);
+    this.#byNode = rankBy('node');
+    this.#byZone = rankBy('zone');
   }
 
   haveRoom(): boolean {
@@ -164,7 +166,10 @@ function nearest(
   for (const [name, bytes] of Object.entries(held)) {
     const shard = bytes < bestBytes ? undefined : rankings.get(name)?.top();
     if (shard === undefined || roomOf(shard) < cost) continue;
-    if (best === undefined || bytes > bestBytes || fillOf(shard) < fillOf(best)) [best, bestBytes] = [shard, bytes];
+    if (best === undefined || bytes > bestBytes || fillOf(shard) < fillOf(best)) {
+      best = shard;
+      bestBytes = bytes;
+    }
   }
   return best;
 }

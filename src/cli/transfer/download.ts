@@ -56,7 +56,9 @@ export function downloadObject(source: S3Path, target: string, context: Download
     const info = await context.client.head(source, { withChecksum: true });
     const fingerprint = await fingerprintOf(context.client, { path: source, info });
     return {
-      ...{ url: printS3Location(source), bytes: info.bytes, etag: info.etag },
+      url: printS3Location(source),
+      bytes: info.bytes,
+      etag: info.etag,
       verifier: fingerprint && new Verifier(fingerprint),
       read: (from, write) => readPieces({ source, info, from }, write, context),
       check: (partial) => context.check?.(partial, { ...info, isVerified: fingerprint !== undefined }),

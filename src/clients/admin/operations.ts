@@ -63,8 +63,15 @@ const version = { bucket, key: text, versionId: maybeText };
 const bucketSettings = { writeQuorum: copies, blockBytes: whole(1), md5Etags: flag };
 const names = v.optional(v.array(v.pipe(text, v.regex(/^.{1,512}$/, 'must have 1–512 characters'))));
 const trust = {
-  ...{ accessKeys: names, groups: names, subjects: names, issuer: maybeText, audiences: names },
-  ...{ groupsClaim: maybeText, ca: maybeText, jwks: maybeText, maxSessionSeconds: whole(900, 43_200) },
+  accessKeys: names,
+  groups: names,
+  subjects: names,
+  issuer: maybeText,
+  audiences: names,
+  groupsClaim: maybeText,
+  ca: maybeText,
+  jwks: maybeText,
+  maxSessionSeconds: whole(900, 43_200),
 };
 const owners = v.optional(
   v.pipe(

@@ -62,7 +62,9 @@ export class Requests {
       ({ EnvHttpProxyAgent }) => new EnvHttpProxyAgent({ connectTimeout: silenceMs, allowH2: false }),
     );
     const headers = {
-      ...{ 'user-agent': 'Copyset', 'accept-encoding': 'identity', ...request.headers },
+      'user-agent': 'Copyset',
+      'accept-encoding': 'identity',
+      ...request.headers,
       ...(token !== undefined && url.origin === origin && { authorization: `Bearer ${token}` }),
     };
     const target = { origin: url.origin, path: url.pathname + url.search, method: 'GET' } as const;

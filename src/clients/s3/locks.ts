@@ -173,10 +173,12 @@ async function keepRenewing(endpoints: Endpoints, bucket: string, { grant, sentM
     if (nowMs >= lossMs) throw failure;
     try {
       await endpoints.send(onGrant('PUT', bucket, grant), Math.min(ttlMs * shares.request, lossMs - nowMs), call);
-      [renewedMs, nextMs] = [nowMs, nowMs + ttlMs * shares.renewal];
+      renewedMs = nowMs;
+      nextMs = nowMs + ttlMs * shares.renewal;
     } catch (error) {
       if (endpoints.isClosed || !(isTransient(error) || isCopysetError(error, 'conflict'))) throw error;
-      [failure, nextMs] = [error, clock.monotonicMs() + pausesMs.afterFailedRenewal];
+      failure = error;
+      nextMs = clock.monotonicMs() + pausesMs.afterFailedRenewal;
     }
   }
 }

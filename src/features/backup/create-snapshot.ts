@@ -143,7 +143,8 @@ class Run {
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = last.packs === this.#repository.packs.digest();
     if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
-    [this.#parent, this.#moment] = [parent, { revision, incarnation, dates: undated }];
+    this.#parent = parent;
+    this.#moment = { revision, incarnation, dates: undated };
     await this.advance();
   }
 
@@ -268,7 +269,11 @@ class Run {
     const { revision, incarnation } = this.#moment;
     const dates = datesAfter(snapshots.at(-1), this.#moment.dates);
     const snapshot: Snapshot = {
-      ...{ id: this.#repository.newId(), ...dates, storeId, scope, account },
+      id: this.#repository.newId(),
+      ...dates,
+      storeId,
+      scope,
+      account,
       ...(await this.#measure()),
       segments: [...(parent?.segments ?? []), ...segments],
       baseAtMs: parent?.baseAtMs ?? dates.atMs,
@@ -287,7 +292,8 @@ class Run {
       const id = repository.newId();
       written.bytes += await repository.documents.write(`catalog/${id}`, segmentCodec.encode({ records }), this.#call);
       written.segments.push(id);
-      [records, bytes] = [[], 0];
+      records = [];
+      bytes = 0;
     };
     for await (const record of this.records.changes(everything, this.#call)) {
       if (record.value === undefined && this.#parent === undefined) continue;

@@ -55,7 +55,10 @@ export class Repository {
   constructor({ files, secret, random, clock, workDir, packBytes = 16 * MiB, isInVolume = false }: RepositoryOptions) {
     this.isInVolume = isInVolume;
     const keys = new Keys(secret);
-    [this.files, this.clock, this.random, this.workDir] = [files, clock, random, workDir];
+    this.files = files;
+    this.clock = clock;
+    this.random = random;
+    this.workDir = workDir;
     this.documents = new Documents(files, keys);
     const name = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
     this.index = new BlockIndex(workDir, `index-${name}.db`);

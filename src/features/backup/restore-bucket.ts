@@ -113,8 +113,13 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
       : { ...fieldsFor('renamedRestore', saved), ownership: 'BucketOwnerEnforced' as const };
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
   const independent = sites && {
-    ...{ self: sites.self, selfNumber: sites.selfNumber, home: sites.self, replicas: [] },
-    ...{ epoch: sites.epoch, changeCount: 0, lineage: newId<string>(random) },
+    self: sites.self,
+    selfNumber: sites.selfNumber,
+    home: sites.self,
+    replicas: [],
+    epoch: sites.epoch,
+    changeCount: 0,
+    lineage: newId<string>(random),
   };
   // The versions keep their dates, so lifecycle rules could at once delete what was restored.
   const lifecycle = settings.lifecycle && withRulesDisabled(settings.lifecycle);

@@ -96,9 +96,16 @@ export async function restoreObjects(
   const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);
   const { counts, kept, spared, damage, keys } = restore;
   return {
-    ...{ ...counts, unfinished, buckets: buckets.map(({ name }) => into ?? name) },
-    ...{ kept: kept.named, keptVersions: kept.count, damage: damage.named, damagedVersions: damage.count },
-    ...{ spared: spared.named, sparedVersions: spared.count, lostSettings: describeLostSettings(pairs) },
+    ...counts,
+    unfinished,
+    buckets: buckets.map(({ name }) => into ?? name),
+    kept: kept.named,
+    keptVersions: kept.count,
+    damage: damage.named,
+    damagedVersions: damage.count,
+    spared: spared.named,
+    sparedVersions: spared.count,
+    lostSettings: describeLostSettings(pairs),
     missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };
 }

@@ -345,7 +345,9 @@ async function* batchesOf(versions: AsyncIterable<Saved>): AsyncGenerator<Saved[
     const weight = batch.length + batch.filter(({ version }) => version.contentId !== undefined).length;
     if (weight < maxVersions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
     yield batch;
-    [batch, recordBytes, contentBytes] = [[], 0, 0];
+    batch = [];
+    recordBytes = 0;
+    contentBytes = 0;
   }
   if (batch.length > 0) yield batch;
 }

@@ -18,7 +18,8 @@ export function datesAfter(previous: Snapshot | undefined, { laterMs, earlierMs 
   const atMs = followingMs - laterMs > maxNodeSkewMs ? laterMs : Math.max(laterMs, followingMs);
   const orderMs = Math.max(atMs, (previous?.orderMs ?? 0) + 1);
   return {
-    ...{ orderMs, atMs },
+    orderMs,
+    atMs,
     ...(atMs !== orderMs && { laterMs: atMs }),
     ...(laterMs - earlierMs > maxNodeSkewMs && { earlierMs }),
   };

@@ -18,8 +18,14 @@ type Settings = BackupSettings & {
 export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
   const parts: BackupParts = {
-    ...{ settings: options, context: host.storage.context, storeId: host.store.id, clock: systemClock },
-    ...{ account, dataKey, jobs, log },
+    settings: options,
+    context: host.storage.context,
+    storeId: host.store.id,
+    clock: systemClock,
+    account,
+    dataKey,
+    jobs,
+    log,
     saveRootKey: options.rootKey === undefined ? account.saveRootKey : undefined,
     repositories: new Repositories(join(options.directory, 'backup-cache')),
     jobsElsewhere: async (each) =>

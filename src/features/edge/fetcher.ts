@@ -41,7 +41,9 @@ export class Fetcher {
 
   constructor(options: FetcherOptions) {
     const { cache, upstream } = options;
-    [this.cache, this.upstream, this.#options] = [cache, upstream, options];
+    this.cache = cache;
+    this.upstream = upstream;
+    this.#options = options;
     const onBytes = (bytes: number) => upstream.noteBytes(bytes);
     const lane = (bytes: number) => ({
       downloader: new Downloader({ ...options, peers: upstream.peers, site: upstreamName, onBytes }),

@@ -129,7 +129,10 @@ export class Pins {
     const isIn = ({ from, to }: KeyRange) =>
       keys?.some((key) => compareBytes(from, key) <= 0 && compareBytes(key, to) < 0);
     const isAffected = ({ range }: Plan) => range === undefined || isIn(range) !== false;
-    if (this.#isPlanning || this.#planned.plans.some(isAffected)) [this.#isOutdated, this.#hasChanges] = [true, true];
+    if (this.#isPlanning || this.#planned.plans.some(isAffected)) {
+      this.#isOutdated = true;
+      this.#hasChanges = true;
+    }
   }
 
   /** Pins the prefix, and returns the work that loads it. Rejects with `request.too_large` if it does not fit. */
@@ -257,7 +260,8 @@ export class Pins {
       let [unknownBytes, encrypted] = [0, 0];
       for await (const version of range === undefined ? [] : currentVersions(kv, range, options)) {
         if (version.encryption !== undefined) {
-          [unknownBytes, encrypted] = [unknownBytes + version.bytes, encrypted + 1];
+          unknownBytes = unknownBytes + version.bytes;
+          encrypted = encrypted + 1;
           continue;
         }
         const blocks = await this.#blocksOf({ bucket: bucket?.id, version } as Located, options);

@@ -64,7 +64,8 @@ export class Upstream {
 
   noteAnswer(): void {
     if (this.failure !== undefined) this.#options.log.info('The upstream answers again.');
-    [this.failure, this.#hasAnswered] = [undefined, true];
+    this.failure = undefined;
+    this.#hasAnswered = true;
     if (this.#up.signal.aborted) this.#up = new AbortController();
   }
 

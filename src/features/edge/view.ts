@@ -119,7 +119,8 @@ export class View {
   #answeredAtMs: number;
 
   private constructor(options: ViewOptions, state: State) {
-    [this.#options, this.#state] = [options, state];
+    this.#options = options;
+    this.#state = state;
     options.upstream.named = state;
     this.#answeredAtMs = options.clock.monotonicMs();
   }
@@ -256,10 +257,13 @@ export class View {
     if (!isIdle || clock.monotonicMs() - this.#storedAtMs > storeEveryMs) {
       const removed = gone.map(({ name }) => ({ key: bucketKey(name) }));
       await commitLatest(kv, [...removed, ...records, ...versions, { key: stateKey, value: stateCodec.encode(state) }]);
-      [this.#settings, this.#storedAtMs] = [settings, clock.monotonicMs()];
+      this.#settings = settings;
+      this.#storedAtMs = clock.monotonicMs();
     }
-    [this.#state, upstream.named] = [state, state];
-    [this.#hasAllChanges, this.#answeredAtMs] = [!answer.hasMore, clock.monotonicMs()];
+    this.#state = state;
+    upstream.named = state;
+    this.#hasAllChanges = !answer.hasMore;
+    this.#answeredAtMs = clock.monotonicMs();
     if (versions.length > 0) listener.onChanges(versions.map(({ key }) => key));
   }
 
@@ -290,7 +294,8 @@ export class View {
     if (isRemoved) await listener.onRemoved();
     const state = { ...this.#state, dropped: [] };
     await commitLatest(kv, [{ key: stateKey, value: stateCodec.encode(state) }]);
-    [this.#state, this.#isErased] = [state, isRemoved];
+    this.#state = state;
+    this.#isErased = isRemoved;
   }
 }
 

@@ -56,7 +56,10 @@ export class Delivery {
     if (accepted.length > 0) await kv.commit({ delete: accepted }, options);
     const last = entries.at(-1);
     if (failure !== undefined) this.error = failure.reason;
-    else if (this.#skip === undefined) [this.error, this.#failedPasses] = [undefined, 0];
+    else if (this.#skip === undefined) {
+      this.error = undefined;
+      this.#failedPasses = 0;
+    }
     if (last !== undefined && failure?.isDown !== true && (failure !== undefined || this.#skip !== undefined)) {
       const untilMs = this.#skip?.untilMs ?? clock.monotonicMs() + pauseMs(this.#failedPasses++);
       this.#skip = { from: successor(last.key), untilMs };

@@ -23,7 +23,10 @@ export async function startEvents(host: Host<EventSettings>): Promise<Feature> {
   for (const spec of options.webhooks ?? [])
     webhooks.push({ ...spec, secret: await readWebhookSecret(await findSecretFile(options, spec.name)) });
   const notifier = new Notifier({
-    ...{ kv: storage.context.kv, clock: systemClock, log, webhooks },
+    kv: storage.context.kv,
+    clock: systemClock,
+    log,
+    webhooks,
     passedMs: () => storage.context.stamps.passedMs(),
     maxWaiting: options.maxWaitingEvents ?? eventOptions.maxWaitingEvents.default,
     sender: () => ({ region: options.region, accountId: account.current.accountId }),

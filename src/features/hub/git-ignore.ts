@@ -86,11 +86,16 @@ function matches<Item, Given>(
     const item = patternAt < 0 ? undefined : pattern[patternAt];
     if (item === any) {
       if (patternAt === 0) return true;
-      [anyAt, resumeAt] = [patternAt--, at];
+      anyAt = patternAt--;
+      resumeAt = at;
     } else if (at < 0) return item === undefined;
-    else if (item !== undefined && accepts(item, given[at] as Given)) [patternAt, at] = [patternAt - 1, at - 1];
-    else if (anyAt >= 0) [patternAt, at] = [anyAt - 1, --resumeAt];
-    else return false;
+    else if (item !== undefined && accepts(item, given[at] as Given)) {
+      patternAt = patternAt - 1;
+      at = at - 1;
+    } else if (anyAt >= 0) {
+      patternAt = anyAt - 1;
+      at = --resumeAt;
+    } else return false;
   }
 }
 
@@ -125,8 +130,16 @@ function parseName(text: string): Pattern<Characters> {
 }
 
 const namedRanges: Readonly<Record<string, string>> = {
-  ...{ '[:alnum:]': '0-9A-Za-z', '[:alpha:]': 'A-Za-z', '[:blank:]': ' ', '[:digit:]': '0-9', '[:graph:]': '!-~' },
-  ...{ '[:lower:]': 'a-z', '[:print:]': ' -~', '[:punct:]': '!-/:-@[-`{-~', '[:space:]': ' ', '[:upper:]': 'A-Z' },
+  '[:alnum:]': '0-9A-Za-z',
+  '[:alpha:]': 'A-Za-z',
+  '[:blank:]': ' ',
+  '[:digit:]': '0-9',
+  '[:graph:]': '!-~',
+  '[:lower:]': 'a-z',
+  '[:print:]': ' -~',
+  '[:punct:]': '!-/:-@[-`{-~',
+  '[:space:]': ' ',
+  '[:upper:]': 'A-Z',
   '[:xdigit:]': '0-9A-Fa-f',
 };
 

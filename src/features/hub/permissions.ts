@@ -53,8 +53,14 @@ export class Permissions {
     this.#request = request;
     this.#parts = parts;
     this.#sender = {
-      ...{ head: { ...head, headers: new HeaderFields(visible) }, query: new Map(), client, nowMs, accountId },
-      ...{ identity: holder?.credential.identity ?? anonymous, mode: { kind: 'unsigned' }, seed: undefined },
+      head: { ...head, headers: new HeaderFields(visible) },
+      query: new Map(),
+      client,
+      nowMs,
+      accountId,
+      identity: holder?.credential.identity ?? anonymous,
+      mode: { kind: 'unsigned' },
+      seed: undefined,
       steps: this.steps,
     };
   }

@@ -28,7 +28,8 @@ export async function* readLines(source: BodySource, maxLineBytes: number): Asyn
         throw hubError('TooLarge', `A line of the body exceeds ${maxLineBytes} bytes; upload large files with Git LFS`);
       if (bytes[end - 1] !== 0x0a) continue;
       const line = Buffer.concat(pieces).toString().trim();
-      [pieces, lineBytes] = [[], 0];
+      pieces = [];
+      lineBytes = 0;
       if (line !== '') yield line;
       else if (++blankLines > maxBlankLines) throw hubError('BadRequest', 'The body has too many blank lines');
     }

@@ -82,7 +82,13 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
   };
   return startSites(
     {
-      ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter },
+      context: storage.context,
+      clock: systemClock,
+      log,
+      dataKey,
+      account,
+      limits,
+      arbiter,
       verifyPeriodMs: options.siteVerifyPeriodMs,
       seemsIntact: (block, each) => seemsIntact(storage, block, each),
       node: cluster?.name,

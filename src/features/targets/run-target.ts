@@ -113,6 +113,7 @@ function progressSaver({ clock, log }: TargetParts, target: string, ledger: Ledg
     if (state !== last?.trouble && state !== undefined)
       log.warn('A target accepts no copies.', { target, state, problem });
     else if (state !== last?.trouble) log.info('Copying to a target continues.', { target });
-    [last, savedMs] = [progress, nowMs];
+    last = progress;
+    savedMs = nowMs;
   };
 }

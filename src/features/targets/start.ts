@@ -21,8 +21,11 @@ export function startTargets(host: Host<Settings>, attachments: Attachments): Fe
   const { options, stack, storage, duties, log } = host;
   const { directory, backupUrl } = options;
   const targets = new Targets({
-    ...{ kv: storage.context.kv, store: createObjectStore(storage.context) },
-    ...{ clock: systemClock, random: systemRandom, log },
+    kv: storage.context.kv,
+    store: createObjectStore(storage.context),
+    clock: systemClock,
+    random: systemRandom,
+    log,
     isCoordinator: () => duties.isCoordinator(),
     isCatalogOld: () => storage.history?.isOld === true,
     whenCurrent: (call) => attachments.whenCurrent(call),

@@ -13,8 +13,15 @@ import type { Kv } from '../../store/kv/kv.ts';
 
 /** The progress of a target whose scan has not begun. */
 export const noProgress: TargetProgress = {
-  ...{ revision: 0, incarnation: '', scans: 0, scanAfter: '', watermarkMs: 0, handledMs: 0 },
-  ...{ pendingObjects: 0, pendingBytes: 0, uncopiedObjects: 0 },
+  revision: 0,
+  incarnation: '',
+  scans: 0,
+  scanAfter: '',
+  watermarkMs: 0,
+  handledMs: 0,
+  pendingObjects: 0,
+  pendingBytes: 0,
+  uncopiedObjects: 0,
 };
 
 const explanations = {
@@ -30,12 +37,20 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
   const progress = stored.scans === scans ? stored : { ...stored, scanAfter: '', watermarkMs: 0, handledMs: 0 };
   const { trouble, problem = '', scanAfter, pendingObjects, pendingBytes, uncopiedObjects } = progress;
   return {
-    ...{ name, bucket, prefix, url: shownUrl(url), deletes, overwrites, limitBytesPerSecond: target.bytesPerSecond },
+    name,
+    bucket,
+    prefix,
+    url: shownUrl(url),
+    deletes,
+    overwrites,
+    limitBytesPerSecond: target.bytesPerSecond,
     state: trouble ?? (scanAfter !== undefined ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
     problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
     watermarkMs: progress.watermarkMs || undefined,
     handledMs: progress.handledMs || undefined,
-    ...{ pendingObjects, pendingBytes, uncopiedObjects },
+    pendingObjects,
+    pendingBytes,
+    uncopiedObjects,
   };
 }
 

@@ -54,7 +54,10 @@ export class Targets {
       round: (signal) => this.#manage({ signal }),
     });
     this.#cleaner = new BackgroundJob({
-      ...{ name: 'records of removed targets', clock, log, pauseMs: cleanUpPauseMs },
+      name: 'records of removed targets',
+      clock,
+      log,
+      pauseMs: cleanUpPauseMs,
       round: (signal) => this.#cleanUp({ signal }),
     });
   }

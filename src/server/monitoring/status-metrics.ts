@@ -68,7 +68,8 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
         ]);
       } catch {
         failures.add();
-        [found, buckets] = [undefined, []];
+        found = undefined;
+        buckets = [];
       }
     },
   };

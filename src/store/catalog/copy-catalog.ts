@@ -123,7 +123,10 @@ class BatchWriter {
 
   async #recordDifference(bytes: number): Promise<void> {
     this.differences += 1;
-    if (this.#options.onlyCompares === true) [this.#puts, this.#deletes] = [[], []];
+    if (this.#options.onlyCompares === true) {
+      this.#puts = [];
+      this.#deletes = [];
+    }
     this.#bytes += bytes;
     const isFull = this.#puts.length + this.#deletes.length >= this.#kv.limits.maxOpsPerCommit;
     if (isFull || this.#bytes >= bytesPerCommit) await this.#send();
@@ -133,7 +136,9 @@ class BatchWriter {
     if (this.#failure !== undefined) throw this.#failure;
     const commit: Commit = { put: this.#puts, delete: this.#deletes };
     if (this.#puts.length + this.#deletes.length === 0) return;
-    [this.#puts, this.#deletes, this.#bytes] = [[], [], 0];
+    this.#puts = [];
+    this.#deletes = [];
+    this.#bytes = 0;
     const permit = await this.#running.acquire(1, this.#options);
     void this.#commit(commit).finally(() => permit.release());
   }

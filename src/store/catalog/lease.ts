@@ -67,7 +67,8 @@ export async function waitUntilFree(options: LeaseOptions, { onRenewal, signal }
       continue;
     }
     if (seen !== undefined) onRenewal?.(holder);
-    [seen, unchangedSinceMs] = [now, clock.monotonicMs()];
+    seen = now;
+    unchangedSinceMs = clock.monotonicMs();
   }
 }
 
@@ -167,10 +168,13 @@ export class Lease {
   /** Use `takeLease`. */
   constructor(options: LeaseOptions, taken: { record: Uint8Array; report: HeartbeatReport; started: Moment }) {
     const { promise, resolve } = Promise.withResolvers<CopysetError>();
-    [this.lost, this.#lose] = [promise, resolve];
+    this.lost = promise;
+    this.#lose = resolve;
     this.token = leaseCodec.decode(taken.record).token;
     this.#options = options;
-    [this.#record, this.#report, this.#renewed] = [taken.record, taken.report, taken.started];
+    this.#record = taken.record;
+    this.#report = taken.report;
+    this.#renewed = taken.started;
     this.#renewing = this.#renew();
   }
 
@@ -256,7 +260,8 @@ export class Lease {
       await clock.sleep(durationMs / heartbeatsPerLease, pause).catch(throwIfBug);
       const heartbeat = this.#nextHeartbeat;
       if (signal.aborted) return heartbeat.resolve(false);
-      [this.#alarm, this.#nextHeartbeat] = [new AbortController(), Promise.withResolvers()];
+      this.#alarm = new AbortController();
+      this.#nextHeartbeat = Promise.withResolvers();
       const started = momentOf(clock);
       const put = [{ key: keys.heartbeat, value: encodeHeartbeat(this.#report, count, started) }];
       try {

@@ -298,7 +298,8 @@ async function countVersions(
     objects += objectsIn(added);
     const { bytes: charged, ...counts } = await planCharge(kv, id, { added: added.splice(0) }, options);
     await (shared === 0 ? onPage() : commit(counts));
-    [bytes, shared] = [bytes + charged, 0];
+    bytes = bytes + charged;
+    shared = 0;
   };
   for await (const { record } of scanRecords(kv, countedVersionDecoder, versionsIn(id), options)) {
     if (record.contentId !== undefined) shared += 1;

@@ -54,7 +54,8 @@ export class NodeClocks {
 
   /** The wall clock of `clock` must follow the system time. */
   constructor(name: string, clock: Clock) {
-    [this.#name, this.#clock] = [name, clock];
+    this.#name = name;
+    this.#clock = clock;
   }
 
   /** Call this with the nodes as they were just read. Nodes of releases that report no time have no vote. */

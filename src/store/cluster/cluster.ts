@@ -89,7 +89,10 @@ export class Cluster {
 
   constructor(options: ClusterOptions) {
     const { membership, number } = options.joined;
-    [this.#options, this.#membership, this.name, this.number] = [options, membership, membership.name, number];
+    this.#options = options;
+    this.#membership = membership;
+    this.name = membership.name;
+    this.number = number;
     this.#connections = new NodeConnections({ ...options, membership });
     this.raiseBarrier = (call) => membership.raiseBarrier(call);
     membership.onRound(() => {

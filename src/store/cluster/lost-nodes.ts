@@ -65,7 +65,9 @@ export class LostNodes {
   #lastRoundMs: number;
 
   constructor(parts: Parts, lostAfterMs: number) {
-    [this.#parts, this.#lostAfterMs, this.#lastRoundMs] = [parts, lostAfterMs, parts.clock.monotonicMs()];
+    this.#parts = parts;
+    this.#lostAfterMs = lostAfterMs;
+    this.#lastRoundMs = parts.clock.monotonicMs();
   }
 
   /** The nodes that are down and have not been given up. Only the coordinator knows the obstacles. */

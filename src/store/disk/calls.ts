@@ -100,7 +100,10 @@ class CallLimiter {
   readonly #isUrgent: boolean;
 
   constructor(name: string, permits: Semaphore, { maxWaiters, isUrgent }: DiskLimits & { readonly isUrgent: boolean }) {
-    [this.#name, this.#permits, this.#maxWaiters, this.#isUrgent] = [name, permits, maxWaiters, isUrgent];
+    this.#name = name;
+    this.#permits = permits;
+    this.#maxWaiters = maxWaiters;
+    this.#isUrgent = isUrgent;
   }
 
   /** An aborted call rejects immediately, but keeps its permit until `work` settles. */

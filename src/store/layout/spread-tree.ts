@@ -177,7 +177,10 @@ export function minBy<T>(items: readonly T[], priceOf: (item: T) => number): T |
   let min = Number.POSITIVE_INFINITY;
   for (const item of items) {
     const price = priceOf(item);
-    if (price < min) [best, min] = [item, price];
+    if (price < min) {
+      best = item;
+      min = price;
+    }
   }
   return best;
 }

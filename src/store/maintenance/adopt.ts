@@ -258,7 +258,8 @@ async function reopen({ directory, positions }: ReopenContext, registered: Regis
   const opened = await directory.open(entry);
   if (opened === undefined) return;
   await positions.opened([opened]);
-  [registered.volume, registered.isOnOtherNode] = [opened, false];
+  registered.volume = opened;
+  registered.isOnOtherNode = false;
 }
 
 /** Whether the volume is at its path again. Returns false while the path hangs or the endpoint is unreachable. */

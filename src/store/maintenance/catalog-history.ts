@@ -224,9 +224,13 @@ export class CatalogHistory implements HistoryGuard {
   async #addMark(call: CallOptions): Promise<void> {
     const previous = this.#canContinue ? this.#own : undefined;
     const mark = this.#markAfter(previous);
-    [this.#isChanged, this.#canContinue] = [false, false];
+    this.#isChanged = false;
+    this.#canContinue = false;
     try {
-      if (await addMark(this.#kv, { mark, previous }, call)) [this.#own, this.#canContinue] = [mark, true];
+      if (await addMark(this.#kv, { mark, previous }, call)) {
+        this.#own = mark;
+        this.#canContinue = true;
+      }
     } finally {
       this.#isChanged ||= !this.#canContinue;
     }

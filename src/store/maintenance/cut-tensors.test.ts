@@ -59,7 +59,15 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
   };
   const parts = { storage: { context }, jobs: new Jobs(context.clock) };
   return {
-    ...{ context, store, cuts, state, parts, readBucket, recordOf, sizesOf, uploadParts },
+    context,
+    store,
+    cuts,
+    state,
+    parts,
+    readBucket,
+    recordOf,
+    sizesOf,
+    uploadParts,
     volumes: storage.registry.answering() as MemoryVolume[],
     put: (key: string, file: Uint8Array, body = bodyOf(file)) => store.put(bucket, key, { ...plain, body }),
     upload: async (...args: Parameters<typeof uploadParts>) => (await uploadParts(...args))(),

@@ -45,7 +45,8 @@ export async function planRemoval(
       const { blocks, bytes } = sizes(layout.classId, partition);
       for (const id of copysetOfPartition(layout, partition).filter((each) => blocks > 0 && !holders.includes(each))) {
         const sum = getOrCreate(incoming, id, () => ({ blocks: 0, bytes: 0 }));
-        [sum.blocks, sum.bytes] = [sum.blocks + blocks, sum.bytes + bytes];
+        sum.blocks = sum.blocks + blocks;
+        sum.bytes = sum.bytes + bytes;
       }
     }
   }

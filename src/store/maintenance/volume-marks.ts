@@ -22,7 +22,9 @@ export class VolumeMark {
   #hasWarned = false;
 
   constructor(volume: Volume, file: MarkFile, parts: { readonly clock: Clock; readonly log: Log }) {
-    [this.#volume, this.#file, this.#parts] = [volume, file, parts];
+    this.#volume = volume;
+    this.#file = file;
+    this.#parts = parts;
   }
 
   /** Reads the mark, unless that was done already. After a failure, `isRead` stays false. */

@@ -122,7 +122,8 @@ test('each new home waits for the old locks and grants higher tokens, with clock
       if (next === home && !isForced) continue;
       // Replication copies the term with the other settings of the bucket.
       const { lockTerm } = (await findBucket(home.kv, 'bucket')).record;
-      [home, epoch] = [next, epoch + Number(isForced)];
+      home = next;
+      epoch = epoch + Number(isForced);
       const roles = { self: 'own', home: 'own', selfNumber: to, replicas: ['other'], epoch, changeCount: 0 };
       await changeBucket(home.kv, 'bucket', (bucket) => ({ ...bucket, lockTerm, sites: roles }));
       home.time.wallMs = 1_800_000_000_000 + minutesAhead * 60_000;

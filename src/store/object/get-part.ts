@@ -23,8 +23,16 @@ export async function getPart(context: ObjectContext, path: PartPath, options: G
     throw new CopysetError('not_found', `the upload has no part ${path.number}`, { details: { what: 'part' } });
   const { bytes, etag, modifiedAtMs, checksum } = part.record;
   const info: ObjectInfo = {
-    ...{ key: path.key, bytes, etag, modifiedAtMs, checksum, headers: headersOf(upload.record) },
-    ...{ partBytes: [], tags: {}, acl: 'private', versionId: undefined },
+    key: path.key,
+    bytes,
+    etag,
+    modifiedAtMs,
+    checksum,
+    headers: headersOf(upload.record),
+    partBytes: [],
+    tags: {},
+    acl: 'private',
+    versionId: undefined,
   };
   const range = resolveReadRange(options.range, info);
   const key = await openContentKey(context, upload.record.encryption, { signal, customerKey });

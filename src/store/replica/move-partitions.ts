@@ -97,7 +97,9 @@ class MovePass {
   #hasFailed = false;
 
   constructor(context: MoveContext, onUnit: OnUnit, call: CallOptions) {
-    [this.#context, this.#onUnit, this.#call] = [context, onUnit, call];
+    this.#context = context;
+    this.#onUnit = onUnit;
+    this.#call = call;
     this.#volumesAtStart = this.#describeVolumes();
     this.#committedAtMs = context.read.clock.monotonicMs();
   }
@@ -207,7 +209,8 @@ class MovePass {
 
   async #commit(): Promise<void> {
     const arrivals = this.#uncommitted;
-    [this.#uncommitted, this.#committedAtMs] = [[], this.#context.read.clock.monotonicMs()];
+    this.#uncommitted = [];
+    this.#committedAtMs = this.#context.read.clock.monotonicMs();
     if (arrivals.length === 0) return;
     const committed = await commitArrivals(this.#context, arrivals, this.#call);
     this.#arrived += committed;

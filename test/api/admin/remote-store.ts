@@ -30,7 +30,12 @@ export async function startRemoteStore(settings: StartOptions = {}) {
   const onLog = (line: string) => line.includes('"kind":"audit"') && audit.push(JSON.parse(line) as (typeof audit)[0]);
   const server = await startServer({ ...files, adminListen: `127.0.0.1:${port}`, onLog, ...settings });
   return {
-    ...{ server, url, port, folder, files, audit },
+    server,
+    url,
+    port,
+    folder,
+    files,
+    audit,
     connect: (credentials: AccessKey) => connectAdmin({ url, credentials, tls: { ca: testCertificate.cert } }),
     /** Creates a key through the socket. Each statement allows its actions on `*`, unless it says otherwise. */
     keyWith: (...statements: readonly object[]) =>

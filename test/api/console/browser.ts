@@ -74,7 +74,8 @@ export class Visit implements AsyncDisposable {
   readonly incidents: string[] = [];
 
   constructor(page: Page, origin: string) {
-    [this.page, this.origin] = [page, origin];
+    this.page = page;
+    this.origin = origin;
     page.on('pageerror', (error) => this.incidents.push(`error: ${error.stack}`));
     page.on('dialog', (dialog) => {
       if (dialog.type() !== 'beforeunload') this.incidents.push(`dialog: ${dialog.message()}`);

@@ -20,7 +20,9 @@ describe.skipIf(noBrowser || !isFullRun)(`the page Sites with three sites${needs
 
   beforeAll(async () => {
     const start = async (name: string) => running.use(await TestSite.start(name, { adminListen: '127.0.0.1:0' }));
-    [east, west, north] = [await start('east'), await start('west'), await start('north')];
+    east = await start('east');
+    west = await start('west');
+    north = await start('north');
     for (const Bucket of ['runs', 'models', 'shared']) await east.client().createBucket({ Bucket });
     await east.client().putObject({ Bucket: 'runs', Key: 'first', Body: 'one' });
   });

@@ -78,7 +78,8 @@ test('a store that hangs delays pods for a limited time, and is asked again late
   for (let pod = 0; pod < 20; pod++) await find(`other-${pod}`);
   expect(calls).toBe(cacheLimits.lookupsAtOnce);
 
-  [calls, hangs] = [0, false];
+  calls = 0;
+  hangs = false;
   await time.run(clock.sleep(cacheLimits.keepMs), cacheLimits.keepMs, 'the pause');
   for (let pod = 0; pod < 20; pod++) expect(await find('train')).toMatchObject({ files: cacheLimits.pages });
   expect(calls).toBe(cacheLimits.pages);

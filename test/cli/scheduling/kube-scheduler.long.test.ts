@@ -33,7 +33,8 @@ class ControlPlane {
   #url = '';
 
   constructor(folder: string, cleanUp: AsyncDisposableStack) {
-    [this.#folder, this.#cleanUp] = [folder, cleanUp];
+    this.#folder = folder;
+    this.#cleanUp = cleanUp;
   }
 
   async startApiServer(etcd: string): Promise<void> {

@@ -111,13 +111,17 @@ test(`power cuts during ${roundCount} backups and prunes leave every listed back
     const state = await stateOf(storage.store);
     let [left, step] = [random.integer(24), 'backup' as keyof typeof cuts];
     const files = withHook(backups.files, () => {
-      if (left-- === 0) [backups.disk, cuts[step]] = [backups.disk.powerCut(random), cuts[step] + 1];
+      if (left-- === 0) {
+        backups.disk = backups.disk.powerCut(random);
+        cuts[step] = cuts[step] + 1;
+      }
       if (left < 0) throw new CopysetError('disk.io', 'the power is cut');
     });
     const repository = backups.open({ files });
     const work = async () => {
       const [previous, snapshot] = [kept, await backups.backUp(repository)];
-      [kept, step] = [snapshot, 'prune'];
+      kept = snapshot;
+      step = 'prune';
       await backups.prune(repository, previous);
     };
     await work().catch((error: unknown) => (left < 0 ? undefined : Promise.reject(error as Error)));

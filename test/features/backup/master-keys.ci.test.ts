@@ -22,7 +22,12 @@ async function rotatedStore() {
   await copyFile(keyFile, path('both'));
   const rewrap = await runWithText(['encryption', 'rewrap', ...dir]);
   return {
-    ...{ ...store, put, before, old, rewrap, keyFile },
+    ...store,
+    put,
+    before,
+    old,
+    rewrap,
+    keyFile,
     read: async () => (await client.getObject(object)).Body?.transformToString(),
     retire: async () => writeFile(keyFile, (await readFile(keyFile, 'utf8')).replace(/^old .*\n/m, '')),
   };

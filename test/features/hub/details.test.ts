@@ -17,7 +17,8 @@ async function describeWith(card: string, config = '{}') {
 test('a card gives the task, the library, the tags, the license and the base model', async () => {
   const card = 'pipeline_tag: fill-mask\nlibrary_name: timm\nlicense: mit\nbase_model:\n- acme/base\ntags: [small]';
   expect(await describeWith(card)).toMatchObject({
-    ...{ pipeline_tag: 'fill-mask', library_name: 'timm' },
+    pipeline_tag: 'fill-mask',
+    library_name: 'timm',
     tags: ['timm', 'fill-mask', 'small', 'license:mit', 'base_model:acme/base'],
     cardData: { license: 'mit', base_model: ['acme/base'] },
   });

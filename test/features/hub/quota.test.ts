@@ -29,7 +29,10 @@ async function startWithWeights(units?: number) {
   await hub.upload(weights);
   const first = (await hub.commit([lines.large('weights', weights)])).body.commitOid;
   return Object.assign(hub, {
-    ...{ kv, bucket, limit, original: { bucket: 'bucket', key: `${revisionPrefix(model, first)}weights` } },
+    kv,
+    bucket,
+    limit,
+    original: { bucket: 'bucket', key: `${revisionPrefix(model, first)}weights` },
     /** The documents are too small to change this number. */
     units: async () => Math.floor(((await quotaUsage(kv, await bucket()))?.bytes ?? -1) / unit),
     counts: async () => (await kv.range({ ...contentCountsOf((await bucket()).id), limit: 1000 })).entries.length,

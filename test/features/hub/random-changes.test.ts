@@ -20,7 +20,8 @@ class Model {
   readonly #random: Random;
 
   constructor(hub: Uploader, random: Random, first: string) {
-    [this.#hub, this.#random] = [hub, random];
+    this.#hub = hub;
+    this.#random = random;
     this.commits.set(first, {});
     this.refs.set('main', first);
   }

@@ -89,7 +89,8 @@ export class UpstreamRelay implements Disposable {
 
   async #sendFile(bytes: Uint8Array, response: ServerResponse): Promise<void> {
     const [stall, cutAfter] = [this.#stall, this.cutAfter];
-    [this.#stall, this.cutAfter] = [undefined, undefined];
+    this.#stall = undefined;
+    this.cutAfter = undefined;
     if (this.corrupts) bytes[0] = (bytes[0] ?? 0) ^ 1;
     if (cutAfter !== undefined) return void response.write(bytes.subarray(0, cutAfter), () => response.socket?.end());
     if (stall !== undefined) response.write(bytes.subarray(0, stall.bytes));

@@ -64,7 +64,8 @@ beforeAll(async () => {
     running.defer(() => s3.destroy());
     return { ...site, s3 };
   };
-  [a, b] = [connect(home), connect(replica)];
+  a = connect(home);
+  b = connect(replica);
   for (const Bucket of buckets) await a.s3.createBucket({ Bucket });
   await a.s3.putBucketVersioning({ Bucket: 'versioned', VersioningConfiguration: { Status: 'Enabled' } });
   for (const Bucket of buckets) await a.s3.putObject({ Bucket, Key: 'old', Body: 'old' });

@@ -34,7 +34,8 @@ export class OperatedSites implements AsyncDisposable {
   #invitation = '';
 
   private constructor(root: string, args: readonly string[]) {
-    [this.#root, this.#args] = [root, args];
+    this.#root = root;
+    this.#args = args;
   }
 
   static async start(...args: readonly string[]): Promise<OperatedSites> {

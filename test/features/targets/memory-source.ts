@@ -98,9 +98,15 @@ export class MemorySource implements AsyncDisposable {
       return result;
     };
     const node: Targets = new Targets({
-      ...{ kv: withCommit(kv, commit), store, clock: systemClock, random: systemRandom, log: silentLog },
+      kv: withCommit(kv, commit),
+      store,
+      clock: systemClock,
+      random: systemRandom,
+      log: silentLog,
       whenCurrent: async () => undefined,
-      ...{ isCoordinator: () => isCoordinator, isCatalogOld: () => this.isCatalogOld, ownLocations: () => [] },
+      isCoordinator: () => isCoordinator,
+      isCatalogOld: () => this.isCatalogOld,
+      ownLocations: () => [],
     });
     this.#all.push(node);
     return node;

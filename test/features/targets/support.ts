@@ -85,7 +85,9 @@ export class Elsewhere implements AsyncDisposable {
   #count = 0;
 
   private constructor(site: TestSite, folder: string, credentials: string) {
-    [this.site, this.folder, this.credentials] = [site, folder, credentials];
+    this.site = site;
+    this.folder = folder;
+    this.credentials = credentials;
     this.client = clientOf(site.server.endpoint, site.server.credentials);
   }
 
@@ -114,7 +116,9 @@ export class Elsewhere implements AsyncDisposable {
     const proxy = await UnrulyProxy.start(Number(new URL(this.site.server.endpoint).port));
     this.#proxies.push(proxy);
     return {
-      ...{ bucket, proxy, url: `s3://${bucket}?endpoint=${proxy.endpoint}&credentials=${this.credentials}` },
+      bucket,
+      proxy,
+      url: `s3://${bucket}?endpoint=${proxy.endpoint}&credentials=${this.credentials}`,
       read: () => readBucket(this.client, bucket),
       write: (key, text) => this.client.put({ bucket, key }, Buffer.from(text)),
       remove: (key) => this.client.delete({ bucket, key }),

@@ -52,7 +52,11 @@ async function participant(answer: RequestListener, more: Partial<ParticipantSer
   const stop = async () => server.closeAllConnections();
   const target = { name: 'other', durable: 'no', lists: true, start: async () => ({ missing: 'it is here' }) };
   const made: ParticipantServer = {
-    ...{ name: 'other', role: 'peer', target, folder, unable: new Map() },
+    name: 'other',
+    role: 'peer',
+    target,
+    folder,
+    unable: new Map(),
     running: { endpoint, pid: process.pid, stop },
     ...more,
   };

@@ -28,7 +28,8 @@ function sample(of: Workload, { server, requests, repeat = 1 }: Figures): Sample
   const times = requests === 0 ? { p50Ms: null, p99Ms: null } : { p50Ms: 10 / requests, p99Ms: 20 };
   const failures = {
     broken: requests === 0 ? 3 : 0,
-    ...{ wrongLength: 0, cut: 0 },
+    wrongLength: 0,
+    cut: 0,
     statuses: { 200: requests, 503: requests === 0 ? 2 : 0 },
   };
   const outcome = { congestion: 'cubic', seconds: 2, cpuSeconds: 1, requests, ...times, ...failures };

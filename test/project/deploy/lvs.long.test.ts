@@ -28,7 +28,10 @@ const weights = [50, 30, 20];
 
 const policy = JSON.stringify({
   Statement: {
-    ...{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' },
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:GetObject',
+    Resource: 'arn:aws:s3:::bucket/*',
     Condition: { IpAddress: { 'aws:SourceIp': client }, Bool: { 'aws:SecureTransport': true } },
   },
 });

@@ -90,7 +90,9 @@ export class RunningProxy implements AsyncDisposable {
   readonly #process: ChildProcess;
 
   private constructor(endpoint: string, process: ChildProcess, watchCommand: readonly string[]) {
-    [this.endpoint, this.#process, this.watchCommand] = [endpoint, process, watchCommand];
+    this.endpoint = endpoint;
+    this.#process = process;
+    this.watchCommand = watchCommand;
   }
 
   static async start(name: ProxyName, options: ProxyOptions): Promise<RunningProxy> {

@@ -127,7 +127,8 @@ test('a rebuilt writer does not take itself for restored', () =>
     await sites.settled('a', 'b', 'c');
     const c = sites.site('c');
     c.crash();
-    [c.disks, c.number] = [emptyDisks(), 4];
+    c.disks = emptyDisks();
+    c.number = 4;
     await c.start();
     const acknowledged: string[] = [];
     for (let n = 0; n < 400; n++) {

@@ -173,7 +173,8 @@ test('a replica that is rebuilt loses its watermark before its first contact, al
     const replica = sites.site('b');
     const rebuild = (number: number) => {
       replica.crash();
-      [replica.number, replica.disks] = [number, emptyDisks()];
+      replica.number = number;
+      replica.disks = emptyDisks();
     };
     rebuild(200);
     await replica.start();

@@ -62,7 +62,11 @@ async function firstCells(file: ParquetFile, whole: FileMetaData, name: string):
   const rowEnd = Math.min(maxRows, Number(group.num_rows));
   const cells: string[] = [];
   await parquetRead({
-    ...{ file, metadata, rowEnd, columns: [name], utf8: false },
+    file,
+    metadata,
+    rowEnd,
+    columns: [name],
+    utf8: false,
     onChunk: ({ columnData }) => cells.push(...Array.from(columnData.slice(0, rowEnd - cells.length), cellText)),
   });
   return cells;

@@ -115,7 +115,11 @@ async function send(upload: Upload): Promise<void> {
   };
   await refuseToReplace();
   await uploadFile({
-    ...{ bucket, key, file, uploadId, signal: stop.signal },
+    bucket,
+    key,
+    file,
+    uploadId,
+    signal: stop.signal,
     // The parts may take hours. `If-None-Match` is not used, because it needs the home of a multi-primary bucket.
     beforeCompletion: refuseToReplace,
     onCreated: (created) => {

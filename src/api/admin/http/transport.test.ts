@@ -49,7 +49,8 @@ function farEnd(): FarEnd {
       calls.push(input);
       throw new CopysetError('volume.foreign', 'another store', { details: { path: '/x' } });
     },
-    ...{ setVolume: refuse, reweightVolumes: refuse },
+    setVolume: refuse,
+    reweightVolumes: refuse,
     drainVolume: jobs,
     retireVolume: jobs,
     replaceVolume: jobs,
@@ -77,8 +78,14 @@ function farEnd(): FarEnd {
       throw new CopysetError('busy', 'too many');
     },
     createKey: refuse,
-    ...{ createRole: refuse, listRoles: refuse, setRole: refuse, removeRole: refuse },
-    ...{ traffic: refuse, createConsoleLink: refuse, confirmDate: refuse, takeVolumes: refuse },
+    createRole: refuse,
+    listRoles: refuse,
+    setRole: refuse,
+    removeRole: refuse,
+    traffic: refuse,
+    createConsoleLink: refuse,
+    confirmDate: refuse,
+    takeVolumes: refuse,
     listKeys: refuse,
     setKey: refuse,
     replaceRootKey: refuse,
@@ -87,7 +94,9 @@ function farEnd(): FarEnd {
     listBuckets: async () => [],
     setBucket: refuse,
     placeBucket: jobs,
-    ...{ setQuota: refuse, listHubOwners: refuse, setHubOwners: refuse },
+    setQuota: refuse,
+    listHubOwners: refuse,
+    setHubOwners: refuse,
     removeBucket: refuse,
     verifyCatalog: jobs,
     rebuildCatalog: async function* () {

@@ -64,7 +64,8 @@ export class LoadLimiter {
     let [counts, key]: [number, string | undefined] = [0, undefined];
     const change = (to: number, toKey = key) => {
       this.#count(key, -counts);
-      [counts, key] = [to, toKey];
+      counts = to;
+      key = toKey;
       this.#count(key, counts);
     };
     change(1, firstKey);

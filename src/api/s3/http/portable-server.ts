@@ -194,9 +194,11 @@ class PortableConnection implements HttpConnection {
 
   async #serve(exchange: Exchange): Promise<void> {
     const { clock } = this.#context;
-    [this.#running, this.sinceMs] = [exchange, clock.monotonicMs()];
+    this.#running = exchange;
+    this.sinceMs = clock.monotonicMs();
     await exchange.run();
-    [this.#running, this.sinceMs] = [undefined, clock.monotonicMs()];
+    this.#running = undefined;
+    this.sinceMs = clock.monotonicMs();
   }
 
   /**
@@ -218,7 +220,8 @@ class PortableConnection implements HttpConnection {
     const isInHandshake = this.#context.tls !== undefined && !(this.socket instanceof TLSSocket);
     if (isInHandshake || this.#transports[0]?.hasBegun === true) this.cut(reason);
     else if (!this.socket.writableEnded) {
-      [this.#isOver, this.#isMalformed] = [true, true]; // Further input gets no response.
+      this.#isOver = true;
+      this.#isMalformed = true; // Further input gets no response.
       sendFinalError(this.socket, reason, { ...this.#context, requestId });
       for (const transport of this.#transports) {
         transport.abort(reason);

@@ -25,7 +25,8 @@ function gatedCatalog() {
   /** Starts `requests` and resolves when `count` commits are held back. Call `open` to let them continue. */
   const hold = async <T>(count: number, requests: () => Promise<T>) => {
     const opened = Promise.withResolvers<void>();
-    [gate, held] = [{ opened, places: count }, 0];
+    gate = { opened, places: count };
+    held = 0;
     const results = requests();
     while (held < count) await nextTurn();
     const open = () => {

@@ -98,7 +98,9 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
     catalog: catalog?.replace(/:\/\/[^/]*@/, '://USER:PASSWORD@'),
     rootAccessKeyId,
     rootSecretKeyFile,
-    ...{ masterKeyFile, kmsUrl, kmsTokenFile },
+    masterKeyFile,
+    kmsUrl,
+    kmsTokenFile,
   };
   const flags = Object.entries(given).flatMap(([name, value]) =>
     value === undefined ? [] : [flagOf(name as keyof typeof given), value],

@@ -87,7 +87,8 @@ export class Packs {
     const names = ids.size === 0 ? [] : [`retired/${newId()}`];
     for (const name of names) await documents.write(name, utf8([...ids].join('\n')), options);
     const outdated = this.#retiredDocuments;
-    [this.retired, this.#retiredDocuments] = [ids, names];
+    this.retired = ids;
+    this.#retiredDocuments = names;
     for (const name of outdated) await documents.delete(name, options);
   }
 

@@ -70,12 +70,18 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   const lastBackup = withoutFutureDates(backup ?? empty, nowMs);
   const lastDrill = withoutFutureDates(drill?.url === url ? drill : empty, nowMs);
   const statusOf = (run: BackupRun, schedule: string, nextMs: number | undefined): RunStatus => ({
-    ...{ lastGoodMs: run.goodAtMs, error: run.error, unreadable: run.unreadable ?? 0 },
+    lastGoodMs: run.goodAtMs,
+    error: run.error,
+    unreadable: run.unreadable ?? 0,
     ...(backupUrl === undefined ? { isOverdue: false } : { nextMs, isOverdue: isOverdue(schedule, run, nowMs) }),
   });
   const { neededKeys } = lastBackup;
   const backups = {
-    ...{ url, nowMs, neededKeys, missingKeys: await findMissingKeys(parts, neededKeys), pruneError: pruning?.error },
+    url,
+    nowMs,
+    neededKeys,
+    missingKeys: await findMissingKeys(parts, neededKeys),
+    pruneError: pruning?.error,
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };

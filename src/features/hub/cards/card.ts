@@ -29,8 +29,13 @@ const tasks: readonly (readonly [RegExp, string])[] = [
 
 /** Each value of these fields of a card becomes a tag, with this prefix. */
 const tagPrefixes = {
-  ...{ tags: '', language: '', license: 'license:', base_model: 'base_model:', datasets: 'dataset:' },
-  ...{ task_categories: 'task_categories:', size_categories: 'size_categories:' },
+  tags: '',
+  language: '',
+  license: 'license:',
+  base_model: 'base_model:',
+  datasets: 'dataset:',
+  task_categories: 'task_categories:',
+  size_categories: 'size_categories:',
 };
 
 const configSchema = v.object({ model_type: v.string(), architectures: v.nullish(v.array(v.string()), []) });

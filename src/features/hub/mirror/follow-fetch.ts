@@ -45,7 +45,10 @@ class Follower {
   #fetch: string | undefined;
 
   constructor(call: HubCall, target: MirroredFile, { from, to }: Range) {
-    [this.#call, this.#target, this.#at, this.#to] = [call, target, from, to];
+    this.#call = call;
+    this.#target = target;
+    this.#at = from;
+    this.#to = to;
   }
 
   get isDone(): boolean {

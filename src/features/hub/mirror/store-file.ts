@@ -190,10 +190,15 @@ async function storeParts({ store, options }: HubBucket, task: Storing, writing:
   let [part, filled, bytes, storedBytes] = [new Uint8Array(0), 0, 0, earlier.bytes];
   for await (const chunk of chunks) {
     for (let rest = chunk; rest.byteLength > 0; ) {
-      if (filled === part.byteLength) [part, filled] = [new Uint8Array(Math.min(partBytes, task.file.size - bytes)), 0];
+      if (filled === part.byteLength) {
+        part = new Uint8Array(Math.min(partBytes, task.file.size - bytes));
+        filled = 0;
+      }
       const piece = rest.subarray(0, part.byteLength - filled);
       part.set(piece, filled);
-      [rest, filled, bytes] = [rest.subarray(piece.byteLength), filled + piece.byteLength, bytes + piece.byteLength];
+      rest = rest.subarray(piece.byteLength);
+      filled = filled + piece.byteLength;
+      bytes = bytes + piece.byteLength;
       const isDue = filled === part.byteLength || (storedBytes === 0 && bytes >= earlyBytes);
       if (!isDue || bytes <= storedBytes) continue;
       const number = Math.ceil(bytes / partBytes);

@@ -130,8 +130,12 @@ async function commitFiles(call: HubCall): Promise<Reply> {
     body.release();
   }
   const work = commit(call, repository, {
-    ...{ title: summary, description: description || undefined, author: userName(call.identity) },
-    ...{ branch, parentCommit: parentCommit ?? undefined, changes: changes() },
+    title: summary,
+    description: description || undefined,
+    author: userName(call.identity),
+    branch,
+    parentCommit: parentCommit ?? undefined,
+    changes: changes(),
   }).finally(() => memory.dispose());
   const url = repositoryUrl(call, repository);
   const describe = (id: string) => ({ success: true, commitOid: id, commitUrl: `${url}/commit/${id}`, hookOutput: '' });

@@ -50,7 +50,8 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
       if (leftBytes < 0) break;
       if (filled + header.plainBytes > batch.byteLength) {
         yield { bytes: batch.subarray(0, filled), release: () => undefined };
-        [batch, filled] = [newBatch(), 0];
+        batch = newBatch();
+        filled = 0;
         await nextTurn();
       }
       const encoded = stored.subarray(0, header.storedBytes);

@@ -134,12 +134,17 @@ const post = { methods: ['POST'], isWrite: true } as const;
 /** The client also tries `/v1/chunks` and `/v1/xorb-grants`, and does without them after status 404. */
 export const xetUploadRoutes: readonly Route[] = [
   {
-    ...{ name: 'HubXetWriteToken', methods: ['GET'], isWrite: true },
-    ...{ path: '/api/:type/:id/xet-write-token/:revision', handle: issueToken },
+    name: 'HubXetWriteToken',
+    methods: ['GET'],
+    isWrite: true,
+    path: '/api/:type/:id/xet-write-token/:revision',
+    handle: issueToken,
   },
   { ...post, name: 'HubXetUploadXorb', path: `${cas}/v1/xorbs/default/:hash`, handle: receiveXorb },
   {
-    ...{ ...post, name: 'HubXetUploadShard', path: `${cas}/v1/shards` },
+    ...post,
+    name: 'HubXetUploadShard',
+    path: `${cas}/v1/shards`,
     handle: (call) =>
       receiveShard(call, (work) =>
         slowJsonReply(
@@ -149,7 +154,9 @@ export const xetUploadRoutes: readonly Route[] = [
       ),
   },
   {
-    ...{ ...post, name: 'HubXetUploadShard', path: `${cas}/v2/shards` },
+    ...post,
+    name: 'HubXetUploadShard',
+    path: `${cas}/v2/shards`,
     handle: (call) => receiveShard(call, (work, progress) => eventsReply(call, work, progress)),
   },
 ];

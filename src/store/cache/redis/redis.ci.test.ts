@@ -108,7 +108,9 @@ describe.skipIf(missing !== undefined)('redis', () => {
       const cache = await open([redis.port]);
       const part = { block: name, number: 0 };
       const other = new RedisServers({
-        ...{ addresses: [{ host: '127.0.0.1', port: redis.port }], mode: 'single', ttlSeconds: 3600 },
+        addresses: [{ host: '127.0.0.1', port: redis.port }],
+        mode: 'single',
+        ttlSeconds: 3600,
       });
       await expect
         .poll(

@@ -98,7 +98,8 @@ export function newGroup(): (commit: Commit) => boolean {
       !writes.some((key) => written.has(key) || readKeys.has(key) || readRanges.some((range) => covers(range, key))) &&
       !reads.some((read) => (read.to === undefined ? written.has(read.from) : written.values().some(within(read))));
     if (!isIndependent || (count > 0 && count + 2 + size > maxOperations)) return false;
-    [count, largest] = [count + 1, size];
+    count = count + 1;
+    largest = size;
     for (const key of writes) written.add(key);
     for (const read of reads) {
       if (read.to === undefined) readKeys.add(read.from);

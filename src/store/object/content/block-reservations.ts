@@ -125,7 +125,8 @@ export class BlockReservations {
             reservedBytes,
             newBytes < stalledBytes ? stalledBytes : shortBlockBytes,
           );
-        [checks, before] = [0, this.#receivedBytes];
+        checks = 0;
+        before = this.#receivedBytes;
       }
       this.#stopWatching = clock.timer(slow.checkEveryMs, check);
     };

@@ -16,10 +16,12 @@ function groupsOf(sizes: Sizes): Map<string, number> {
   const groups = new Map<string, number>();
   let [start, at, names] = [headerBytes, headerBytes, ''];
   for (const [name, bytes] of sizes) {
-    [at, names] = [at + bytes, `${names} ${name}:${bytes}`];
+    at = at + bytes;
+    names = `${names} ${name}:${bytes}`;
     if (!isEnd.has(at)) continue;
     groups.set(names, at - start);
-    [start, names] = [at, ''];
+    start = at;
+    names = '';
   }
   return groups;
 }

@@ -120,7 +120,9 @@ function* newBlocks(old: readonly PlacedRef[], sections: Sections, blockBytes: n
       sources.push(placed);
       if (to > end) break;
       yield { index: index++, range: { from, to }, sources };
-      [from, to, sources] = [to, blockEnd(sections, blockBytes, to), []];
+      from = to;
+      to = blockEnd(sections, blockBytes, to);
+      sources = [];
     }
   }
 }

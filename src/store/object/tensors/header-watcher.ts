@@ -52,7 +52,8 @@ export class HeaderWatcher {
     const grown = filledBytes <= buffer.length ? buffer : new Uint8Array(Math.min(2 * filledBytes, this.#wantedBytes));
     if (grown !== buffer) grown.set(buffer);
     grown.set(bytes, this.#filledBytes);
-    [this.#buffer, this.#filledBytes] = [grown, filledBytes];
+    this.#buffer = grown;
+    this.#filledBytes = filledBytes;
     return grown;
   }
 }

@@ -52,7 +52,8 @@ export class ClaimWriter {
   constructor(options: ClaimWriterOptions) {
     const { clock, log, volume } = options;
     const { promise, resolve } = Promise.withResolvers<void>();
-    [this.#options, this.started] = [options, promise];
+    this.#options = options;
+    this.started = promise;
     const round = (signal: AbortSignal) => this.#round({ signal }).finally(resolve);
     this.#job = new BackgroundJob({ name: `claim on volume ${volume.id}`, clock, log, pauseMs: busyPauseMs, round });
   }

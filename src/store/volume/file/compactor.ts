@@ -184,7 +184,8 @@ export class Compactor {
       bytes += frameBytesOf(frame);
       if (batch.length < maxBatchFrames && bytes < this.#parts.limits.batchBytes) continue;
       yield batch;
-      [batch, bytes] = [[], 0];
+      batch = [];
+      bytes = 0;
     }
     if (batch.length > 0) yield batch;
   }

@@ -161,7 +161,8 @@ async function* joinSmall(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uin
     const isLarge = piece.byteLength >= joinedBytes;
     if (small.length > 0 && (isLarge || bytes >= joinedBytes)) {
       yield Buffer.concat(small);
-      [small, bytes] = [[], 0];
+      small = [];
+      bytes = 0;
     }
     if (isLarge) {
       yield piece;

@@ -229,7 +229,9 @@ export class ObjectVolume implements Volume {
     while (!this.#isCounted && !signal.aborted) {
       try {
         const { blocks, liveBytes } = await countAll({ signal });
-        [this.#blocks, this.#liveBytes, this.#isCounted] = [blocks, liveBytes, true];
+        this.#blocks = blocks;
+        this.#liveBytes = liveBytes;
+        this.#isCounted = true;
       } catch (error) {
         // The endpoint failed, so wait and count again.
         throwIfBug(error);

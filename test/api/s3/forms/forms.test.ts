@@ -43,8 +43,13 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     const file = randomBytes(3 * MiB + 1);
     const checksum = createHash('sha256').update(file).digest('base64');
     const Fields = {
-      ...{ acl: 'public-read', tagging, 'Content-Type': 'image/png', 'Cache-Control': 'no-cache' },
-      ...{ 'x-amz-checksum-algorithm': 'SHA256', 'x-amz-checksum-sha256': checksum, utf8: '✓' },
+      acl: 'public-read',
+      tagging,
+      'Content-Type': 'image/png',
+      'Cache-Control': 'no-cache',
+      'x-amz-checksum-algorithm': 'SHA256',
+      'x-amz-checksum-sha256': checksum,
+      utf8: '✓',
     };
     const Conditions = [
       ['starts-with', '$x-amz-meta-name', 'gr'],
@@ -59,7 +64,10 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     const stored = await fetch(headers.get('location') ?? '');
     expect(file.equals(await stored.bytes())).toBe(true);
     expect(await s3.headObject({ ...object, ChecksumMode: 'ENABLED' })).toMatchObject({
-      ...{ ETag, ContentType: 'image/png', CacheControl: 'no-cache', ChecksumSHA256: checksum },
+      ETag,
+      ContentType: 'image/png',
+      CacheControl: 'no-cache',
+      ChecksumSHA256: checksum,
       Metadata: { name: `=?UTF-8?B?${Buffer.from('gr$& ü.png').toString('base64')}?=` },
     });
     expect((await s3.getObjectTagging(object)).TagSet).toEqual([{ Key: 'a b', Value: 'c=d+ü' }]);

@@ -90,7 +90,8 @@ describeClient(description, client, (tool) => {
   fullRunTest('one process pushes repeatedly, while its tokens expire and a reply is lost', async () => {
     await using hub = await startHub();
     using observer = await Observer.start(hub.endpoint);
-    [observer.hurriesTokens, observer.lostShardReplies] = [true, 1];
+    observer.hurriesTokens = true;
+    observer.lostShardReplies = 1;
     const env = await environment({ token: hub.token, endpoint: observer.endpoint });
     await output(tool.python, [join(import.meta.dirname, 'push.py'), folder, 'team/a', 'team/b'], env);
     await expectFiles(hub, 'team/a', { ...files, 'longer.bin': Buffer.concat([Buffer.from('header'), floats]) });

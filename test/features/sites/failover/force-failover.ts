@@ -48,7 +48,9 @@ class Writer {
   readonly #random: Random;
 
   constructor(site: Site, bucket: Bucket, random: Random) {
-    [this.#site, this.bucket, this.#random] = [site, bucket, seededRandom(random.integer(2 ** 32))];
+    this.#site = site;
+    this.bucket = bucket;
+    this.#random = seededRandom(random.integer(2 ** 32));
   }
 
   /** A key is deleted only if this writer's last change was a write. */

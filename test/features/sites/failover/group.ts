@@ -23,7 +23,9 @@ export class Group {
   readonly #probes = new Map<SiteNode, SteadyWrites>();
 
   constructor(network: Network, arbiter: Machine, sites: readonly Site[]) {
-    [this.network, this.arbiter, this.sites] = [network, arbiter, sites];
+    this.network = network;
+    this.arbiter = arbiter;
+    this.sites = sites;
     [this.home, this.standby, ...this.others] = sites as [Site, Site, ...Site[]];
   }
 

@@ -127,7 +127,8 @@ async function failHome(run: Run, fault: HomeFault): Promise<number> {
   await group.untilWritable([standby]);
   const outageMs = Math.round(performance.now() - failedMs);
   trace(`${standby.name} has taken over from ${failed.map(({ name }) => name).join(' and ')} after ${outageMs} ms`);
-  [group.home, group.standby] = [standby, home];
+  group.home = standby;
+  group.standby = home;
   await group.untilWritable(survivors);
   if (fault === 'paused, then cut off') {
     await network.cut(inside, outside);

@@ -58,7 +58,10 @@ export class Auditor {
   #isEnded = false;
 
   constructor({ home, replica }: { home: Site; replica: Site }, writers: Writers, random: Random) {
-    [this.#home, this.replica, this.#writers, this.#random] = [home, replica, writers, random];
+    this.#home = home;
+    this.replica = replica;
+    this.#writers = writers;
+    this.#random = random;
     void this.#auditRepeatedly();
   }
 

@@ -106,7 +106,8 @@ export class Machine {
   crash({ cutsPower }: { readonly cutsPower: boolean }): void {
     const { random } = this.#site.world;
     this.#process?.kill();
-    [this.#process, this.#node] = [undefined, undefined];
+    this.#process = undefined;
+    this.#node = undefined;
     const after = (disk: MemoryDisk) => (cutsPower ? disk.powerCut(random) : disk.crash());
     this.#disks = new Map([...this.#disks].map(([path, disk]) => [path, after(disk)]));
     for (const reject of this.#onDeath) reject(new Killed(`${this.name} has crashed`));
@@ -143,7 +144,8 @@ export class Machine {
       await using stack = new AsyncDisposableStack();
       try {
         const node = await startNode(stack, world, hardware);
-        [this.#node, this.#restart] = [node, Promise.withResolvers()];
+        this.#node = node;
+        this.#restart = Promise.withResolvers();
         world.note(`${this.name} serves`);
         const failure = await Promise.race([node.failed, this.#restart.promise]);
         if (failure !== undefined) world.tally.happened('node', 'expelled and rejoined');

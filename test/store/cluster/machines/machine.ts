@@ -51,7 +51,8 @@ export class Machine {
   readonly #unshare: ChildProcess;
 
   private constructor({ name, address, folder }: Identity) {
-    [this.name, this.address] = [name, address];
+    this.name = name;
+    this.address = address;
     [this.local, this.files] = pathsIn(folder, name);
     const namespaces = ['--net', '--uts', '--ipc', '--pid', '--fork', '--mount-proc'];
     const first = ['sh', '-c', boot, 'sh', this.files, this.local, name];

@@ -47,7 +47,10 @@ export class SiteNode {
   readonly #programs: CopysetProgram[] = [];
 
   constructor(machine: Machine, { config, tls }: { readonly config: string; readonly tls: boolean }) {
-    [this.name, this.machine, this.#config, this.#tls] = [machine.name, machine, config, tls];
+    this.name = machine.name;
+    this.machine = machine;
+    this.#config = config;
+    this.#tls = tls;
     this.clock = new FakeClock(findFakeTime() as FakeTime, `${config}.${machine.name}-clock`);
     this.admin = connectAdmin(join(machine.files, 'data'));
   }
@@ -97,7 +100,10 @@ export class Site {
   readonly #volumes: number;
 
   private constructor(parts: Pick<Site, 'network' | 'database' | 'nodes' | 'engine'>, volumes: number) {
-    [this.network, this.database, this.nodes, this.engine] = [parts.network, parts.database, parts.nodes, parts.engine];
+    this.network = parts.network;
+    this.database = parts.database;
+    this.nodes = parts.nodes;
+    this.engine = parts.engine;
     this.#volumes = volumes;
   }
 

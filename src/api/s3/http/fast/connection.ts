@@ -110,7 +110,8 @@ export class FastConnection implements HttpConnection {
   evict(reason: CopysetError, requestId: RequestId): void {
     if (this.#current?.hasBegun === true) this.cut(reason);
     else if (!this.#socket.writableEnded) {
-      [this.#isOver, this.#isEvicted] = [true, true];
+      this.#isOver = true;
+      this.#isEvicted = true;
       sendFinalError(this.#socket, reason, { ...this.#shared.context, requestId });
       this.#abort(reason);
     }
@@ -282,7 +283,8 @@ export class FastConnection implements HttpConnection {
   #start(head: ParsedHead): void {
     const transport = new FastTransport(head, this.#connection);
     const exchange = new Exchange(this.#shared.context, transport);
-    [this.#current, this.#exchange] = [transport, exchange];
+    this.#current = transport;
+    this.#exchange = exchange;
     this.#requests += 1;
     this.#last = this.#run(exchange, transport);
   }
@@ -294,7 +296,8 @@ export class FastConnection implements HttpConnection {
   }
 
   #onReplied({ isLast, isArriving }: FastTransport): void {
-    [this.#current, this.#exchange] = [undefined, undefined];
+    this.#current = undefined;
+    this.#exchange = undefined;
     this.sinceMs = this.#shared.context.clock.monotonicMs();
     const isStopping = this.#shared.context.isDraining();
     if (isLast || isArriving || isStopping || this.#isOver) this.#close();
