@@ -2,9 +2,10 @@
 
 import { CommanderError, Option, Command as Parser } from 'commander';
 import type { Option as OptionEntry } from '../base/config/option.ts';
-import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../base/config/options.ts';
+import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../base/config/options.ts';
 import type { Given } from '../base/config/resolve.ts';
-import { type Command, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
+import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '../clients/terminal/command.ts';
+import { headings } from '../clients/terminal/headings.ts';
 import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 import { version } from '../server/version.ts';
@@ -43,6 +44,7 @@ import { unreplicated } from './commands/unreplicated.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
+import { runWithConfirmation } from './confirmation.ts';
 import { adminConnection } from './connect-admin.ts';
 import { reportError } from './report-error.ts';
 
@@ -85,27 +87,6 @@ export const commands: readonly Command[] = [
   clockConfirm,
 ];
 
-const groupTexts: Readonly<Record<string, string>> = {
-  config: 'show the configuration',
-  bucket: 'create buckets and change their settings',
-  lifecycle: 'check the rules that expire old data',
-  hub: 'use a bucket as a Hugging Face Hub for models and data sets',
-  target: 'copy buckets continuously to other S3 services, HDFS or directories',
-  backup: 'create, verify and restore backups',
-  cache: 'keep values with a lifetime in a bucket',
-  encryption: 'create and rotate the keys that encrypt objects',
-  key: 'create access keys and say what each is allowed',
-  volume: 'manage the volumes (disks) that store the data',
-  node: 'list, drain, replace and remove the nodes of a site',
-  site: 'connect sites to a group, in which buckets can be replicated',
-  edge: 'cache buckets on machines that are far away or not trusted',
-  format: 'enable new storage formats after an upgrade',
-  object: 'show and verify the copies of an object, and list lost objects',
-  catalog: 'verify and rebuild the metadata',
-  clock: 'confirm a date that the store doubts',
-  plan: 'plan the capacity: how many servers you need, how full they get, and which failures they survive',
-};
-
 /**
  * Returns the available commands. The planner is a separate workspace and is loaded only for `copyset plan`, so that
  * other commands start quickly.
@@ -139,7 +120,7 @@ async function runCommand(command: Command, { given, positional }: Line, termina
     const { values, origins, configuredKey } = await optionsOf(command, given, terminal.environment);
     const output = createOutput(terminal, values.json);
     const call = { args: positional, options: values, origins };
-    return await command.run(call, {
+    return await runWithConfirmation(command, call, {
       terminal: escapingTerminal(terminal),
       output,
       ...adminConnection(command, { values, origins, given }, terminal),
@@ -156,29 +137,23 @@ function parserOf(all: readonly Command[], terminal: Terminal, action: Action): 
   const program = withTerminal(new Parser('copyset').version(version), terminal)
     .description('S3 object store that keeps several verified copies of all data on different disks.')
     .enablePositionalOptions();
-  const groups = new Map<string, Parser>();
-  groupOf('plan', groups, program);
-  for (const command of all) {
-    const [first = '', second] = command.name.split(' ');
-    const isAlone = second === undefined && !groups.has(first);
-    const group = isAlone ? program : withTerminal(groupOf(first, groups, program), terminal);
-    const parser = isAlone || second !== undefined ? group.command(second ?? first) : group;
-    addCommand(withTerminal(parser, terminal), command, action);
-    if (command.formerVerb !== undefined)
-      addCommand(withTerminal(group.command(command.formerVerb, { hidden: true }), terminal), command, action);
+  for (const [heading, entries] of Object.entries(headings)) {
+    program.commandsGroup(`${heading}:`);
+    for (const [word, text] of Object.entries<string | undefined>(entries)) {
+      const entry = withTerminal(program.command(word), terminal);
+      if (text !== undefined) entry.summary(text).description(text).enablePositionalOptions();
+      for (const command of commandsOf(word, all))
+        for (const parser of parsersFor(command, entry)) addCommand(withTerminal(parser, terminal), command, action);
+    }
   }
-  return program;
+  return program.commandsGroup('Run:').helpCommand('help [command]', 'show the help of a command');
 }
 
-function groupOf(name: string, groups: Map<string, Parser>, program: Parser): Parser {
-  const group =
-    groups.get(name) ??
-    program
-      .command(name)
-      .description(groupTexts[name] ?? '')
-      .enablePositionalOptions();
-  groups.set(name, group);
-  return group;
+/** Returns one parser for each spelling of the command. `entry` is the parser of its first word. */
+function parsersFor({ name, formerVerb }: Command, entry: Parser): readonly Parser[] {
+  const [, verb] = name.split(' ');
+  if (verb === undefined) return [entry];
+  return [entry.command(verb), ...(formerVerb === undefined ? [] : [entry.command(formerVerb, { hidden: true })])];
 }
 
 function withTerminal(parser: Parser, { out, err }: Terminal): Parser {
@@ -198,12 +173,15 @@ function addCommand(parser: Parser, command: Command, action: Action): void {
   let position = 0;
   const inOrder = (text: string, before?: string) =>
     `${before === undefined ? '' : `${before}\n`}${++position} ${text}`;
-  const attributes = command.options.filter(hasFlag).map((name) => {
+  const names = hasTopics(command) ? [...byTopic(command.options).values()].flat() : command.options;
+  if (hasTopics(command)) parser.optionsGroup('General:').helpOption('-h, --help');
+  const attributes = names.filter(hasFlag).map((name) => {
     const option = new Option(`${shortOf(name)}${flagOf(name)} ${formOf(name)}`.trim(), helpOf(name, command));
     // A flag such as --no-wait is an option of its own. Commander would make it the opposite of --wait.
     option.negate = false;
     const { repeats, isOrdered } = (options[name] as OptionEntry).type;
     if (repeats) option.argParser(isOrdered ? inOrder : joined);
+    if (hasTopics(command)) option.helpGroup(`${options[name].topic}:`);
     parser.addOption(option);
     return [name, option.attributeName()] as const;
   });

@@ -27,11 +27,12 @@ export function runHere(...args: readonly string[]): ReturnType<typeof runWithTe
   return runWithText(args, { AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined }, false);
 }
 
-/** Returns the output as a terminal or a pipe receives it. */
+/** Returns the output as a terminal or a pipe receives it. `readLine` answers the command's question. */
 export async function runWithText(
   args: readonly string[],
   environment: Readonly<Record<string, string | undefined>> = {},
   isTerminal = true,
+  readLine?: () => Promise<string>,
 ): Promise<{ readonly code: number; readonly out: string; readonly err: string }> {
   let [out, err] = ['', ''];
   const code = await runProgram(args, {
@@ -46,6 +47,7 @@ export async function runWithText(
     },
     outIsTerminal: isTerminal,
     errIsTerminal: isTerminal,
+    readLine,
     environment: {
       AWS_ACCESS_KEY_ID: testKey.accessKeyId,
       AWS_SECRET_ACCESS_KEY: testKey.secretAccessKey,

@@ -5,15 +5,13 @@
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
-import { planCommands } from '../../planner/commands.ts';
-import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/base/config/options.ts';
 import { errorCodes } from '../../src/base/errors.ts';
-import { commands } from '../../src/cli/program.ts';
 import { issueCodes } from '../../src/clients/admin/issue-codes.ts';
 import { operationNames, operationOf } from '../../src/clients/admin/operations.ts';
 import { routes } from '../../src/features/hub/routes.ts';
 import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';
+import { printCommands, printOptions } from './command-tables.ts';
 import { printFolders, printModules } from './module-tables.ts';
 import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
 import {
@@ -85,24 +83,6 @@ function printHubRoutes(): string {
     .toSorted((left, right) => (left.path < right.path ? -1 : Number(left.path > right.path)))
     .map(({ name, methods, path, isWrite }) => [methods.join(', '), `\`${path}\``, name, isWrite ? 'yes' : '']);
   return markdownTable(['method', 'path', 'operation', 'change'], rows);
-}
-
-function printCommands(): string {
-  const rows = [...commands, ...planCommands].map(({ name, arguments: given, options: taken, text }) => {
-    const forms = given.map((each) => (each.optional ? `[${each.name}]` : `<${each.name}>`));
-    const flags = taken.filter(hasFlag).map((each) => `\`${flagOf(each)}\``);
-    return [`\`${['copyset', name, ...forms].join(' ')}\``, text, flags.join(' ')];
-  });
-  return markdownTable(['command', 'description', 'options'], rows);
-}
-
-function printOptions(): string {
-  const rows = (Object.keys(options) as OptionName[]).map((name) => {
-    const { type, text } = options[name];
-    const flag = hasFlag(name) ? `\`${`${flagOf(name)} ${type.form}`.trim()}\`` : '';
-    return [flag, `\`${variableOf(name)}\``, defaultText(name), text];
-  });
-  return markdownTable(['flag', 'environment', 'default', 'description'], rows);
 }
 
 /** Replaces the content of the part in the document `text`. */

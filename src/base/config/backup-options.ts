@@ -34,6 +34,11 @@ const location: ValueType<string> = {
 };
 
 export const backupOptions = {
+  catalogCopyPeriodMs: optional(
+    duration(0, day),
+    'how often the catalog is copied to volumes in S3 or HDFS; by default every minute, and never with 0s',
+  ),
+  otherSiteIsGone: option(switchValue, false, 'confirm that the site which last used the volumes will not run again'),
   backupUrl: optional(location, 'where backups are stored: a directory, or a URL of S3 or HDFS'),
   backupKeyFile: optional(path, 'file with the key that encrypts the backups; `copyset backup create-key` makes one'),
   backupSchedule: option(schedule, '0 * * * *', 'when to back up, in cron syntax and UTC'),

@@ -1,10 +1,16 @@
 /** The part of the table of options (options.ts) for the commands that work with the repositories of a hub. */
 import { option, optional } from './option.ts';
-import { anyText, integer, list, oneOf, switchValue } from './value.ts';
+import { anyText, duration, integer, list, oneOf, switchValue } from './value.ts';
 
 const owners = list(anyText('OWNER'));
 
+const day = 86_400_000;
+
 export const hubCommandOptions = {
+  expiresMs: optional(
+    duration(1_000, 3650 * day),
+    'the token expires after this time; by default it ends only with its key',
+  ),
   repositoryBucket: { ...option(anyText('BUCKET'), 'hub', 'the bucket that holds the repositories'), flag: 'bucket' },
   keptCommits: {
     ...option(integer(0, 1_000_000), 10, 'number of newest commits to keep, besides those of branches and tags'),

@@ -19,3 +19,11 @@ export function option<T>(type: ValueType<T>, fallback: T, text: string): Option
 export function optional<T>(type: ValueType<T>, text: string): Option<T> {
   return { type, default: undefined, text };
 }
+
+/** The topic is the heading under which the help and the reference list an option. */
+export type OptionInTopic<Entry = Option> = Entry & { readonly topic: string };
+
+export function inTopic<Part extends Record<string, Option>>(topic: string, part: Part) {
+  const entries = Object.entries(part).map(([name, entry]) => [name, { ...entry, topic }]);
+  return Object.fromEntries(entries) as { readonly [Name in keyof Part]: OptionInTopic<Part[Name]> };
+}

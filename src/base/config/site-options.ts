@@ -3,9 +3,39 @@
 import { dayMs } from '../units.ts';
 import { option, optional } from './option.ts';
 import { undoOptions } from './undo-options.ts';
-import { anyText, duration, list, nodeName, oneOf, switchValue } from './value.ts';
+import { address, anyText, arbiterUrl, duration, integer, list, nodeName, oneOf, switchValue } from './value.ts';
+
+const day = 86_400_000;
 
 export const siteOptions = {
+  sites: optional(
+    integer(1, 10),
+    'number of sites; `dev` runs up to 8 on this machine, and in a plan each stores all data',
+  ),
+  siteListen: optional(
+    address,
+    'address that other sites call once this site is in a group; by default a free port on the host of `listen`',
+  ),
+  siteAddress: optional(
+    address,
+    'address at which other sites reach this node, if it differs because of NAT or a proxy',
+  ),
+  arbiter: optional(
+    arbiterUrl,
+    'etcd or PostgreSQL in a third place that decides automatic failovers; the same for all sites of a group',
+  ),
+  maxLogChanges: optional(
+    integer(1, 1_000_000_000),
+    'most changes that a bucket keeps for a replica that is behind; by default 10 million, or 1 million in etcd',
+  ),
+  keepTombstonesMs: optional(
+    duration(0, 365 * day),
+    'how long a replicated bucket remembers deletes that all its replicas have; by default a day',
+  ),
+  siteCount: {
+    ...optional(integer(1, 8), 'number of sites that must have the object; by default all sites of its bucket'),
+    flag: 'sites',
+  },
   ...undoOptions,
   as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
   replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),

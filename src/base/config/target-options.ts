@@ -1,9 +1,20 @@
-/** The part of the table of options (options.ts) for the place to which objects are copied. */
+/** The part of the table of options (options.ts) for imports, exports and targets. */
 import { KiB } from '../units.ts';
 import { option, optional } from './option.ts';
 import { anyText, bytes, path, switchValue } from './value.ts';
 
 export const targetOptions = {
+  fromEndpoint: optional(anyText('URL'), 'address of the S3 service to import from'),
+  fromCredentials: optional(
+    path,
+    'file with its access key, in the format of ~/.aws/credentials; without it, requests are anonymous',
+  ),
+  allBuckets: option(switchValue, false, 'copy all buckets of the service, under the same names'),
+  currentOnly: option(
+    switchValue,
+    false,
+    'copy only the current versions, and leave the versioning of the target alone',
+  ),
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
   overwrite: option(

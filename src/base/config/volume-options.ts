@@ -1,8 +1,25 @@
-/** The options that describe one volume, for `volume add` and `volume set`. */
-import { optional } from './option.ts';
-import { domain, storageKind, volumeWeight } from './value.ts';
+/** The part of the table of options (options.ts) for volumes and the blocks on them. */
+import { MiB } from '../units.ts';
+import { initialVolumes } from './initial-volumes.ts';
+import { option, optional } from './option.ts';
+import { bytes, domain, integer, oneOf, storageKind, switchValue, volumeWeight } from './value.ts';
 
 export const volumeOptions = {
+  volumes: option(
+    initialVolumes,
+    4,
+    'volumes to create at the first start: a number of directories in the data directory, or a list of paths',
+  ),
+  replicas: optional(
+    integer(1, 5),
+    'copies of every block (M), set at the first start; by default one per disk or engine up to 3, and 3 in a site',
+  ),
+  nameHash: optional(
+    oneOf('blake3', 'sha256'),
+    'hash that names blocks, set at the first start: blake3 (default, faster), or sha256 to check them with sha256sum',
+  ),
+  blockBytes: option(bytes(MiB, 128 * MiB), 8 * MiB, 'block size of buckets without their own setting'),
+  allowUnbalanced: option(switchValue, false, 'accept that the new volume stores much more than its share'),
   weight: optional(
     volumeWeight,
     "the volume's share of the data, where a typical volume has 1; by default it follows the capacity",

@@ -200,6 +200,7 @@ const bucketRm = defineCommand({
   text: 'delete an empty bucket',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
   options: ['dir', 'json'],
+  question: ({ args: [bucket] }) => `Delete the bucket ${bucket} with its settings?`,
   run: async ({ args: [bucket = ''], options }, { connect, output }) => {
     const removed = await connect(options.dir).removeBucket({ bucket: parseBucket(bucket) });
     output.value(removed, () => `deleted s3://${removed.name}\n`);

@@ -1,6 +1,7 @@
 import { resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { catalogUrl, readValue } from '../../base/config/value.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
@@ -56,9 +57,11 @@ const catalogMigrate = defineCommand({
 
 const catalogAcceptLoss = defineCommand({
   name: 'catalog accept-loss',
-  text: 'show what is lost with too many journals, and continue without them with --yes',
+  text: 'show what is lost with too many journals, and continue without them if you confirm',
   arguments: [{ name: 'path', text: 'an empty directory on a new disk, if no disk is left', optional: true }],
   options: ['dir', 'yes', 'json'],
+  question: () => 'Continue without these journals?',
+  previews: () => true,
   run: async ({ args: [newDisk], options }, context) => {
     refuseRemote(context, 'catalog accept-loss');
     const { output } = context;
@@ -70,10 +73,17 @@ const catalogAcceptLoss = defineCommand({
       output.value({ accepted: false, loss: null }, () => 'The store can start with its journals. Nothing is lost.\n');
       return exitCodes.ok;
     }
-    if (options.yes) await acceptJournalLoss(directory, loss, newDisk);
-    const next = nextStep(loss, options.yes, newDisk);
-    output.value({ accepted: options.yes, loss, next }, () => `${describeLoss(loss)}\n${next}\n`);
-    return options.yes ? exitCodes.ok : exitCodes.notMet;
+    const hasDisk = loss.disksLeft.length > 0 || newDisk !== undefined;
+    const preview = `${describeLoss(loss)}\nFirst try to bring back one of these disks.`;
+    const isConfirmed = hasDisk && (await context.confirm(preview));
+    // A disk may have come back while the question was open.
+    if (isConfirmed && !isDeepStrictEqual(await findJournalLoss(directory), loss))
+      throw new CopysetError('precondition_failed', 'the journals have changed meanwhile; run the command again');
+    const accepted = options.yes || isConfirmed;
+    if (accepted) await acceptJournalLoss(directory, loss, newDisk);
+    const next = nextStep(loss, accepted, newDisk);
+    output.value({ accepted, loss, next }, () => (isConfirmed ? `${next}\n` : `${describeLoss(loss)}\n${next}\n`));
+    return accepted ? exitCodes.ok : exitCodes.notMet;
   },
 });
 

@@ -101,6 +101,7 @@ const remove = defineCommand({
   text: 'revoke the token and the access key of an edge, even if it is unreachable',
   arguments: [edgeArgument],
   options: ['dir', 'json'],
+  question: ({ args: [name] }) => `Remove the edge ${name}, and revoke its token and its access key?`,
   run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
     output.value(
       await connect(dir).removeEdge({ name }),

@@ -40,6 +40,7 @@ export const exportCommand = defineCommand({
     },
   ],
   options,
+  question: ({ options }) => options.delete && 'Delete the exported copies of what the store no longer has?',
   run: async (call, context) => {
     const [from, to = ''] = call.args;
     const { toEndpoint, toCredentials, allBuckets } = call.options;

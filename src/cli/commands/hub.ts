@@ -91,17 +91,21 @@ const repositoryArgument = { name: 'repository', text: '[datasets/|kernels/]OWNE
 
 const prune = defineCommand({
   name: 'hub prune',
-  text: 'list the old commits of a repository that no branch or tag names, and delete them with --yes',
+  text: 'list the old commits of a repository that no branch or tag names, and delete them if you confirm',
   arguments: [repositoryArgument],
   options: ['keptCommits', 'yes', ...hubOptionNames],
+  question: () => 'Delete them?',
+  previews: () => true,
   run: async (call, context) => (await import('../hub/clean-up.ts')).pruneRepository(call, context),
 });
 
 const rm = defineCommand({
   name: 'hub rm',
-  text: 'delete a repository with all its revisions; needs --yes',
+  text: 'delete a repository with all its revisions, if you confirm',
   arguments: [repositoryArgument],
   options: ['yes', ...hubOptionNames],
+  question: () => 'Delete it?',
+  previews: () => true,
   run: async (call, context) => (await import('../hub/clean-up.ts')).removeRepository(call, context),
 });
 

@@ -25,6 +25,7 @@ export const importCommand = defineCommand({
     { name: 'to', text: 's3://BUCKET[/PREFIX]; the bucket is created if it is missing', optional: true },
   ],
   options,
+  question: ({ options }) => options.delete && 'Delete the imported copies of what the source no longer has?',
   run: async (call, context) => {
     using target = await connectS3(call, context, connectionUse(call));
     const { fromEndpoint, fromCredentials } = call.options;

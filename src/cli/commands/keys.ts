@@ -75,7 +75,7 @@ const set = defineCommand({
 const disable = switchCommand('key disable', 'reject all requests of an access key, until it is enabled', false);
 const enable = switchCommand('key enable', 'accept a disabled access key again', true);
 
-function switchCommand(name: string, text: string, enabled: boolean) {
+function switchCommand(name: Command['name'], text: string, enabled: boolean) {
   return defineCommand({
     name,
     text,
@@ -93,6 +93,7 @@ const remove = defineCommand({
   text: 'delete an access key and the keys that were created under it',
   arguments: [keyArgument],
   options: ['dir', 'json'],
+  question: ({ args: [id] }) => `Delete the access key ${id} and the keys that were created under it?`,
   run: async ({ args: [accessKeyId = ''], options: { dir } }, { connect, output }) => {
     output.rows(await connect(dir).removeKey({ accessKeyId }), columns);
     return exitCodes.ok;

@@ -155,6 +155,7 @@ const nodeForget = defineCommand({
   text: 'remove a node that is down from the site, after restoring its copies on the others',
   arguments: [nodeArgument],
   options: ['dryRun', 'dir', 'json'],
+  question: ({ args: [node] }) => `Remove node ${node} from the site for good?`,
   run: ({ args: [node = ''], options }, context) => {
     const start = (service: AdminService) => service.forgetNode({ node });
     const next = () => `Node ${node} is no longer part of the site.`;
@@ -190,7 +191,7 @@ const nodeMaintenance = defineCommand({
   },
 });
 
-function formatCommand(name: string, text: string, enable: boolean): Command {
+function formatCommand(name: Command['name'], text: string, enable: boolean): Command {
   return defineCommand({
     name,
     text,

@@ -10,10 +10,12 @@ If the current catalog still exists, start the store on that instead.`;
 
 export const catalogAcceptOld = defineCommand({
   name: 'catalog accept-old',
-  text: 'show what is lost with a catalog that was restored from an old copy, and continue with it with --yes',
+  text: 'show what is lost with a catalog that was restored from an old copy, and continue with it if you confirm',
   arguments: [],
   options: ['dir', 'yes', 'json'],
-  run: async ({ options }, { connect, output }) => {
+  question: () => 'Continue with the old catalog?',
+  previews: () => true,
+  run: async ({ options }, { connect, output, confirm }) => {
     const service = connect(options.dir);
     const { oldCatalog, issues = [] } = await service.status({});
     const withheld = issues.find(({ code }) => code === 'volume.withheld');
@@ -25,23 +27,25 @@ export const catalogAcceptOld = defineCommand({
       );
       return exitCodes.ok;
     }
-    if (options.yes) {
-      await service.acceptOldCatalog({});
-      output.value({ accepted: true, oldCatalog }, () => 'Accepted. Garbage collection continues.\n');
-      return exitCodes.ok;
+    if (!options.yes) {
+      let lostObjects = 0;
+      for await (const _ of service.lostObjects({})) lostObjects += 1;
+      const text = [
+        `The catalog lacks changes that were made up to ${new Date(oldCatalog.missingMs).toISOString()}.`,
+        lostObjects === 0
+          ? 'All its objects still have their blocks.'
+          : `${counted(lostObjects, 'object has', 'objects have')} lost blocks. \`copyset object lost\` lists them.`,
+        consequences,
+      ].join('\n');
+      if (!(await confirm(text))) {
+        const advice = 'Nothing was changed. Add --yes to accept the old catalog.';
+        output.value({ accepted: false, oldCatalog, lostObjects }, () => `${text}\n${advice}\n`);
+        return exitCodes.notMet;
+      }
     }
-    let lostObjects = 0;
-    for await (const _ of service.lostObjects({})) lostObjects += 1;
-    const text = [
-      `The catalog lacks changes that were made up to ${new Date(oldCatalog.missingMs).toISOString()}.`,
-      lostObjects === 0
-        ? 'All its objects still have their blocks.'
-        : `${counted(lostObjects, 'object has', 'objects have')} lost blocks. \`copyset object lost\` lists them.`,
-      consequences,
-      'Nothing was changed. Add --yes to accept the old catalog.\n',
-    ];
-    output.value({ accepted: false, oldCatalog, lostObjects }, () => text.join('\n'));
-    return exitCodes.notMet;
+    await service.acceptOldCatalog({});
+    output.value({ accepted: true, oldCatalog }, () => 'Accepted. Garbage collection continues.\n');
+    return exitCodes.ok;
   },
 });
 

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import { type CommandResult, runCommand } from '../../../test/support/run-command.ts';
+import { type CommandResult, runCommand, runWithText } from '../../../test/support/run-command.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -49,6 +49,17 @@ test('rm -r --versions empties a bucket, after a preview', async () => {
   expect(await versionsLeft()).toHaveLength(5);
   expect(await run('rm', ...all, '--yes')).toMatchObject({ code: 0, last: { deleted: 5, failed: 0 } });
   await client.deleteBucket(bucket);
+});
+
+test.each([
+  { answer: 'yesterday', code: 3, left: 5 },
+  { answer: 'Yes', code: 0, left: 0 },
+])('rm -r asks after its preview, and leaves $left versions after $answer', async ({ answer, code, left }) => {
+  const args = ['rm', '-r', '--versions', `s3://${bucket}`, '--endpoint', endpoint];
+  const ran = await runWithText(args, {}, true, async () => answer);
+  expect(ran.err).toMatch(/^This would delete 5 versions .*\nDelete them\? \[y\/N\] /);
+  expect(ran.code).toBe(code);
+  expect(await versionsLeft()).toHaveLength(left);
 });
 
 test('rm --versions deletes all versions of one object', async () => {

@@ -23,9 +23,15 @@ type Choice = Values<ChoiceName>;
 
 export const rm = defineCommand({
   name: 'rm',
-  text: 'delete an object; -r counts all objects under a prefix, and deletes them with --yes',
+  text: 'delete an object; -r counts all objects under a prefix, and deletes them if you confirm',
   arguments: [{ name: 'object', text: 's3://BUCKET/KEY, or s3://BUCKET/PREFIX with --recursive' }],
   options: ['recursive', 'yes', 'versions', 'oldVersions', 'versionId', ...endpointOptionNames],
+  question: ({ args: [object], options: { recursive, versions, oldVersions, versionId } }) => {
+    if (recursive) return 'Delete them?';
+    if (versionId !== undefined) return `Delete version ${versionId} of ${object} for good?`;
+    return (versions || oldVersions) && `Delete all ${versions ? '' : 'old '}versions of ${object} for good?`;
+  },
+  previews: ({ options }) => options.recursive,
   run: async (call, context) => {
     const { args, options } = call;
     const { recursive, versions, oldVersions, yes } = options;
@@ -34,7 +40,8 @@ export const rm = defineCommand({
     using client = await connectS3(call, context);
     if (!recursive && !versions && !oldVersions) return await removeOne(client, target, options, context);
     const selection = { ...options, bucket: target.bucket, key: recursive ? prefixBelow(target.key) : target.key };
-    return recursive && !yes ? await showPlan(client, selection, context) : await removeAll(client, selection, context);
+    if (recursive && !yes && !(await confirmPlan(client, selection, context))) return exitCodes.notMet;
+    return await removeAll(client, selection, context);
   },
 });
 
@@ -87,18 +94,23 @@ function unlessDeleteMarker(error: unknown): undefined {
 /** The objects to delete. With --recursive, `key` is a prefix. */
 type Selection = Choice & { readonly bucket: string; readonly key: string };
 
-/** Shows what --yes would delete. Returns `notMet`, so that scripts notice that nothing was deleted. */
-async function showPlan(client: S3Client, selection: Selection, { output }: CommandContext): Promise<ExitCode> {
+/** Shows what would be deleted, and returns whether the user has agreed to it. */
+async function confirmPlan(
+  client: S3Client,
+  selection: Selection,
+  { output, confirm }: CommandContext,
+): Promise<boolean> {
   let [found, bytes] = [0, 0];
   for await (const batch of batchesOf(client, selection)) {
     found += batch.length;
     for (const each of batch) bytes += each.bytes;
   }
   const text = `This would delete ${describe(found, selection)} (${printBytes(bytes)})`;
+  if (found > 0 && (await confirm(`${text}.`))) return true;
   output.value({ wouldDelete: found, bytes, below: printS3Location(selection) }, () =>
     found === 0 ? `There are ${describe(0, selection)}.\n` : `${text}. Add --yes to delete them.\n`,
   );
-  return exitCodes.notMet;
+  return false;
 }
 
 async function removeAll(client: S3Client, selection: Selection, { output }: CommandContext): Promise<ExitCode> {

@@ -72,7 +72,7 @@ const set = defineCommand({
   },
 });
 
-function switchCommand(name: string, text: string, enabled: boolean) {
+function switchCommand(name: Command['name'], text: string, enabled: boolean) {
   return defineCommand({
     name,
     text,
@@ -93,6 +93,7 @@ const remove = defineCommand({
   text: 'delete a role, which ends its sessions',
   arguments: [roleArgument],
   options: ['dir', 'json'],
+  question: ({ args: [name] }) => `Delete the role ${name} and end its sessions?`,
   run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
     output.rows([await connect(dir).removeRole({ name })], columns);
     return exitCodes.ok;

@@ -114,6 +114,7 @@ const rb = defineCommand({
   text: 'delete an empty bucket at any endpoint',
   arguments: [bucketArgument],
   options: endpointOptionNames,
+  question: ({ args: [bucket] }) => `Delete the bucket ${bucket} with its settings?`,
   run: async (call, context) => {
     const bucket = parseBucket(call.args[0] ?? '');
     using client = await connectS3(call, context);
@@ -158,6 +159,7 @@ const sync = defineCommand({
     { name: 'to', text: 's3://BUCKET/PREFIX or a local directory' },
   ],
   options: [...sharedNames, 'delete', 'force', 'dryRun', 'exclude', 'include'],
+  question: ({ args: [from, to], options }) => options.delete && `Delete everything in ${to} that is not in ${from}?`,
   run: (call, context) => runTransfers(call, context, { ...call.options, recursive: true }),
 });
 

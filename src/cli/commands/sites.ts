@@ -73,6 +73,7 @@ const remove = defineCommand({
   text: 'remove a site from the group, even if it is unreachable, or withdraw its invitation',
   arguments: [siteArgument],
   options: ['force', 'dir', 'json'],
+  question: ({ args: [name] }) => `Remove site ${name} from the group?`,
   run: async ({ args: [name = ''], options: { force, dir } }, { connect, output }) => {
     const group = await connect(dir).removeSite({ name, ...(force && { force }) });
     output.value(
@@ -92,6 +93,7 @@ const leave = defineCommand({
   text: 'take this site out of its group; it keeps its buckets and keys',
   arguments: [],
   options: ['force', 'dir', 'json'],
+  question: () => 'Remove this site from its group?',
   run: async ({ options: { force, dir } }, { connect, output }) => {
     const left = await connect(dir).leaveGroup(force ? { force } : {});
     const advice = `Site ${left.home} did not answer. Run \`copyset site rm ${left.self}\` there.\n`;

@@ -107,6 +107,7 @@ const remove = defineCommand({
   text: 'stop copying to a target; the objects there stay',
   arguments: [nameArgument],
   options: ['dir', 'json'],
+  question: ({ args: [name] }) => `Remove the target ${name}, and stop copying to it?`,
   run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
     const target = await connect(dir).removeTarget({ name });
     output.value(target, () => `Target ${name} was removed. The objects in ${target.url} stay.\n`);

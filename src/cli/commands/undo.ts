@@ -15,6 +15,7 @@ export const undo = defineCommand({
   text: 'bring back deleted objects of a replicated bucket; run this in a replica',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX' }],
   options: ['since', 'accept', 'forget', 'dryRun', 'dir', 'json'],
+  question: ({ args: [where], options }) => options.forget && `Give up the deleted versions of ${where} for good?`,
   run: async ({ args: [where = ''], options }, context) => {
     const { output } = context;
     const { since, accept, forget, dryRun } = options;

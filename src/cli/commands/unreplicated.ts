@@ -12,6 +12,11 @@ export const unreplicated = defineCommand({
   text: 'list, restore or discard the writes that this site has set aside after a failover',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX; by default all buckets', optional: true }],
   options: ['restoreWrites', 'discard', 'forceWrites', 'dir', 'json'],
+  question: ({ args: [where = 'all buckets'], options: { forceWrites, discard, restoreWrites } }) => {
+    if (!forceWrites) return false;
+    if (discard) return `Delete the writes to ${where} that were set aside, for good?`;
+    return restoreWrites && `Restore the writes to ${where}, even where that replaces or deletes later ones?`;
+  },
   run: async ({ args: [where], options }, { output, connect }) => {
     const { restoreWrites: restores, discard: discards, forceWrites: force } = options;
     if (restores && discards) throw new CopysetError('request.invalid', 'give only one of --restore and --discard');

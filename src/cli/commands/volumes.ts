@@ -128,6 +128,7 @@ const volumeForget = defineCommand({
   text: 'remove a drained, retired or lost volume from the store, unless it may have the only copy of a block',
   arguments: [{ name: 'volume', text: 'name from `volume ls`, path or id' }],
   options: ['dir', 'json'],
+  question: ({ args: [volume] }) => `Remove volume ${volume} from the store for good?`,
   run: async ({ args: [volume = ''], options }, context) => {
     const service = context.connect(options.dir);
     const { id, volumes } = await findVolume(service, volume, { isLeaving: true });

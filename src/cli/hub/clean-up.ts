@@ -1,6 +1,6 @@
 /**
  * The commands that delete from a hub. The server does the work, so that no client sees half of a commit. Without
- * --yes they only show what they would delete, and return `notMet`, so that scripts notice.
+ * a confirmation they only show what they would delete, and return `notMet`, so that scripts notice.
  */
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -43,18 +43,26 @@ export async function pruneRepository(
   const { yes, keptCommits: keep } = call.options;
   const { type, id } = await wholeRepository(call, context);
   await using hub = await connectHub(call, context);
-  const reply = await hub.send('POST', `/api/${type}/${id}/prune`, { json: { keep, dryRun: !yes } });
-  const { removed, kept } = JSON.parse(reply) as PruneResult;
-  const count = counted(removed.length, 'commit');
-  const summary = yes
-    ? `Deleted ${count}, and kept ${kept}.`
-    : `This would delete ${count}, and keep ${kept}. Add --yes to delete them.`;
-  context.output.value({ [yes ? 'deleted' : 'wouldDelete']: removed, kept }, () =>
-    removed.length === 0
-      ? `There is nothing to delete among ${counted(kept, 'commit')}.\n`
-      : `${printTable(columns, removed)}${summary}\n`,
-  );
-  return yes ? exitCodes.ok : exitCodes.notMet;
+  const prune = async (json: { readonly keep: typeof keep; readonly dryRun: boolean }) =>
+    JSON.parse(await hub.send('POST', `/api/${type}/${id}/prune`, { json })) as PruneResult;
+  if (!yes) {
+    const plan = await prune({ keep, dryRun: true });
+    const summary = `This would delete ${counted(plan.removed.length, 'commit')}, and keep ${plan.kept}.`;
+    if (plan.removed.length === 0 || !(await context.confirm(describePruning(plan, summary)))) {
+      const text = describePruning(plan, `${summary} Add --yes to delete them.`);
+      context.output.value({ wouldDelete: plan.removed, kept: plan.kept }, () => `${text}\n`);
+      return exitCodes.notMet;
+    }
+  }
+  const result = await prune({ keep, dryRun: false });
+  const summary = `Deleted ${counted(result.removed.length, 'commit')}, and kept ${result.kept}.`;
+  context.output.value({ deleted: result.removed, kept: result.kept }, () => `${describePruning(result, summary)}\n`);
+  return exitCodes.ok;
+}
+
+function describePruning({ removed, kept }: PruneResult, summary: string): string {
+  if (removed.length === 0) return `There is nothing to delete among ${counted(kept, 'commit')}.`;
+  return printTable(columns, removed) + summary;
 }
 
 export async function removeRepository(call: Call<HubOptionName | 'yes'>, context: CommandContext): Promise<ExitCode> {
@@ -65,8 +73,10 @@ export async function removeRepository(call: Call<HubOptionName | 'yes'>, contex
     using client = await connectS3(call, context);
     await requireRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), repository);
     const plan = `This would delete ${shown} with all its revisions, which \`copyset hub ls ${shown}\` shows`;
-    context.output.value({ wouldDelete: shown }, () => `${plan}. Add --yes to delete it.\n`);
-    return exitCodes.notMet;
+    if (!(await context.confirm(`${plan}.`))) {
+      context.output.value({ wouldDelete: shown }, () => `${plan}. Add --yes to delete it.\n`);
+      return exitCodes.notMet;
+    }
   }
   await using hub = await connectHub(call, context);
   const [organization, name] = repository.id.split('/');

@@ -4,6 +4,7 @@ import type { OptionName, Values } from '../../base/config/options.ts';
 import type { Defaults, Origins } from '../../base/config/resolve.ts';
 import type { AdminService } from '../admin/contract.ts';
 import type { S3Credentials } from '../s3/client.ts';
+import type { CommandName } from './headings.ts';
 import type { Output } from './print.ts';
 import type { Terminal } from './terminal.ts';
 
@@ -26,6 +27,11 @@ export type CommandContext = {
   readonly connect: (directory: string, urls?: readonly string[]) => AdminService;
   /** Reads the root key from the server's configuration file. Returns undefined if there is no such file or key. */
   readonly configuredKey: () => Promise<S3Credentials | undefined>;
+  /**
+   * For a command that `previews`: shows the preview and asks the command's question. Returns true for "yes", and false
+   * if nothing is asked, as in a script. Any other answer ends the command.
+   */
+  readonly confirm: (preview: string) => Promise<boolean>;
 };
 
 export type Call<Name extends OptionName> = {
@@ -36,7 +42,7 @@ export type Call<Name extends OptionName> = {
 
 export type Command<Name extends OptionName = OptionName> = {
   /** The words that select the command, such as `volume drain`. */
-  readonly name: string;
+  readonly name: CommandName;
   /** The second word of the name in earlier releases. It keeps working, but the help does not list it. */
   readonly formerVerb?: string;
   readonly text: string;
@@ -50,16 +56,31 @@ export type Command<Name extends OptionName = OptionName> = {
   readonly fromServerFile?: readonly Name[];
   /** Default values that override those in the option table. */
   readonly defaults?: Defaults;
+  /** For a command that deletes: what it asks on a terminal, or false if this call needs no question. */
+  question?(call: Call<Name>): string | false;
+  /** Whether this call first finds out what would be lost, and then asks through `confirm`. Others ask at the start. */
+  previews?(call: Call<Name>): boolean;
   run(call: Call<Name>, context: CommandContext): Promise<ExitCode>;
 };
 
 /**
  * Infers the option names, so that the values have precise types. A command with `--dir` also gets `--config`, and
- * `--admin-url` unless it is configured like a server.
+ * `--admin-url` unless it is configured like a server. A command with a question gets `--yes`.
  */
 export function defineCommand<const Name extends OptionName>(command: Command<Name>): Command {
-  const names: readonly OptionName[] = command.options;
+  const names: OptionName[] = [...command.options];
+  if (command.question !== undefined && !names.includes('yes')) names.unshift('yes');
   const implied: readonly OptionName[] = command.inFile === undefined ? ['config', 'adminUrl'] : ['config'];
   const missing = implied.filter((name) => !names.includes(name));
   return { ...command, options: names.flatMap((name) => (name === 'dir' ? [name, ...missing] : name)) };
+}
+
+/** Returns the commands whose names begin with this word. */
+export function commandsOf(word: string, all: readonly Command[]): readonly Command[] {
+  return all.filter(({ name }) => name.split(' ')[0] === word);
+}
+
+/** Whether the options of a command are listed by topic. Only those that configure a server have enough for that. */
+export function hasTopics({ inFile }: Command): boolean {
+  return inFile !== undefined;
 }

@@ -1,4 +1,5 @@
 /** The streams to which a command writes its output. Tests pass their own implementation. */
+import { isatty } from 'node:tty';
 import { CopysetError } from '../../base/errors.ts';
 
 export type Terminal = {
@@ -14,6 +15,8 @@ export type Terminal = {
   readonly errIsTerminal: boolean;
   /** The width of the terminal, or undefined if the output is not a terminal. */
   readonly columns?: number | undefined;
+  /** Reads one line from the user. It is undefined unless the input and both outputs are terminals. */
+  readonly readLine?: (() => Promise<string>) | undefined;
   readonly environment: Readonly<Record<string, string | undefined>>;
 };
 
@@ -26,6 +29,14 @@ function writeBytes(bytes: Uint8Array): Promise<void> {
   return promise;
 }
 
+/** The end of the input counts as an empty line. */
+async function readLine(): Promise<string> {
+  const { createInterface } = await import('node:readline');
+  using lines = createInterface({ input: process.stdin });
+  for await (const line of lines) return line;
+  return '';
+}
+
 export const processTerminal: Terminal = {
   out: (text) => void process.stdout.write(text),
   outBytes: writeBytes,
@@ -33,5 +44,6 @@ export const processTerminal: Terminal = {
   outIsTerminal: process.stdout.isTTY === true,
   errIsTerminal: process.stderr.isTTY === true,
   columns: process.stdout.columns || undefined, // Some terminals report a width of 0.
+  readLine: [0, 1, 2].every(isatty) ? readLine : undefined,
   environment: process.env,
 };

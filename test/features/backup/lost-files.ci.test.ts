@@ -37,6 +37,7 @@ test('removing a snapshot needs --force, and status then stops counting it', asy
   const [first, second] = [await create(), await create()];
   const lastGoodMs = async () => (await site.admin.status()).backups?.backup.lastGoodMs;
   expect(await run('rm', second)).toMatchObject(failure(`The newest would then be snapshot ${first}`));
+  expect(await run('rm', second, '--yes')).toMatchObject(failure('This would give up'));
   expect(await run('rm', `${second},`, '--force')).toMatchObject(failure('first 8 digits'));
   const { snapshots } = await site.admin.listBackups({});
   expect(snapshots).toHaveLength(2);

@@ -78,6 +78,21 @@ test('hub ls and hub path describe what the bucket holds and the key may read', 
   expect((await path('datasets/texts')).code).toBe(2);
 });
 
+test.each(['prune team/model --keep 0', 'rm team/model'])('hub %s asks on a terminal', async (line) => {
+  await using sandbox = await CommandSandbox.start();
+  const args = ['hub', ...line.split(' '), '--bucket', 'bucket'];
+  const answer = (text: string) => runWithText(args, sandbox.environment, true, async () => text);
+  const uploader = Uploader.of(sandbox.api);
+  await uploader.create();
+  const old = (await uploader.commit([lines.file('a', '1')])).body.commitOid;
+  await uploader.commit([lines.file('a', '2')]);
+
+  expect(await answer('n')).toMatchObject({ code: 3, err: expect.stringContaining('This would delete') });
+  expect(await uploader.read(old)).toBeDefined();
+  expect((await answer('y')).code).toBe(0);
+  expect(await uploader.read(old)).toBeUndefined();
+});
+
 test('hub prune and hub rm delete only with --yes', async () => {
   await using sandbox = await CommandSandbox.start();
   const hub = (...args: string[]) => sandbox.run('hub', ...args, '--bucket', 'bucket');

@@ -6,7 +6,7 @@ import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';
 import { followAdvice } from '../../support/advice.ts';
 import { copyset } from '../../support/dev-process.ts';
-import { runCommand } from '../../support/run-command.ts';
+import { runCommand, runWithText } from '../../support/run-command.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
 
@@ -53,6 +53,8 @@ test.skipIf(missing !== undefined)(
     expect(lost.out).not.toContain('kept');
     expect(JSON.parse(asked.out)).toMatchObject({ accepted: false, lostObjects: 1 });
     expect(asked.code).not.toBe(0);
+    const declined = await runWithText(['catalog', 'accept-old', ...inNode], {}, true, async () => 'no');
+    expect(declined).toMatchObject({ code: 3, err: expect.stringContaining('with the old catalog? [y/N]') });
     const [, url = '', ...key] = await backupFlags(site.folder);
     for (const verb of ['create', 'prune'])
       expect((await runCommand(['backup', verb, url, ...key, ...inNode])).last.error).toContain('accept-old');

@@ -3,6 +3,7 @@ import { readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
 import { copyset, type DevProcess, launchDev, startDev, whenReady } from '../../support/dev-process.ts';
+import { runWithText } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
 
@@ -66,6 +67,12 @@ test('the store continues with its database if all journals are lost', () =>
     await objects.write(first, 20);
     await first.end();
     await move(folder, ['v1', 'v2', 'v3'], '', '-away');
+    const outdated = await runWithText(['catalog', 'accept-loss', '--dir', folder], {}, true, async () => {
+      await move(folder, ['v1'], '-away', '');
+      return 'yes';
+    });
+    expect(outdated).toMatchObject({ code: 2, err: expect.stringContaining('have changed meanwhile') });
+    await move(folder, ['v1'], '', '-away');
     const accepted = await copyset('catalog', 'accept-loss', '--yes', '--dir', folder);
     expect(accepted).toMatchObject({ code: 0, out: expect.stringContaining('"source":"database"') });
     const second = await startDev(folder, '--lost-after', '600s');

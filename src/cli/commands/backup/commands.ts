@@ -113,6 +113,7 @@ const prune = defineCommand({
   text: "remove the snapshots that the store's retention does not keep; scheduled backups do this by themselves",
   arguments: [urlArgument],
   options: ['backupKeyFile', 'dryRun', 'dir', 'json'],
+  question: () => 'Delete the snapshots that the retention does not keep?',
   run: async ({ args: [url], options }, context) => {
     const request = { ...(await locationOf(url, options, context)), dryRun: options.dryRun };
     return followBackupJob(
@@ -129,6 +130,7 @@ const remove = defineCommand({
   text: 'give up snapshots that are damaged or no longer wanted; without --force, it only says what would be lost',
   arguments: [{ name: 'snapshots', text: 'ids from `backup ls`, separated by commas' }, urlArgument],
   options: ['backupKeyFile', 'force', 'dir', 'json'],
+  question: ({ args: [ids], options }) => options.force && `Delete the snapshots ${ids} for good?`,
   run: async ({ args: [ids = '', url], options }, context) => {
     const request = { ...(await locationOf(url, options, context)), snapshots: ids.split(','), force: options.force };
     return followBackupJob(context.connect(options.dir).removeBackups(request), context);

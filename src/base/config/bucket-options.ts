@@ -1,0 +1,19 @@
+/** The part of the table of options (options.ts) for the settings of a bucket. */
+import { optional } from './option.ts';
+import { duration, integer, oneOf } from './value.ts';
+
+const day = 86_400_000;
+
+export const bucketOptions = {
+  copies: optional(
+    integer(1, 5),
+    'copies of every block (M); by default as in the store, or for `plan` as many as are safe',
+  ),
+  writeQuorum: optional(integer(1, 5), 'durable copies that a write waits for (W); by default a majority'),
+  md5Etags: optional(
+    oneOf('on', 'off'),
+    'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',
+  ),
+  expireDays: optional(integer(1, 36_500), 'set a lifecycle rule that deletes all objects after this many days'),
+  withinMs: optional(duration(0, 36_500 * day), 'also show what becomes due within this time'),
+};

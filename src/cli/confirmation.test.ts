@@ -1,0 +1,61 @@
+import { describe, expect, test } from 'vitest';
+import { runWithText } from '../../test/support/run-command.ts';
+import { commands } from './program.ts';
+
+/** The store does not exist, so a command that goes ahead fails with a message of its own. */
+function run(line: string, answer?: string) {
+  const readLine = answer === undefined ? undefined : async () => answer;
+  return runWithText([...line.split(' '), '--dir', '/nowhere'], {}, true, readLine);
+}
+
+/** The arguments with which a command deletes, if it does not always do so. */
+const deleting: Readonly<Record<string, string>> = {
+  rm: 's3://one/a --versions',
+  sync: 's3://one s3://two --delete',
+  import: 's3://one s3://two --delete',
+  export: 's3://one s3://two --delete',
+  undo: 's3://one --forget',
+  unreplicated: '--discard --force',
+  'backup rm': '12345678 --force',
+};
+
+test('all commands that delete have a question', () => {
+  const deletes = commands.filter(
+    ({ name, options }) =>
+      /\b(rm|rb|prune|forget|leave|accept)\b/.test(name) ||
+      options.some((option) => ['yes', 'delete', 'discard', 'forget'].includes(option)),
+  );
+  // `cache rm` deletes one value, and `target add --delete` only changes a setting.
+  expect(deletes.filter(({ question }) => !question).map(({ name }) => name)).toEqual(['target add', 'cache rm']);
+});
+
+const askingFirst = commands.filter(({ name, question, previews }) => name in deleting || (question && !previews));
+
+describe.each(askingFirst)('$name', ({ name, arguments: taken }) => {
+  const args = deleting[name] ?? taken.filter(({ optional }) => !optional).map(() => 'name');
+  const line = [name, args].flat().join(' ');
+
+  test('stops unless the answer is yes', async () => {
+    const { code, err } = await run(line, '');
+    expect([code, err]).toEqual([3, expect.stringMatching(/^.*\? \[y\/N\] Nothing was changed.\n$/)]);
+  });
+
+  test('does the same after yes, with --yes, and without a terminal', async () => {
+    const inScript = await run(line);
+    expect(inScript.err).toMatch(/^copyset: /);
+    expect(await run(`${line} --yes`, 'no')).toEqual(inScript);
+    expect((await run(line, 'y')).err.split('[y/N] ')[1]).toBe(inScript.err);
+  });
+});
+
+test.each([
+  'key rm KEY --json',
+  'node forget n1 --dry-run',
+  'rm s3://one/a',
+  'sync s3://one s3://two',
+  'undo s3://one --since 1h',
+  'unreplicated --discard',
+  'backup rm 12345678',
+])('`%s` does not ask', async (line) => {
+  expect(await run(line, 'no')).toEqual(await run(line));
+});

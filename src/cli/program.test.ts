@@ -1,0 +1,39 @@
+import { expect, test } from 'vitest';
+import { planCommands } from '../../planner/commands.ts';
+import { runWithText } from '../../test/support/run-command.ts';
+import { commandsOf } from '../clients/terminal/command.ts';
+import { headings } from '../clients/terminal/headings.ts';
+import { commands } from './program.ts';
+
+const run = (line: string) => runWithText(line.split(' '));
+const headingsIn = (help: string) => help.match(/^\S.*(?=:$)/gm);
+
+test('the help lists all commands under the headings', async () => {
+  expect(headingsIn((await run('--help')).out)).toEqual(['Options', ...Object.keys(headings)]);
+  const words = Object.values(headings).flatMap(Object.keys);
+  expect(words.filter((word) => commandsOf(word, [...commands, ...planCommands]).length === 0)).toEqual([]);
+});
+
+test.each(['serve', 'dev'])('the help of %s lists all options by topic', async (name) => {
+  const { out } = await run(`${name} --help`);
+  expect(headingsIn(out)).not.toContain('Options');
+  expect(out.split('\n\n').find((section) => section.startsWith('Sites:'))).toContain('--arbiter');
+});
+
+test('no command uses a synonym of a usual verb', () => {
+  const synonyms = /\b(remove|delete|del|drop|destroy|list|info|describe|new|make|update|edit|check)\b/;
+  expect(commands.map(({ name }) => name).filter((name) => synonyms.test(name))).toEqual([]);
+});
+
+test.each([
+  ['site', 'remove', 'rm'],
+  ['edge', 'remove', 'rm'],
+  ['cache', 'delete', 'rm'],
+  ['encryption', 'add-key', 'create-key'],
+])('`%s %s` is a hidden spelling of %s', async (group, former, verb) => {
+  const rest = 'some/name --dir /nowhere';
+  expect(await run(`${group} ${former} ${rest}`)).toEqual(await run(`${group} ${verb} ${rest}`));
+  const listed = (await run(`${group} --help`)).out.match(/(?<=^ {2})\S+/gm);
+  expect(listed).toContain(verb);
+  expect(listed).not.toContain(former);
+});
