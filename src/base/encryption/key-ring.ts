@@ -28,7 +28,8 @@ export class KeyRing implements KeySource {
     const has = ({ names }: MasterKeys) => name === defaultKeyName || names.includes(name);
     const recent = await this.recent();
     const file = has(recent) ? recent : await this.reread();
-    if (!has(file)) throw noSuchKey(`There is no key named ${name}; \`copyset encryption create-key ${name}\` creates it`);
+    if (!has(file))
+      throw noSuchKey(`There is no key named ${name}; \`copyset encryption create-key ${name}\` creates it`);
     const master = currentKey(file);
     return { id: master.id, key: keyOf(master, name) };
   }
