@@ -28,6 +28,8 @@ const programs = {
   'bench:locks': ['bench/locks/main.ts'],
   'bench:overview': ['bench/overview/main.ts'],
   'bench:limits': ['bench/limits/main.ts'],
+  'docs:build': ['tools/docs/website/main.ts'],
+  'docs:view': ['tools/docs/website/main.ts', '--view'],
   fuzz: ['test/fuzz/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],

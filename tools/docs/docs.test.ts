@@ -1,6 +1,4 @@
-import { existsSync, globSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { root } from '../process.ts';
 import { generatedParts, insertPart } from './main.ts';
@@ -14,16 +12,6 @@ test('a document without the markers of a part is an error', () => {
   const part = { path: 'x.md', name: 'y', print: () => '' };
   expect(() => insertPart('', part, '')).toThrow('x.md has no markers for "y"');
 });
-
-test.each(globSync('{*.md,{docs,src,test}/**/*.md}', { cwd: root }))(
-  'relative links of %s lead to existing files',
-  async (path) => {
-    const text = await readFile(root + path, 'utf8');
-    const targets = [...text.matchAll(/\]\(([^)\s#]+)/g)].map(([, target = '']) => target);
-    const relative = targets.filter((target) => !/^[a-z]+:/.test(target));
-    expect(relative.filter((target) => !existsSync(join(root, dirname(path), target)))).toEqual([]);
-  },
-);
 
 test('each "cannot" in SECURITY.md links to a test that exists', async () => {
   const text = await readFile(`${root}SECURITY.md`, 'utf8');

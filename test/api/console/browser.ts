@@ -34,6 +34,11 @@ export const noBrowser = executablePath === undefined;
 /** The end of a suite's name, so that a skipped test says why. */
 export const needsBrowser = noBrowser ? ' (needs Chromium in PATH)' : '';
 
+export function launchChromium(): Promise<Browser> {
+  if (executablePath === undefined) throw new Error('Chromium is not in PATH');
+  return chromium.launch({ executablePath, args: ['--disable-gpu'] });
+}
+
 export type ConsoleBrowser = {
   /** Signs in with the key, unless it is undefined, and opens the path in a new browser profile. */
   open(server: string | Pick<AdminClient, 'status'>, key: Key | undefined, path?: string): Promise<Visit>;
@@ -44,7 +49,7 @@ export function useBrowser(): ConsoleBrowser {
   let browser: Browser | undefined;
   beforeAll(async () => {
     if (executablePath === undefined) return;
-    [browser] = await Promise.all([chromium.launch({ executablePath, args: ['--disable-gpu'] }), buildConsole()]);
+    [browser] = await Promise.all([launchChromium(), buildConsole()]);
   });
   afterAll(() => browser?.close());
   return {

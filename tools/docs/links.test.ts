@@ -1,0 +1,27 @@
+import { existsSync, globSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { root } from '../process.ts';
+import { anchorsOf, linksOf, type Target } from './markdown.ts';
+import { contentsPath, pagesOf, readContents } from './website/contents.ts';
+
+const documents = globSync('{*.md,{bench,bin,console,deploy,docs,planner,src,test,tools}/**/*.md}', {
+  cwd: root,
+  exclude: ['**/node_modules'],
+});
+
+function isBroken({ path, anchor }: Target): boolean {
+  if (!existsSync(root + path)) return true;
+  return anchor !== '' && !(path.endsWith('.md') && anchorsOf(path).includes(anchor));
+}
+
+test.each(documents)('the links of %s lead to existing files and headings', (document) => {
+  expect(linksOf(document).filter(isBroken)).toEqual([]);
+});
+
+test('docs/README.md has four parts, which list every page once', () => {
+  const parts = readContents();
+  expect(parts.map(({ text }) => text)).toEqual(['Tutorial', 'Tasks', 'Reference', 'Design']);
+  const listed = [contentsPath, ...parts.flatMap(pagesOf).map(({ path }) => path)];
+  const inDocs = (path: string) => path.startsWith('docs/');
+  expect(listed.filter(inDocs).sort()).toEqual(documents.filter(inDocs).sort());
+});
