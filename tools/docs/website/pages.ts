@@ -31,7 +31,10 @@ export function collectPages(): void {
   for (const path of paths) {
     if (path.endsWith('.md')) {
       cpSync(root + path, join(pagesFolder, pageOf(path)));
-      for (const target of linksOf(path)) paths.add(preferReadme(target.path));
+      for (const target of linksOf(path)) {
+        if (!existsSync(root + target.path)) throw new Error(`${path} links to ${target.path}, which does not exist`);
+        paths.add(preferReadme(target.path));
+      }
     } else if (/\.(png|svg)$/.test(path)) {
       cpSync(root + path, join(pagesFolder, path));
       writeSourcePage(path, `![${path}](/${path})`);
