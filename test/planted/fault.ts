@@ -24,12 +24,14 @@ type Listed = Partial<Edit & Pick<PlantedFault, 'edits' | 'suite' | 'seed' | 'ex
   readonly name: string;
 };
 
-export const faultLists = ['simulation', 'journal', 'nodes', 'failover'] as const;
+export const faultLists = ['simulation', 'journal', 'nodes', 'failover', 'chaos'] as const;
 
 export async function readFaults(list: (typeof faultLists)[number]): Promise<PlantedFault[]> {
   const listed: Listed[] = JSON.parse(await readFile(new URL(`${list}.json`, import.meta.url), 'utf8'));
   const withered = listed.find(({ seed, expectFoundBy }) => seed === undefined && expectFoundBy === undefined);
-  if (withered !== undefined) throw new Error(`nothing is to find the fault "${withered.name}" of ${list}.json`);
+  // The faults in chaos.json name neither a seed nor a test, because the chaos test must find them by itself.
+  if (withered !== undefined && list !== 'chaos')
+    throw new Error(`nothing is to find the fault "${withered.name}" of ${list}.json`);
   return listed.map(({ name, edits, suite, seed, expectFoundBy, ...edit }) => ({
     name,
     edits: edits ?? [edit as Edit],
