@@ -57,9 +57,9 @@ export type Command<Name extends OptionName = OptionName> = {
   /** Default values that override those in the option table. */
   readonly defaults?: Defaults;
   /** For a command that deletes: what it asks on a terminal, or false if this call needs no question. */
-  question?(call: Call<Name>): string | false;
+  question?(this: void, call: Call<Name>): string | false;
   /** Whether this call first finds out what would be lost, and then asks through `confirm`. Others ask at the start. */
-  previews?(call: Call<Name>): boolean;
+  previews?(this: void, call: Call<Name>): boolean;
   run(call: Call<Name>, context: CommandContext): Promise<ExitCode>;
 };
 
