@@ -75,7 +75,7 @@ function drawDiagrams(markdown: MarkdownRenderer): void {
       );
       const source = `data:image/svg+xml;base64,${Buffer.from(svg).toString('base64')}`;
       token.type = 'html_block';
-      token.content = `<div class="diagram" tabindex="0"><img alt="Diagram" src="${source}"></div>\n`;
+      token.content = `<div class="diagram"><img alt="Diagram" src="${source}"></div>\n`;
     }
   });
 }
