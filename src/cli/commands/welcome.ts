@@ -47,11 +47,7 @@ ${table.replace(/^(?=.)/gm, '  ')}
   access key  ${site.accessKeyId}
   secret key  ${site.secretAccessKey}
 
-${openConsole(site)}${firstSteps(site, options)}
-Any node serves any request. Kill one and watch; it starts again after ${pause}:
-
-  kill -9 ${nodes.at(-1)?.pid}; aws s3 cp README.md s3://models/again; copyset status
-
+${openConsole(site)}${firstSteps(site, options)}${killSteps(nodes, pause)}
 Press Ctrl-C to stop.
 `;
 }
@@ -95,6 +91,15 @@ function openConsole({ consoleLink }: ReadyNode): string {
 
   ${consoleLink}
 
+`;
+}
+
+function killSteps(nodes: readonly RunningNode[], pause: string): string {
+  if (nodes.length === 1) return '';
+  return `
+Any node serves any request. Kill one and watch; it starts again after ${pause}:
+
+  kill -9 ${nodes.at(-1)?.pid}; aws s3 cp README.md s3://models/again; copyset status
 `;
 }
 
