@@ -11,7 +11,7 @@ function packagesOf(lockFile) {
 }
 
 /** Whether all packages that this machine needs are installed in the right version, including the Node binary. */
-function isInstalled() {
+export function isInstalled() {
   const record = 'node_modules/.package-lock.json';
   if (!existsSync(root + record) || !existsSync(`${root}node_modules/node/bin/node`)) return false;
   const installed = packagesOf(record);

@@ -84,6 +84,9 @@ test('every code block of the tutorial is a command or an output that is checked
 test('the commands of the tutorial print what it shows', { timeout: 600_000 }, async ({ skip }) => {
   const missing = whyNoNetwork();
   skip(missing !== undefined, missing);
+  // With outdated dependencies, `npm start` would delete them, and then fail to install new ones without a network.
+  const { isInstalled } = (await import(join(root, 'bin/install.mjs'))) as { isInstalled: () => boolean };
+  expect(isInstalled(), 'the dependencies are current (to update them: npm ci)').toBe(true);
   await using network = await Network.create();
   const machine = await network.add('laptop');
   // These links make `npm start` work in the machine's folder, so the data stays out of the clone.
