@@ -77,7 +77,7 @@ test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
   expect(pasted.out).toMatch(/\/_hf\/hub\n$/);
 
   const flow = [boto3, join(root, 'test/api/s3/stock-clients/boto3_flow.py'), folder].join(' ');
-  // clients/boto3.test.ts runs the same program.
+  // test/api/s3/stock-clients/boto3.test.ts runs the same program.
   if (isFullRun) expect(await shell([settings, flow])).toMatchObject({ code: 0 });
 
   const status = [settings, commands[0], 'copyset status'].join('\n');

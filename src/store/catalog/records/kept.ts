@@ -1,6 +1,6 @@
 /**
- * A site *keeps* the versions that another site's deletes remove, so that the deletes can be undone (site/undo). The
- * value of a kept version is its version record with `removedAtMs`.
+ * A site *keeps* the versions that another site's deletes remove, so that the deletes can be undone
+ * (features/sites/undo). The value of a kept version is its version record with `removedAtMs`.
  */
 import type { BucketId } from '../../../base/ids.ts';
 import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';

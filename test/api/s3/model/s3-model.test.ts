@@ -47,7 +47,7 @@ test('a failing sequence is shortened and printed with its steps and how to repe
   const property = fc.asyncProperty(sequences, async (sequence) => sequence.every(({ kind }) => kind !== 'abort'));
   const text = report(await fc.check(property, { numRuns: 200, seed: 3 }), file);
   expect(text).toMatch(/^ {2}\d\. abort \{"upload":0\}$/m);
-  expect(text).toMatch(/^replay it with: COPYSET_SEED=3 COPYSET_PATH=[\d:]+ npx vitest run test\/s3-model/m);
+  expect(text).toMatch(new RegExp(`^replay it with: COPYSET_SEED=3 COPYSET_PATH=[\\d:]+ npx vitest run ${file}$`, 'm'));
 });
 
 test('a different response ends the sequence, with the step and the difference', async () => {
