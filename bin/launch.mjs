@@ -10,6 +10,7 @@ const programs = {
   test: ['tools/test.ts', 'quick'],
   'test:ci': ['tools/test.ts', 'ci'],
   'test:long': ['tools/test.ts', 'long'],
+  'test:chaos': ['test/chaos/main.ts'],
   check: ['tools/check.ts'],
   bench: ['bench/main.ts'],
   'bench:peers': ['bench/peers/main.ts'],

@@ -15,6 +15,8 @@ export type S3Target = {
   readonly ca?: string | undefined;
   /** The client's clock if it differs from the machine's. */
   readonly wallMs?: () => number;
+  /** A request that takes longer is given up. By default there is no limit. */
+  readonly timeoutMs?: number;
 };
 export type S3Answer = {
   readonly status: number;
@@ -26,7 +28,7 @@ export type Listed = { readonly key: string; readonly bytes: number; readonly et
 
 export type UploadedParts = { readonly etag: string; readonly partEtags: readonly string[] };
 
-type Ask = {
+export type Ask = {
   readonly method: string;
   /** Path and query, sorted and encoded. */
   readonly target: string;
@@ -34,6 +36,8 @@ type Ask = {
   readonly headers?: readonly (readonly [string, string])[];
   /** The last byte of the body is sent when this resolves. */
   readonly lastByteAfter?: Promise<void>;
+  /** A token of the Hub, which replaces the signature. */
+  readonly token?: string;
 };
 
 /** The store returned an error. */
@@ -144,7 +148,7 @@ export class S3Client {
   }
 
   /** Sends any request; rejects if the connection ends before the response is complete. */
-  async ask({ method, target, body, headers = [], lastByteAfter }: Ask): Promise<S3Answer> {
+  async ask({ method, target, body, headers = [], lastByteAfter, token }: Ask): Promise<S3Answer> {
     const length = body === undefined ? [] : ([['content-length', String(body.byteLength)]] as const);
     const signed = sign(this.#target, {
       method,
@@ -160,8 +164,10 @@ export class S3Client {
       agent: this.#agent,
       method,
       path: target,
+      signal: this.#target.timeoutMs === undefined ? undefined : AbortSignal.timeout(this.#target.timeoutMs),
     });
     for (const [name, value] of signed.headers) asking.setHeader(name, value);
+    if (token !== undefined) asking.setHeader('authorization', `Bearer ${token}`);
     asking.on('error', () => undefined); // an error rejects the promise below; later errors show as an incomplete body
     if (body !== undefined && lastByteAfter !== undefined) {
       asking.write(body.subarray(0, -1));

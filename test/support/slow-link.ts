@@ -24,7 +24,8 @@ const queueMs = 30;
 export class SlowLink {
   /** The bytes that have arrived at each end. */
   readonly arrived: Record<End, number> = { near: 0, far: 0 };
-  readonly #quality: LinkQuality;
+  /** A change also applies to open connections. */
+  quality: LinkQuality;
   /** When the last byte that is queued for each end will have left. */
   readonly #busyUntilMs: Record<End, number> = { near: 0, far: 0 };
   readonly #servers: Server[] = [];
@@ -34,15 +35,17 @@ export class SlowLink {
   #cut: 'reset' | 'silent' | undefined;
 
   constructor(quality: LinkQuality) {
-    this.#quality = quality;
+    this.quality = quality;
   }
 
   /** Returns the address at which the other end reaches a server that listens on `port` at this end. */
-  async expose(end: End, port: number): Promise<string> {
-    const server = createServer({ noDelay: true, allowHalfOpen: true }, (client) => this.#accept(client, end, port));
+  async expose(end: End, port: number, { serverHost = '127.0.0.1', relayHost = '127.0.0.1' } = {}): Promise<string> {
+    const server = createServer({ noDelay: true, allowHalfOpen: true }, (client) =>
+      this.#accept(client, end, { host: serverHost, port }),
+    );
     this.#servers.push(server);
-    await once(server.listen(0, '127.0.0.1'), 'listening');
-    return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    await once(server.listen(0, relayHost), 'listening');
+    return `${relayHost}:${(server.address() as AddressInfo).port}`;
   }
 
   /**
@@ -69,14 +72,14 @@ export class SlowLink {
     if (this.#cut === 'reset') socket.destroy();
   }
 
-  #accept(client: Socket, end: End, port: number): void {
+  #accept(client: Socket, end: End, address: { host: string; port: number }): void {
     this.#track(client);
     if (this.#cut !== undefined) {
       this.#drop(client);
       return;
     }
-    const server = this.#track(connect({ host: '127.0.0.1', port, noDelay: true, allowHalfOpen: true }));
-    this.#carry(client, server, end, performance.now() + 2 * this.#quality.delayMs);
+    const server = this.#track(connect({ ...address, noDelay: true, allowHalfOpen: true }));
+    this.#carry(client, server, end, performance.now() + 2 * this.quality.delayMs);
     this.#carry(server, client, end === 'near' ? 'far' : 'near', 0);
   }
 
@@ -87,7 +90,6 @@ export class SlowLink {
 
   /** Carries one direction of a connection. Nothing leaves before `openAtMs`. */
   #carry(from: Socket, to: Socket, end: End, openAtMs: number): void {
-    const { bytesPerSecond, delayMs } = this.#quality;
     let delivered = Promise.resolve();
     const deliver = (atMs: number, action: () => void) => {
       delivered = delivered.then(async () => {
@@ -99,6 +101,7 @@ export class SlowLink {
     const send = async (chunk: Buffer) => {
       await until(openAtMs);
       if (this.#stranded.has(from)) return;
+      const { bytesPerSecond, delayMs } = this.quality;
       const leftAtMs = Math.max(performance.now(), this.#busyUntilMs[end]) + (1000 * chunk.length) / bytesPerSecond;
       this.#busyUntilMs[end] = leftAtMs;
       void deliver(leftAtMs + delayMs, () => {
@@ -109,10 +112,10 @@ export class SlowLink {
     };
     const wire = new Transform({
       transform: callbackify((chunk: Buffer, _encoding: string) => send(chunk)),
-      flush: (done) => void deliver(performance.now() + delayMs, done),
+      flush: (done) => void deliver(performance.now() + this.quality.delayMs, done),
     });
     from.pipe(wire).pipe(to);
-    from.on('error', () => void deliver(performance.now() + delayMs, () => to.destroy()));
+    from.on('error', () => void deliver(performance.now() + this.quality.delayMs, () => to.destroy()));
   }
 }
 

@@ -89,7 +89,7 @@ function launchEtcd(machine: Machine, members: readonly Machine[]): void {
 }
 
 /** PostgreSQL refuses to run as root, so it runs in a user namespace under another user id. */
-const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
+export const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
 
 function launchPatroni(machine: Machine): void {
   machine.launch([...asUser, 'patroni', join(machine.local, 'patroni.yaml')]);

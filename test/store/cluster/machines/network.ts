@@ -74,6 +74,11 @@ export class Network {
     return network;
   }
 
+  /** The address at which the machines reach the test process. */
+  get ownAddress(): string {
+    return this.#addressOf(1);
+  }
+
   async add(name: string): Promise<Machine> {
     const host = ++this.#hosts;
     const machine = await Machine.start({ name, address: this.#addressOf(host), folder: this.folder });

@@ -1,0 +1,61 @@
+/** The addresses at which clients reach a site, and their connections. */
+import { pick, type Random } from '../../../src/base/random.ts';
+import { type Ask, type S3Answer, S3Client } from '../../support/client.ts';
+import { testCertificate } from '../../support/test-certificate.ts';
+import type { Site } from '../deployment/deployment.ts';
+import type { Host } from '../deployment/host.ts';
+import type { Node } from '../deployment/node.ts';
+
+type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
+export type Tenant = Key & { readonly name: string };
+
+/** A node, a balancer or the edge. */
+export type Endpoint = { readonly site: string; readonly host: Host; readonly hasTls: boolean };
+
+export function endpointOf({ name, plan }: Site, { host }: Node): Endpoint {
+  return { site: name, host, hasTls: plan.hasTls };
+}
+
+export function chooseEndpoint(site: Site, random: Random): Endpoint {
+  if (site.balancer !== undefined && random.integer(2) === 0)
+    return { site: site.name, host: site.balancer, hasTls: false };
+  return endpointOf(site, pick(random, site.nodes));
+}
+
+/** The client's clock is as wrong as that of the machine, so that a wrong clock does not simply keep it out. */
+export function connect({ host, hasTls }: Endpoint, key: Key): S3Client {
+  return new S3Client({
+    ...key,
+    endpoint: `${hasTls ? 'https' : 'http'}://${host.machine.address}:9000`,
+    ca: hasTls ? testCertificate.cert : undefined,
+    wallMs: () => Date.now() + host.clockAheadMs,
+    // A site waits ten seconds for a forwarded write before it answers.
+    timeoutMs: 20_000,
+  });
+}
+
+const clients = new Map<string, S3Client>();
+
+/** Sends a request over a connection that stays open. Without an answer, the status is 0 and the body says why. */
+export async function send(endpoint: Endpoint, key: Key, ask: Ask): Promise<S3Answer> {
+  const name = `${endpoint.host.name} ${key.accessKeyId}`;
+  const client = clients.get(name) ?? connect(endpoint, key);
+  clients.set(name, client);
+  return await client
+    .ask(ask)
+    .catch((error) => ({ status: 0, etag: '', headers: {}, body: Buffer.from(String(error)) }));
+}
+
+/** A copy or a completion can fail after its status 200 was sent. */
+export function isSuccess({ status, body }: S3Answer): boolean {
+  return status >= 200 && status < 300 && !body.includes('<Error>');
+}
+
+export function describeAnswer({ status, body }: S3Answer): string {
+  return `${status} ${body
+    .subarray(0, 400)
+    .toString()
+    .replace(/<[^>]*>|[^ -~]/g, ' ')
+    .replace(/ +/g, ' ')
+    .trim()}`;
+}

@@ -1,0 +1,168 @@
+/** Installs and starts the machines of a plan. setup.ts then connects the sites and creates the buckets. */
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Network } from '../../store/cluster/machines/network.ts';
+import { volumesIn } from '../../support/remote-volumes.ts';
+import { runHere } from '../../support/run-command.ts';
+import { SlowLink } from '../../support/slow-link.ts';
+import { testCertificate } from '../../support/test-certificate.ts';
+import { until } from '../../support/until.ts';
+import { installEtcd, installPostgres } from './databases.ts';
+import { Host, systemDisk } from './host.ts';
+import { copysetProgram, Node } from './node.ts';
+import type { DeploymentPlan, SitePlan } from './plan.ts';
+
+export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
+
+export type Site = {
+  readonly name: string;
+  readonly plan: SitePlan;
+  readonly nodes: readonly Node[];
+  /** The machines of the catalog's database. Members of etcd share those of the nodes. */
+  readonly database: readonly Host[];
+  /** The options that all nodes of the site have in common. */
+  readonly options: object;
+  balancer?: Host;
+};
+
+export class Deployment {
+  readonly plan: DeploymentPlan;
+  readonly network: Network;
+  readonly hosts: Host[] = [];
+  readonly sites: Site[] = [];
+  /** All requests for volumes in S3 pass through this link. */
+  readonly engineLink = new SlowLink({ bytesPerSecond: Infinity, delayMs: 0 });
+  readonly #logFolder: string;
+
+  constructor(plan: DeploymentPlan, network: Network, logFolder: string) {
+    this.plan = plan;
+    this.network = network;
+    this.#logFolder = logFolder;
+  }
+
+  get nodes(): Node[] {
+    return this.sites.flatMap(({ nodes }) => nodes);
+  }
+
+  site(name: string): Site {
+    const site = this.sites.find((each) => each.name === name);
+    if (site === undefined) throw new Error(`there is no site ${name}`);
+    return site;
+  }
+
+  /** The path of a file that all machines see. */
+  shared(...parts: string[]): string {
+    return join(this.network.folder, ...parts);
+  }
+
+  /** Resolves when every node is ready. */
+  async start(): Promise<void> {
+    await writeFile(this.shared('secret'), rootKey.secretAccessKey);
+    await writeFile(this.shared('certificate.pem'), testCertificate.cert);
+    await writeFile(this.shared('key.pem'), testCertificate.key);
+    await runHere('encryption', 'create-master-key', this.shared('master.key'));
+    await runHere('backup', 'create-key', this.shared('backup.key'));
+    const { sites, buckets } = this.plan;
+    const needsArbiter = buckets.some(({ mode }) => mode === 'automatic failover');
+    const arbiter = needsArbiter ? installEtcd([await this.addHost('arbiter')]) : undefined;
+    const volumeUrl = sites.some(({ hasS3Volumes }) => hasS3Volumes) ? await this.#startEngine() : undefined;
+    for (const site of sites) this.sites.push(await this.#installSite(site, arbiter, volumeUrl));
+    for (const host of this.hosts) host.boot();
+    for (const node of this.nodes) await until(`${node.name} to be ready`, () => node.isReady(), { withinMs: 180_000 });
+  }
+
+  async addHost(name: string): Promise<Host> {
+    const host = new Host(await this.network.add(name), this.#logFolder);
+    await host.installDisk(systemDisk, 1500);
+    this.hosts.push(host);
+    return host;
+  }
+
+  /** Writes the configuration. The server starts when the machine boots. */
+  async installNode(host: Host, site: string, options: object): Promise<Node> {
+    const node = new Node(host, site);
+    const common = {
+      dir: host.path(systemDisk, 'data'),
+      listen: '0.0.0.0:9000',
+      'metrics-listen': '0.0.0.0:9101',
+      'site-listen': `${host.machine.address}:9200`,
+      'balancer-host': host.machine.address,
+      'root-access-key-id': rootKey.accessKeyId,
+      'root-secret-key-file': this.shared('secret'),
+    };
+    await writeFile(host.outerPath('copyset.yaml'), JSON.stringify({ ...common, ...options }));
+    host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'serve', '--config', node.config]);
+    return node;
+  }
+
+  /** Another Copyset is the S3 service. */
+  async #startEngine(): Promise<(name: string) => string> {
+    const host = await this.addHost('engine');
+    const engine = await this.installNode(host, '', { volumes: 1, 'keep-deleted': '10s', 'collect-period': '30s' });
+    host.boot();
+    await until('the S3 service to be ready', () => engine.isReady());
+    const hosts = { serverHost: host.machine.address, relayHost: this.network.ownAddress };
+    const endpoint = `http://${await this.engineLink.expose('far', 9000, hosts)}`;
+    return await volumesIn({ ...rootKey, endpoint }, this.shared());
+  }
+
+  async #installSite(plan: SitePlan, arbiter?: string, volumeUrl?: (name: string) => string): Promise<Site> {
+    const { name } = plan;
+    const hosts: Host[] = [];
+    for (const at of plan.nodes.keys()) hosts.push(await this.addHost(`${name}${at + 1}`));
+    const { catalog, database } = await this.#installDatabase(plan, hosts);
+    await mkdir(this.shared(`backups-${name}`));
+    const s3Volume = (id: string) => ({ path: volumeUrl?.(`${name}-${id}`), domain: `site/zone/rack/${id}/volume` });
+    const options = {
+      catalog,
+      arbiter,
+      replicas: 3,
+      'block-bytes': '1MiB',
+      'master-key-file': this.shared('master.key'),
+      'backup-url': this.shared(`backups-${name}`),
+      'backup-key-file': this.shared('backup.key'),
+      // What takes hours by default must happen within a run.
+      'backup-schedule': '* * * * *',
+      'collect-period': '8s',
+      'keep-deleted': '0ms',
+      'lost-after': '20s',
+      'node-lost-after': '30s',
+      ...(plan.hasTls && { 'tls-cert': this.shared('certificate.pem'), 'tls-key': this.shared('key.pem') }),
+      ...(plan.hasS3Volumes && { volumes: ['v1', 'v2', 'v3'].map(s3Volume) }),
+    };
+    const nodes: Node[] = [];
+    for (const [at, host] of hosts.entries()) {
+      const volumes: string[] = [];
+      for (const sizeMiB of plan.nodes[at] ?? []) volumes.push(await addDisk(host, sizeMiB));
+      nodes.push(await this.installNode(host, name, { volumes, ...options }));
+    }
+    return { name, plan, nodes, database, options };
+  }
+
+  async #installDatabase({ name, catalog }: SitePlan, hosts: readonly Host[]) {
+    if (catalog === 'SQLite') return { catalog: undefined, database: [] };
+    if (catalog === 'etcd') return { catalog: installEtcd(hosts.slice(0, 3)), database: hosts.slice(0, 3) };
+    const host = await this.addHost(`${name}-db`);
+    return { catalog: await installPostgres(host), database: [host] };
+  }
+}
+
+/** Mounts one more disk, and returns the path for a volume on it. */
+export async function addDisk(host: Host, sizeMiB = 600): Promise<string> {
+  const disk = `disk${host.disks.size}`;
+  await host.installDisk(disk, sizeMiB);
+  return host.path(disk, 'copyset');
+}
+
+export function hostsOf({ nodes, database }: Site): Host[] {
+  return [...new Set([...nodes.map(({ host }) => host), ...database])];
+}
+
+/** Asks one node after the other. Returns undefined if none answers. */
+export async function askSite({ nodes }: Pick<Site, 'nodes'>) {
+  for (const node of nodes) {
+    const status = await node.status();
+    if (status !== undefined) return { node, status };
+  }
+  return undefined;
+}

@@ -1,0 +1,119 @@
+/** Chooses the sites, machines and buckets of a run. */
+import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+
+export type SitePlan = {
+  readonly name: string;
+  readonly catalog: 'SQLite' | 'PostgreSQL' | 'etcd';
+  /** The sizes of each node's disks, in MiB. */
+  readonly nodes: readonly (readonly number[])[];
+  readonly hasS3Volumes: boolean;
+  readonly hasTls: boolean;
+  readonly balancer: 'haproxy' | 'nginx' | undefined;
+};
+
+export type BucketPlan = {
+  readonly name: string;
+  /** The first site is the home, and the second one is the standby, if the mode has one. */
+  readonly sites: readonly string[];
+  readonly mode: 'local' | 'asynchronous' | 'standby' | 'automatic failover' | 'multi-primary';
+  readonly readsLatest: boolean;
+  readonly versioning: 'off' | 'enabled' | 'suspended' | 'object lock';
+  readonly isEncrypted: boolean;
+  readonly hasLifecycle: boolean;
+};
+
+export type DeploymentPlan = {
+  readonly sites: readonly SitePlan[];
+  readonly buckets: readonly BucketPlan[];
+  readonly mayForce: boolean;
+};
+
+/** The number of nodes in each site. */
+const shapes = [[1], [3], [3], [4], [1, 1], [1, 1], [1, 1, 1], [1, 1, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
+const siteNames = ['east', 'west', 'north'];
+
+/** The edge and the target copy this bucket from the first site. */
+export const publishedBucket = 'models';
+export const hubBucket = 'hub';
+
+/** The bucket that only this site has, so that its requests depend on no other site. */
+export function localBucketOf(site: string): string {
+  return `local-${site}`;
+}
+
+export function chance(random: Random, probability: number): boolean {
+  return random.float() < probability;
+}
+
+export function planDeployment(random: Random): DeploymentPlan {
+  const sites = shuffled(random, pick(random, shapes)).map((count, at) => planSite(random, siteNames[at] ?? '', count));
+  const names = sites.map(({ name }) => name);
+  const buckets = [
+    planBucket(random, publishedBucket, names),
+    planBucket(random, 'runs', shuffled(random, names).slice(0, 2 + random.integer(2))),
+    planBucket(random, hubBucket, shuffled(random, names)),
+    ...names.map((name) => planBucket(random, localBucketOf(name), [name])),
+  ];
+  return { sites, buckets, mayForce: chance(random, 0.35) };
+}
+
+function planSite(random: Random, name: string, nodeCount: number): SitePlan {
+  const isCluster = nodeCount > 1;
+  const hasS3Volumes = isCluster && chance(random, 0.3);
+  const planDisks = () => {
+    const count = (isCluster ? 1 : 3) + random.integer(2);
+    return Array.from({ length: hasS3Volumes ? 0 : count }, () => pick(random, [300, 600, 1500]));
+  };
+  return {
+    name,
+    catalog: isCluster ? pick(random, ['PostgreSQL', 'etcd']) : 'SQLite',
+    nodes: Array.from({ length: nodeCount }, planDisks),
+    hasS3Volumes,
+    hasTls: chance(random, 0.4),
+    balancer: pick(random, ['haproxy', 'nginx', undefined, undefined]),
+  };
+}
+
+function planBucket(random: Random, name: string, sites: readonly string[]): BucketPlan {
+  const modes = [
+    'asynchronous',
+    'asynchronous',
+    'standby',
+    'automatic failover',
+    'multi-primary',
+    'multi-primary',
+  ] as const;
+  return {
+    name,
+    sites,
+    mode: sites.length === 1 ? 'local' : pick(random, modes),
+    readsLatest: sites.length > 1 && chance(random, 0.25),
+    versioning: pick(random, ['off', 'off', 'enabled', 'suspended', 'object lock']),
+    isEncrypted: chance(random, 0.35),
+    hasLifecycle: chance(random, 0.6),
+  };
+}
+
+/** Returns a sentence for each site and each bucket. */
+export function describeDeployment({ sites, buckets, mayForce }: DeploymentPlan): string[] {
+  const list = (...parts: unknown[]) => parts.filter(Boolean).join(', ');
+  const describeSite = ({ name, nodes, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
+    const volumes = hasS3Volumes
+      ? 'volumes in S3'
+      : `disks of ${nodes.map((disks) => disks.join('+')).join(' / ')} MiB`;
+    const size = nodes.length === 1 ? 'one server' : `${nodes.length} nodes`;
+    return `Site ${name} has ${list(size, catalog, volumes, hasTls && 'TLS', balancer)}.`;
+  };
+  const describeBucket = (bucket: BucketPlan) => {
+    const settings = list(
+      bucket.mode,
+      bucket.readsLatest && 'latest reads',
+      bucket.versioning === 'object lock' ? 'object lock' : `versioning ${bucket.versioning}`,
+      bucket.isEncrypted && 'encrypted',
+      bucket.hasLifecycle && 'lifecycle rules',
+    );
+    return `Bucket ${bucket.name} is in ${bucket.sites.join(' and ')}: ${settings}.`;
+  };
+  const operator = `The operator ${mayForce ? 'may use' : 'never uses'} --force.`;
+  return [...sites.map(describeSite), ...buckets.map(describeBucket), operator];
+}

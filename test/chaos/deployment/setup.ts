@@ -1,0 +1,161 @@
+/** What a careful operator does on the first day: the group, buckets, keys, balancers, an edge and a target. */
+import { hash } from 'node:crypto';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { S3Refusal } from '../../support/client.ts';
+import { runHere } from '../../support/run-command.ts';
+import { until } from '../../support/until.ts';
+import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
+import { type Deployment, rootKey, type Site } from './deployment.ts';
+import { systemDisk } from './host.ts';
+import { copysetProgram, Node } from './node.ts';
+import { type BucketPlan, hubBucket, publishedBucket } from './plan.ts';
+
+export type Accounts = {
+  readonly tenants: readonly Tenant[];
+  readonly hostile: Tenant;
+  readonly edge: { readonly node: Node; readonly key: Tenant };
+};
+
+export async function setUp(deployment: Deployment): Promise<Accounts> {
+  const [home, ...others] = deployment.sites.map(firstNode) as [Node, ...Node[]];
+  await untilHealthy(deployment);
+  for (const node of others) {
+    const { invitation } = JSON.parse(await operate(home, `site invite ${node.site} --as ${home.site}`));
+    await operate(node, `site join ${invitation}`);
+  }
+  const tenants = [await createTenant(home, 'alice'), await createTenant(home, 'bob')];
+  const hostile = await createTenant(home, 'mallory');
+  await Promise.all(deployment.plan.buckets.map((bucket) => createBucket(deployment, bucket)));
+  for (const site of deployment.sites) await startBalancer(deployment, site);
+  await mkdir(deployment.shared('target'));
+  await operate(home, `target add nas s3://${publishedBucket} ${deployment.shared('target')} --delete`);
+  const edge = await startEdge(deployment, home);
+  await untilHealthy(deployment);
+  return { tenants, hostile, edge };
+}
+
+function firstNode({ nodes }: Site): Node {
+  return nodes[0] as Node;
+}
+
+/** On a busy machine, a site can be unavailable for a moment without any fault. */
+async function retry<T>(work: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await work();
+    } catch (error) {
+      if (attempt === 20) throw error;
+      await sleep(1_000);
+    }
+  }
+}
+
+function operate({ host }: Node, line: string): Promise<string> {
+  return retry(async () => {
+    const { code, out, err } = await runHere(...line.split(' '), '--dir', host.outerPath(systemDisk, 'data'));
+    if (code !== 0) throw new Error(`copyset ${line} failed on ${host.name}: ${err}`);
+    return out;
+  });
+}
+
+async function untilHealthy({ nodes }: Deployment): Promise<void> {
+  for (const node of nodes) {
+    const isHealthy = async () => (await node.status())?.safety === 'safe';
+    await until(`${node.name} to be healthy`, isHealthy, { withinMs: 120_000, pollMs: 500 });
+  }
+}
+
+/** A tenant has its own prefix in every bucket, and its own private repositories. */
+async function createTenant(home: Node, name: string): Promise<Tenant> {
+  const buckets = [publishedBucket, 'runs', 'local-east', 'local-west', 'local-north'];
+  const repositories = [`models/${name}/*`, `private/models/${name}/*`];
+  const objects = [
+    ...buckets.map((bucket) => `${bucket}/${name}/*`),
+    ...repositories.map((path) => `${hubBucket}/${path}`),
+  ];
+  const statements = [
+    {
+      Effect: 'Allow',
+      Action: ['s3:GetObject*', 's3:PutObject*', 's3:DeleteObject*', 's3:AbortMultipartUpload'],
+      Resource: objects.map((path) => `arn:aws:s3:::${path}`),
+    },
+    {
+      Effect: 'Allow',
+      Action: ['s3:ListBucket'],
+      Resource: 'arn:aws:s3:::*',
+      Condition: { StringLike: { 's3:prefix': [`${name}/*`, ...repositories] } },
+    },
+  ];
+  const policy = JSON.stringify({ Version: '2012-10-17', Statement: statements });
+  const { accessKeyId, secretAccessKey } = await retry(() => home.admin.createKey({ name, policy }));
+  return { name, accessKeyId, secretAccessKey };
+}
+
+/** No run lasts long enough for these rules and this retention to end. */
+const documents = {
+  lifecycle: `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status><Filter/>
+    <Expiration><Days>30</Days></Expiration>
+    <NoncurrentVersionExpiration><NoncurrentDays>20</NoncurrentDays></NoncurrentVersionExpiration>
+    </Rule></LifecycleConfiguration>`,
+  objectLock: `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>
+    <Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule></ObjectLockConfiguration>`,
+  encryption: `<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>
+    <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>`,
+  versioning: (status: string) => `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+};
+
+async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise<void> {
+  const { name, sites, mode, versioning } = bucket;
+  const site = deployment.site(sites[0] ?? '');
+  using client = connect(endpointOf(site, firstNode(site)), rootKey);
+  const put = (query: string, text: string) =>
+    retry(async () => {
+      const headers = [['content-md5', hash('md5', text, 'base64')]] as const;
+      const ask = { method: 'PUT', target: `/${name}${query}`, body: Buffer.from(text), headers };
+      const answer = await client.ask(ask);
+      if (answer.status >= 300 && !answer.body.includes('BucketAlreadyOwnedByYou')) throw new S3Refusal(ask, answer);
+    });
+  await put('', '');
+  if (versioning !== 'off') await put('?versioning=', documents.versioning('Enabled'));
+  if (versioning === 'suspended') await put('?versioning=', documents.versioning('Suspended'));
+  if (versioning === 'object lock') await put('?object-lock=', documents.objectLock);
+  if (bucket.isEncrypted) await put('?encryption=', documents.encryption);
+  if (bucket.hasLifecycle) await put('?lifecycle=', documents.lifecycle);
+  if (mode === 'local') return;
+  const flags = {
+    asynchronous: '',
+    standby: ` --standby ${sites[1]}`,
+    'automatic failover': ` --standby ${sites[1]} --failover automatic`,
+    'multi-primary': ' --multi-primary',
+  };
+  const reads = bucket.readsLatest ? ' --reads latest' : '';
+  await operate(firstNode(site), `bucket replicate ${name} --sites ${sites.join()}${flags[mode]}${reads}`);
+}
+
+async function startBalancer(deployment: Deployment, site: Site): Promise<void> {
+  const { balancer, hasTls } = site.plan;
+  if (balancer === undefined) return;
+  const host = await deployment.addHost(`${site.name}-balancer`);
+  const tls = hasTls ? ` --node-cert-name localhost --node-ca ${deployment.shared('certificate.pem')}` : '';
+  let text = await operate(firstNode(site), `balancer ${balancer} --listen 0.0.0.0:9000${tls}`);
+  const file = host.path('balancer.conf');
+  if (balancer === 'nginx') {
+    const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
+    text = `user root; pid pid; daemon off; events {} http { access_log off; ${folders.join(' ')}\n${text}}`;
+    host.servers.set(balancer, ['nginx', '-e', 'stderr', '-p', host.path(), '-c', file]);
+  } else host.servers.set(balancer, ['haproxy', '-db', '-f', file]);
+  await writeFile(host.outerPath('balancer.conf'), text);
+  host.boot();
+  site.balancer = host;
+}
+
+async function startEdge(deployment: Deployment, upstream: Node): Promise<Accounts['edge']> {
+  const added = await operate(upstream, `edge add paris --buckets ${publishedBucket}`);
+  const { token, accessKeyId, secretAccessKey } = JSON.parse(added);
+  const host = await deployment.addHost('edge');
+  const options = `--dir ${host.path(systemDisk, 'data')} --budget 256MiB --listen 0.0.0.0:9000 --token ${token}`;
+  host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'edge', 'serve', ...options.split(' ')]);
+  host.boot();
+  return { node: new Node(host, 'edge'), key: { name: 'edge', accessKeyId, secretAccessKey } };
+}

@@ -1,0 +1,65 @@
+/** Faults of disks. Data is destroyed only if `status` says that the site survives that. */
+import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { askSite } from '../deployment/deployment.ts';
+import { type Host, systemDisk } from '../deployment/host.ts';
+import type { Node } from '../deployment/node.ts';
+import { chance, type DeploymentPlan } from '../deployment/plan.ts';
+import type { World } from '../world.ts';
+import { type Fault, isRunning, pickIfAny, untilNoticed } from './fault.ts';
+
+export function dataDisksOf({ disks }: Host): string[] {
+  return [...disks.keys()].filter((disk) => disk !== systemDisk);
+}
+
+export function hasDisks({ sites }: DeploymentPlan): boolean {
+  return sites.some(({ hasS3Volumes }) => !hasS3Volumes);
+}
+
+export function chooseNodeWithDisks({ deployment }: World, random: Random): Node | undefined {
+  return pickIfAny(
+    random,
+    deployment.nodes.filter(({ host }) => isRunning(host) && dataDisksOf(host).length > 0),
+  );
+}
+
+/** Returns disks of the node that may be destroyed according to `status`. */
+export async function chooseExpendableDisks(world: World, node: Node, random: Random): Promise<string[]> {
+  await untilNoticed(world);
+  const status = (await askSite(world.deployment.site(node.site)))?.status;
+  const count = status?.survives?.volumes ?? Number(status?.safety === 'safe' && status.hasSingleCopy === false);
+  // A write that is under way has only two copies. They are on two nodes only if several nodes have disks.
+  const isSpread = (status?.nodes ?? []).filter(({ disks }) => disks === 'active').length > 2;
+  return shuffled(random, dataDisksOf(node.host)).slice(0, Math.max(0, isSpread ? count : Math.min(count, 1)));
+}
+
+export const diskFaults: Record<string, Fault> = {
+  'full disk': {
+    fits: hasDisks,
+    begin: async (world, random) => {
+      const host = chooseNodeWithDisks(world, random)?.host;
+      if (host === undefined) return undefined;
+      const disk = pick(random, chance(random, 0.3) ? [...host.disks.keys()] : dataDisksOf(host));
+      // The allocation takes all free space before it fails.
+      await host.shell(`! fallocate -l 2G ${disk}/filler`);
+      const end = () =>
+        host
+          .shell(`rm -f ${disk}/filler; sync -f ${disk}`)
+          .then(() => `The disk ${disk} of ${host.name} has space again.`);
+      return { text: `Another program fills the disk ${disk} of ${host.name}.`, end };
+    },
+  },
+  'replaced disk': {
+    fits: hasDisks,
+    begin: async (world, random) => {
+      const node = chooseNodeWithDisks(world, random);
+      const disks = node === undefined ? [] : await chooseExpendableDisks(world, node, random);
+      if (node === undefined || disks.length === 0) return undefined;
+      const isHotSwap = chance(random, 0.5);
+      if (!isHotSwap) await node.host.kill();
+      for (const disk of disks) await node.host.installDisk(disk, pick(random, [300, 1500]));
+      node.host.boot();
+      const when = isHotSwap ? 'while it runs' : 'during a reboot';
+      return { text: `${node.name} gets empty disks in place of ${disks.join(' and ')}, ${when}.` };
+    },
+  },
+};

@@ -1,0 +1,7 @@
+/** All faults, by the names that the report uses. */
+import { diskFaults } from './disks.ts';
+import type { Fault } from './fault.ts';
+import { machineFaults } from './machines.ts';
+import { oldCopyFaults } from './old-copies.ts';
+
+export const faults: Readonly<Record<string, Fault>> = { ...machineFaults, ...diskFaults, ...oldCopyFaults };

@@ -1,0 +1,74 @@
+/** `npm run test:chaos`: the whole-system test. README.md in this folder explains it. */
+import { randomInt } from 'node:crypto';
+import { appendFile } from 'node:fs/promises';
+import { Command, InvalidArgumentError } from 'commander';
+import { describeDeployment } from './deployment/plan.ts';
+import { launch, type Result, whyNoChaos } from './launch.ts';
+import { type Plan, planRun } from './plan.ts';
+import { addCounts, describeCounts, describeFailure, idleKinds } from './report.ts';
+import { shrink } from './shrink.ts';
+
+type Options = Record<'seed' | 'minutes' | 'steps' | 'shrink', number> & {
+  readonly only?: number[];
+  readonly keepGoing?: boolean;
+  readonly results?: string;
+};
+
+function wholeNumber(text: string): number {
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Give a whole number.');
+  return Number(text);
+}
+
+const options = new Command('npm run test:chaos --')
+  .option('--seed <N>', 'the first seed; each further run uses the next one', wholeNumber, randomInt(1e9))
+  .option('--minutes <M>', 'begin new runs for this long; 0 makes one run', wholeNumber, 0)
+  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 30)
+  .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
+  .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
+  .option('--keep-going', 'continue with the next seed after a failure')
+  .option('--results <FILE>', 'append the findings and counts of each run to this file, as a line of JSON')
+  .parse()
+  .opts<Options>();
+
+async function repeatWithFewerSteps(plan: Plan, { findings }: Result): Promise<void> {
+  let text = 'No shorter run has failed in the same way.';
+  await shrink(plan.steps, options.shrink, async (steps) => {
+    console.log(`Trying again with ${steps.length} of the ${plan.steps.length} steps.`);
+    const result = await launch({ ...plan, steps });
+    const isSame = result.findings.some(({ promise }) => promise === findings[0]?.promise);
+    if (isSame) text = await describeFailure({ ...plan, steps }, result);
+    return isSame;
+  });
+  console.log(text);
+}
+
+async function runSeed(seed: number): Promise<Result> {
+  const whole = planRun(seed, options.steps);
+  const plan = { ...whole, steps: whole.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
+  console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
+  const result = await launch(plan);
+  if (options.results !== undefined) await appendFile(options.results, `${JSON.stringify({ seed, ...result })}\n`);
+  if (result.findings.length === 0) console.log(`Seed ${seed} has passed in ${Math.round(result.seconds)} s.`);
+  else {
+    console.log(await describeFailure(plan, result));
+    if (options.shrink > 0) await repeatWithFewerSteps(plan, result);
+  }
+  return result;
+}
+
+const missing = whyNoChaos();
+if (missing !== undefined) {
+  console.error(`The whole-system test cannot run here: ${missing}`);
+  process.exit(3);
+}
+const results: Result[] = [];
+const countFailed = () => results.filter(({ findings }) => findings.length > 0).length;
+do results.push(await runSeed(options.seed + results.length));
+while (process.uptime() < options.minutes * 60 && (options.keepGoing || countFailed() === 0));
+
+const counts = addCounts(results.map((result) => result.counts));
+const idle = options.only === undefined ? idleKinds(counts) : [];
+console.log(`\n${describeCounts(counts)}\n`);
+if (idle.length > 0) console.log(`The test has failed, because no ${idle.join(' and no ')} has taken effect.`);
+console.log(`${results.length - countFailed()} of ${results.length} runs have kept all promises.`);
+process.exitCode = countFailed() === 0 && idle.length === 0 ? 0 : 1;

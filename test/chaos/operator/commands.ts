@@ -1,0 +1,185 @@
+/**
+ * The arguments that the operator gives to each command. A test compares these tables with the program's table of
+ * commands, so a new command must either take part or be excluded with a reason.
+ */
+import type { Choices } from './choices.ts';
+
+/** `undo` has the arguments with which the same command ends a setting that would keep the store unhealthy. */
+export type Arguments = string | { readonly text: string; readonly undo: string };
+type Topic = Readonly<Record<string, (choose: Choices) => Arguments | Promise<Arguments>>>;
+
+const none = () => '';
+
+export const commandTopics = {
+  failover: {
+    failover: (choose) => `${choose.oneOf(choose.sharedBucket(), `--from ${choose.site()}`)} ${choose.force()}`,
+    failback: (choose) => `${choose.maybe('--stay')} ${choose.force()}`,
+    'bucket replicate': (choose) => {
+      const change = choose.oneOf(
+        `--sites ${choose.sites()}`,
+        `--sites ${choose.sites()}`,
+        `--standby ${choose.site()} ${choose.force()}`,
+        `--standby none ${choose.force()}`,
+        `--failover ${choose.oneOf('automatic', 'manual')}`,
+        `--reads ${choose.oneOf('latest', 'local')}`,
+        '--multi-primary',
+        '--no-multi-primary',
+        '--stop',
+      );
+      return `${choose.sharedBucket()} ${change}`;
+    },
+    'site rm': (choose) => choose.site(),
+    'site limit': (choose) => {
+      const site = choose.site();
+      return { text: `${site} ${choose.oneOf('1KiB', '16KiB')}`, undo: `${site} off` };
+    },
+  },
+  sites: {
+    'bucket rejoin': (choose) => choose.sharedBucket(),
+    'site invite': (choose) => `${choose.site()} ${choose.maybe('--replace')}`,
+    'site join': (choose) => choose.invitation(),
+    'site leave': none,
+    'site take-over': (choose) => choose.force(),
+    'site verify': (choose) => choose.maybe('--repair'),
+    undo: (choose) => `${choose.folder()} ${choose.oneOf('--since 1h', '--since 1h', '--accept', '--forget')}`,
+    unreplicated: (choose) => choose.oneOf('', '--restore', '--discard'),
+  },
+  nodes: {
+    'node drain': (choose) => `${choose.node()} ${choose.maybe('--undo')} ${choose.force()}`,
+    'node replace': (choose) => `${choose.node()} ${choose.maybe(choose.node())}`,
+    'node forget': (choose) => choose.node(),
+    'node maintenance': (choose) => {
+      const node = choose.node();
+      return { text: `on ${node}`, undo: `off ${node}` };
+    },
+  },
+  volumes: {
+    'volume add': (choose) => choose.disk(),
+    'volume drain': (choose) => choose.volume(),
+    'volume set': (choose) => `${choose.volume()} --weight ${choose.oneOf('0.2', '1', '3')}`,
+    'volume reweight': none,
+    'volume retire': (choose) => choose.volume(),
+    'volume replace': async (choose) => `${choose.volume()} ${choose.oneOf('', await choose.disk())}`,
+    'volume forget': (choose) => choose.volume(),
+    'volume heal': none,
+    scrub: none,
+  },
+  buckets: {
+    'bucket create': (choose) => choose.oneOf('spare', choose.ownBucket()),
+    'bucket rm': (choose) => choose.oneOf('spare', choose.ownBucket()),
+    'bucket set': (choose) => `${choose.bucket()} --block-bytes ${choose.oneOf('1MiB', '4MiB')}`,
+    'bucket placement': (choose) => `${choose.bucket()} any --copies ${choose.oneOf('3', '4')}`,
+    'bucket cut-tensors': (choose) => choose.bucket(),
+    'bucket quota': (choose) => `${choose.bucket()} ${choose.oneOf('10GiB', 'none')}`,
+    'bucket versioning': (choose) => `${choose.bucket()} ${choose.oneOf('on', 'off')}`,
+    'hub prune': () => 'alice/model --keep 1 --yes',
+    'hub owners': () => '--local alice',
+  },
+  backups: {
+    'backup create': (choose) => choose.maybe(`${choose.backupUrl()} ${choose.maybe('--adopt')}`),
+    'backup restore': (choose) => `${choose.ownBackupUrl()} ${choose.oneOf('', choose.folder(), choose.folder())}`,
+    'backup verify': none,
+    'backup prune': (choose) => choose.maybe(choose.backupUrl()),
+    'backup rm': (choose) => choose.snapshot(),
+    'backup create-key': (choose) => choose.file(choose.oneOf('backup.key', 'spare-backup.key')),
+    'encryption create-master-key': (choose) => choose.file(choose.oneOf('master.key', 'spare-master.key')),
+    'encryption create-key': () => 'payroll',
+    'encryption rotate': (choose) => choose.maybe('--prepare'),
+    'encryption rewrap': none,
+  },
+  catalog: {
+    'catalog verify': none,
+    'catalog rebuild': none,
+    'catalog accept-loss': none,
+    'catalog accept-old': none,
+    'catalog take-volumes': none,
+    'clock confirm': () => new Date().toISOString().slice(0, 10),
+    'format enable': none,
+  },
+  access: {
+    'key create': () => 'spare --admin read-only',
+    'key set': async (choose) => `${await choose.spareKey()} --admin full`,
+    'key disable': (choose) => choose.spareKey(),
+    'key enable': (choose) => choose.spareKey(),
+    'key rm': (choose) => choose.spareKey(),
+    'role create': async (choose) =>
+      `${choose.oneOf('spare', 'other')} --admin read-only --key ${await choose.spareKey()}`,
+    'role set': () => 'spare --end-sessions',
+    'role disable': () => 'spare',
+    'role enable': () => 'spare',
+    'role rm': () => 'spare',
+  },
+  copies: {
+    'target add': (choose) => `spare s3://${choose.bucket()} ${choose.targetFolder()} --delete`,
+    'target limit': () => 'nas 1MiB',
+    'target scan': () => 'nas',
+    'target rm': () => 'spare',
+    'edge add': (choose) => `${choose.oneOf('paris', 'spare')} --buckets ${choose.bucket()}`,
+    'edge set': (choose) => `paris --buckets models${choose.maybe(',runs')}`,
+    'edge rm': () => 'spare',
+  },
+  reports: {
+    status: () => '--details',
+    doctor: none,
+    'config show': none,
+    console: none,
+    'bucket ls': none,
+    'key ls': none,
+    'role ls': none,
+    'volume ls': none,
+    'node ls': none,
+    'site ls': none,
+    'edge ls': none,
+    'target ls': none,
+    'backup ls': none,
+    'encryption ls': none,
+    'format show': none,
+    'lifecycle explain': (choose) => choose.bucket(),
+    conflicts: none,
+    locate: (choose) => choose.folder(),
+    shards: (choose) => `${choose.folder()} --workers 3`,
+    'object locations': (choose) => choose.object(),
+    'object verify': (choose) => choose.object(),
+    'object lost': none,
+    follow: () => 'repair',
+  },
+} satisfies Record<string, Topic>;
+
+export const operatorCommands: Topic = Object.assign({}, ...Object.values(commandTopics));
+
+/** The commands that the operator never runs, by reason. */
+export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
+  'The deployment runs them.': ['serve', 'edge serve', 'balancer'],
+  'They start a program of their own, and change no store of the deployment.': ['dev', 'extender'],
+  'They only calculate.': ['plan', 'plan model', 'plan verify'],
+  'They are ordinary clients of the S3 API or the Hub. The tenants send such requests, and record their results.': [
+    'mb',
+    'rb',
+    'ls',
+    'cp',
+    'sync',
+    'mv',
+    'cat',
+    'rm',
+    'du',
+    'wait',
+    'lock',
+    'lock ls',
+    'warmup',
+    'import',
+    'export',
+    'cache get',
+    'cache set',
+    'cache rm',
+    'hub token',
+    'hub ls',
+    'hub path',
+    'hub pull',
+    'hub rm',
+  ],
+  'Afterwards every node needs a new configuration, which this operator cannot write.': [
+    'key replace-root',
+    'catalog migrate',
+    'catalog restore',
+  ],
+};

@@ -1,0 +1,59 @@
+/** What has happened in a run, in sentences and in counts. */
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+export const promises = {
+  data: 'No acknowledged write is lost, and no deleted object returns.',
+  exclusion: 'Conditional writes and locks exclude each other.',
+  retention: 'Nothing expires early, and no locked version goes.',
+  isolation: "No tenant receives another tenant's bytes, or stops the others.",
+  status: '`status` is true.',
+  advice: 'Doing what `status` says makes the store healthy again.',
+  crash: 'No server or command ends with an internal error.',
+  test: 'The test itself can run, and its clients and faults have an effect.',
+} as const;
+
+export type Finding = { readonly promise: keyof typeof promises; readonly text: string };
+
+/** How often something was tried and how often it took effect, by names such as `fault: power loss`. */
+export type Counts = Record<string, { tried: number; effective: number }>;
+
+export type Outcome = { readonly findings: Finding[]; readonly counts: Counts; readonly seconds: number };
+
+/** The true time in milliseconds since the epoch. It never goes back. */
+export function now(): number {
+  return performance.timeOrigin + performance.now();
+}
+
+/** The time of day in UTC, as in the logs of the servers. */
+export function timeOf(ms: number): string {
+  return Number.isFinite(ms) ? new Date(ms).toISOString().slice(11, 23) : 'never';
+}
+
+export class Timeline {
+  readonly findings: Finding[] = [];
+  readonly counts: Counts = {};
+  readonly folder: string;
+
+  constructor(folder: string) {
+    this.folder = folder;
+  }
+
+  say(sentence: string): void {
+    this.log('timeline', sentence);
+  }
+
+  log(file: string, text: string): void {
+    appendFileSync(join(this.folder, `${file}.log`), `${timeOf(now())} ${text}\n`);
+  }
+
+  count(name: string, isEffective = true): void {
+    const { tried, effective } = this.counts[name] ?? { tried: 0, effective: 0 };
+    this.counts[name] = { tried: tried + 1, effective: effective + Number(isEffective) };
+  }
+
+  report(promise: Finding['promise'], text: string): void {
+    this.findings.push({ promise, text });
+    this.log('findings', text);
+  }
+}

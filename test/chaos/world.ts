@@ -1,0 +1,25 @@
+/** What the parts of a run share. */
+import type { History } from './checks/history.ts';
+import type { Deployment } from './deployment/deployment.ts';
+import type { Node } from './deployment/node.ts';
+import type { Accounts } from './deployment/setup.ts';
+import type { Timeline } from './timeline.ts';
+
+/** A fault, or a setting of the operator, that lasts for a few steps. */
+export type Disturbance = {
+  /** Whether it only slows things down. `status` makes no promise about speed. */
+  readonly isSlowness?: boolean;
+  end(): unknown;
+};
+
+export type World = Accounts & {
+  readonly deployment: Deployment;
+  readonly timeline: Timeline;
+  readonly history: History;
+  /** The current disturbances, each with the number of the step before which it ends. */
+  readonly disturbances: Map<Disturbance, number>;
+  /** The commands that should have taken back a setting, but failed. They are repeated after the faults. */
+  readonly unfinished: { readonly node: Node; readonly line: string }[];
+  /** When a fault last began or ended. */
+  lastFaultMs: number;
+};
