@@ -1,7 +1,7 @@
 /** Runs a plan in a process of its own. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
@@ -11,7 +11,7 @@ import { whyNoNetwork } from '../store/cluster/machines/network.ts';
 import type { Plan } from './plan.ts';
 import type { Outcome } from './timeline.ts';
 
-/** `folder` has the logs. It is deleted if the run has no finding. */
+/** `folder` has the logs. */
 export type Result = Outcome & { readonly folder: string };
 
 const packages = {
@@ -49,6 +49,5 @@ export async function launch(plan: Plan, project = root): Promise<Result> {
       findings: [{ promise: 'test', text: `The run ended with code ${code}.` }],
     };
   const outcome = JSON.parse(text) as Outcome;
-  if (outcome.findings.length === 0) await rm(folder, { recursive: true });
   return { ...outcome, folder };
 }

@@ -1,7 +1,8 @@
 /** `npm run test:chaos`: the whole-system test. README.md in this folder explains it. */
 import { randomInt } from 'node:crypto';
-import { appendFile } from 'node:fs/promises';
+import { appendFile, rm } from 'node:fs/promises';
 import { Command, InvalidArgumentError } from 'commander';
+import { readFaults, withPlanted } from '../planted/fault.ts';
 import { describeDeployment } from './deployment/plan.ts';
 import { launch, type Result, whyNoChaos } from './launch.ts';
 import { type Plan, planRun } from './plan.ts';
@@ -11,6 +12,8 @@ import { shrink } from './shrink.ts';
 type Options = Record<'seed' | 'minutes' | 'steps' | 'shrink', number> & {
   readonly only?: number[];
   readonly keepGoing?: boolean;
+  readonly keepLogs?: boolean;
+  readonly plant?: number;
   readonly results?: string;
 };
 
@@ -26,15 +29,26 @@ const options = new Command('npm run test:chaos --')
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
   .option('--keep-going', 'continue with the next seed after a failure')
+  .option('--keep-logs', 'keep the logs of runs that pass, too')
+  .option('--plant <N>', 'test a copy of the program with mistake N of test/planted/chaos.json', wholeNumber)
   .option('--results <FILE>', 'append the findings and counts of each run to this file, as a line of JSON')
   .parse()
   .opts<Options>();
+
+const mistakes = await readFaults('chaos');
+const mistake = options.plant === undefined ? undefined : mistakes[options.plant - 1];
+
+async function runPlan(plan: Plan): Promise<Result> {
+  const result = await (mistake ? withPlanted(mistake.edits, (copy) => launch(plan, copy)) : launch(plan));
+  if (result.findings.length === 0 && !options.keepLogs) await rm(result.folder, { recursive: true });
+  return result;
+}
 
 async function repeatWithFewerSteps(plan: Plan, { findings }: Result): Promise<void> {
   let text = 'No shorter run has failed in the same way.';
   await shrink(plan.steps, options.shrink, async (steps) => {
     console.log(`Trying again with ${steps.length} of the ${plan.steps.length} steps.`);
-    const result = await launch({ ...plan, steps });
+    const result = await runPlan({ ...plan, steps });
     const isSame = result.findings.some(({ promise }) => promise === findings[0]?.promise);
     if (isSame) text = await describeFailure({ ...plan, steps }, result);
     return isSame;
@@ -46,7 +60,7 @@ async function runSeed(seed: number): Promise<Result> {
   const whole = planRun(seed, options.steps);
   const plan = { ...whole, steps: whole.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
   console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
-  const result = await launch(plan);
+  const result = await runPlan(plan);
   if (options.results !== undefined) await appendFile(options.results, `${JSON.stringify({ seed, ...result })}\n`);
   if (result.findings.length === 0) console.log(`Seed ${seed} has passed in ${Math.round(result.seconds)} s.`);
   else {
@@ -56,6 +70,11 @@ async function runSeed(seed: number): Promise<Result> {
   return result;
 }
 
+if (options.plant !== undefined && mistake === undefined) {
+  console.error(`--plant takes a number from 1 to ${mistakes.length}.`);
+  process.exit(2);
+}
+if (mistake !== undefined) console.log(`The planted mistake is: ${mistake.name}`);
 const missing = whyNoChaos();
 if (missing !== undefined) {
   console.error(`The whole-system test cannot run here: ${missing}`);

@@ -41,17 +41,7 @@ export async function readFaults(list: (typeof faultLists)[number]): Promise<Pla
   }));
 }
 
-const copied = [
-  'bin',
-  'src',
-  'test/store/linearizability',
-  'test/simulation',
-  'test/support',
-  'test/api/s3/wire',
-  'tools',
-  'vitest.config.ts',
-  'package.json',
-];
+const copied = ['bin', 'planner', 'src', 'test', 'tools', 'vitest.config.ts', 'package.json'];
 
 /** Runs `work` in a temporary copy of the project with these edits. */
 export async function withPlanted<T>(edits: readonly Edit[], work: (directory: string) => Promise<T>): Promise<T> {
