@@ -7,6 +7,8 @@ type Check = { readonly name: string; readonly command: string; readonly args: r
 const checks: readonly Check[] = [
   { name: 'types', command: packaged('tsc'), args: ['-p', '.'] },
   { name: 'types of the console', command: packaged('tsc'), args: ['-p', 'console'] },
+  // Vue declares global types of the DOM, which would clash with the rest of the project.
+  { name: 'types of the website', command: packaged('tsc'), args: ['-p', 'tools/docs/website'] },
   { name: 'format and lint', command: packaged('biome'), args: ['check', '--error-on-warnings'] },
   { name: 'lint with types', command: packaged('oxlint'), args: ['--type-aware', '--deny-warnings'] },
   { name: 'tidy', command: process.execPath, args: ['tools/tidy/main.ts'] },

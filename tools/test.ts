@@ -58,7 +58,14 @@ async function runVitest(mode: string, args: readonly string[]): Promise<Counts>
       ms: endTime - startTime,
     }));
     if (mode === 'ci') console.log(budgetTable(times));
-    return countReport(report, exitCode);
+    const counts = countReport(report, exitCode);
+    for (const name of counts.skipped) console.log(`skipped: ${name}`);
+    // Failures come last, because some CI services keep only the end of the output.
+    for (const { name, assertionResults } of report.testResults.filter(({ status }) => status === 'failed')) {
+      const tests = assertionResults.filter(({ status }) => status === 'failed').map(({ fullName }) => fullName);
+      console.log(`failed: ${relative(process.cwd(), name)}: ${tests.join('; ')}`);
+    }
+    return counts;
   } finally {
     await rm(folder, { recursive: true });
   }
@@ -71,7 +78,6 @@ if (import.meta.main) {
   const checks = mode !== 'long' && args.length === 0 ? await runChecks() : { passed: 0, failed: 0 };
   const tests = await runVitest(mode, args);
   const failed = checks.failed + tests.failed;
-  for (const name of tests.skipped) console.log(`skipped: ${name}`);
   console.log(`${checks.passed + tests.passed} passed, ${failed} failed, ${tests.skipped.length} skipped`);
   process.exitCode = failed === 0 ? 0 : 1;
 }
