@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { appendFile, rm } from 'node:fs/promises';
 import { Command, InvalidArgumentError } from 'commander';
+import { root } from '../../tools/process.ts';
 import { readFaults, withPlanted } from '../planted/fault.ts';
 import { describeDeployment } from './deployment/plan.ts';
 import { launch, type Result, whyNoChaos } from './launch.ts';
@@ -25,7 +26,7 @@ function wholeNumber(text: string): number {
 const options = new Command('npm run test:chaos --')
   .option('--seed <N>', 'the first seed; each further run uses the next one', wholeNumber, randomInt(1e9))
   .option('--minutes <M>', 'begin new runs for this long; 0 makes one run', wholeNumber, 0)
-  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 30)
+  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 20)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
   .option('--keep-going', 'continue with the next seed after a failure')
@@ -38,17 +39,17 @@ const options = new Command('npm run test:chaos --')
 const mistakes = await readFaults('chaos');
 const mistake = options.plant === undefined ? undefined : mistakes[options.plant - 1];
 
-async function runPlan(plan: Plan): Promise<Result> {
-  const result = await (mistake ? withPlanted(mistake.edits, (copy) => launch(plan, copy)) : launch(plan));
+async function runPlan(project: string, plan: Plan): Promise<Result> {
+  const result = await launch(plan, project);
   if (result.findings.length === 0 && !options.keepLogs) await rm(result.folder, { recursive: true });
   return result;
 }
 
-async function repeatWithFewerSteps(plan: Plan, { findings }: Result): Promise<void> {
+async function repeatWithFewerSteps(project: string, plan: Plan, { findings }: Result): Promise<void> {
   let text = 'No shorter run has failed in the same way.';
   await shrink(plan.steps, options.shrink, async (steps) => {
     console.log(`Trying again with ${steps.length} of the ${plan.steps.length} steps.`);
-    const result = await runPlan({ ...plan, steps });
+    const result = await runPlan(project, { ...plan, steps });
     const isSame = result.findings.some(({ promise }) => promise === findings[0]?.promise);
     if (isSame) text = await describeFailure({ ...plan, steps }, result);
     return isSame;
@@ -56,18 +57,29 @@ async function repeatWithFewerSteps(plan: Plan, { findings }: Result): Promise<v
   console.log(text);
 }
 
-async function runSeed(seed: number): Promise<Result> {
+async function runSeed(project: string, seed: number): Promise<Result> {
   const whole = planRun(seed, options.steps);
   const plan = { ...whole, steps: whole.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
   console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
-  const result = await runPlan(plan);
+  const result = await runPlan(project, plan);
   if (options.results !== undefined) await appendFile(options.results, `${JSON.stringify({ seed, ...result })}\n`);
   if (result.findings.length === 0) console.log(`Seed ${seed} has passed in ${Math.round(result.seconds)} s.`);
   else {
     console.log(await describeFailure(plan, result));
-    if (options.shrink > 0) await repeatWithFewerSteps(plan, result);
+    if (options.shrink > 0) await repeatWithFewerSteps(project, plan, result);
   }
   return result;
+}
+
+function hasFailed({ findings }: Result): boolean {
+  return findings.length > 0;
+}
+
+async function runSeeds(project: string): Promise<Result[]> {
+  const results: Result[] = [];
+  do results.push(await runSeed(project, options.seed + results.length));
+  while (process.uptime() < options.minutes * 60 && (options.keepGoing || !results.some(hasFailed)));
+  return results;
 }
 
 if (options.plant !== undefined && mistake === undefined) {
@@ -80,14 +92,11 @@ if (missing !== undefined) {
   console.error(`The whole-system test cannot run here: ${missing}`);
   process.exit(3);
 }
-const results: Result[] = [];
-const countFailed = () => results.filter(({ findings }) => findings.length > 0).length;
-do results.push(await runSeed(options.seed + results.length));
-while (process.uptime() < options.minutes * 60 && (options.keepGoing || countFailed() === 0));
-
+const results = await (mistake === undefined ? runSeeds(root) : withPlanted(mistake.edits, runSeeds));
+const failed = results.filter(hasFailed).length;
 const counts = addCounts(results.map((result) => result.counts));
 const idle = options.only === undefined ? idleKinds(counts) : [];
 console.log(`\n${describeCounts(counts)}\n`);
 if (idle.length > 0) console.log(`The test has failed, because no ${idle.join(' and no ')} has taken effect.`);
-console.log(`${results.length - countFailed()} of ${results.length} runs have kept all promises.`);
-process.exitCode = countFailed() === 0 && idle.length === 0 ? 0 : 1;
+console.log(`${results.length - failed} of ${results.length} runs have kept all promises.`);
+process.exitCode = failed === 0 && idle.length === 0 ? 0 : 1;

@@ -24,7 +24,9 @@ export function planRun(seed: number, stepCount: number): Plan {
   const random = seededRandom(seed);
   const deployment = planDeployment(random);
   const possible = Object.keys(faults).filter((name) => faults[name]?.fits?.(deployment) ?? true);
-  const chosenFaults = shuffled(random, possible).slice(0, 3 + random.integer(4));
+  // A fault that fits only some deployments gets a second chance in them.
+  const special = possible.filter((name) => faults[name]?.fits !== undefined);
+  const chosenFaults = [...shuffled(random, possible).slice(0, 3 + random.integer(3)), pick(random, special)];
   const topics = chooseTopics(random, deployment);
   const chooseStep = (at: number): Pick<Step, 'kind' | 'name'> => {
     // Even the shortest run begins with a fault and a command.
@@ -43,8 +45,9 @@ export function planRun(seed: number, stepCount: number): Plan {
 
 /** The commands that move data or responsibility are the most dangerous ones, so they are chosen most often. */
 function chooseTopics(random: Random, { sites }: DeploymentPlan) {
-  const topics: object[] = shuffled(random, Object.values(commandTopics)).slice(0, 3);
-  if (sites.length > 1 && chance(random, 0.8)) topics.push(commandTopics.failover, commandTopics.failover);
-  if (sites.some(({ nodes }) => nodes.length > 1)) topics.push(commandTopics.nodes);
+  const { failover, sites: group, nodes: cluster, ...general } = commandTopics;
+  const topics: object[] = shuffled(random, Object.values(general)).slice(0, 3);
+  if (sites.length > 1 && chance(random, 0.8)) topics.push(failover, failover, failover, group);
+  if (sites.some(({ nodes }) => nodes.length > 1)) topics.push(cluster);
   return topics;
 }

@@ -9,7 +9,7 @@ import { attack } from './hostile.ts';
 import { type Action, commit, copy, get, list, put, putInParts, remove } from './objects.ts';
 import { Session } from './session.ts';
 
-const meanPauseMs = 140;
+const meanPauseMs = 180;
 /** The limit keeps a machine that hangs from collecting ever more requests. */
 const maxActionsPerHost = 12;
 

@@ -26,6 +26,9 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
   }
   const tenants = [await createTenant(home, 'alice'), await createTenant(home, 'bob')];
   const hostile = await createTenant(home, 'mallory');
+  // The operator changes and deletes this key and this role, which no client uses.
+  const spare = await createTenant(home, 'spare');
+  await operate(home, `role create spare --admin read-only --key ${spare.accessKeyId}`);
   await Promise.all(deployment.plan.buckets.map((bucket) => createBucket(deployment, bucket)));
   for (const site of deployment.sites) await startBalancer(deployment, site);
   await mkdir(deployment.shared('target'));

@@ -22,6 +22,11 @@ export function choicesAt(world: World, node: Node, status: StoreStatus | undefi
     maybe: (text: string) => (chance(random, 0.35) ? text : ''),
     force: () => (chance(random, 0.6) && mayForce ? '--force' : ''),
     site,
+    otherSite: () =>
+      pickIfAny(
+        random,
+        sites.filter(({ name }) => name !== node.site),
+      )?.name ?? node.site,
     sites: () => [...new Set([node.site, site(), site()])].join(),
     node: () => pick(random, deployment.site(node.site).nodes).name,
     volume: () => pickIfAny(random, status?.volumes ?? [])?.name ?? 'disk1',

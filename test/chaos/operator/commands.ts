@@ -12,7 +12,7 @@ const none = () => '';
 
 export const commandTopics = {
   failover: {
-    failover: (choose) => `${choose.oneOf(choose.sharedBucket(), `--from ${choose.site()}`)} ${choose.force()}`,
+    failover: (choose) => `${choose.oneOf(choose.sharedBucket(), `--from ${choose.otherSite()}`)} ${choose.force()}`,
     failback: (choose) => `${choose.maybe('--stay')} ${choose.force()}`,
     'bucket replicate': (choose) => {
       const change = choose.oneOf(
@@ -30,7 +30,7 @@ export const commandTopics = {
     },
     'site rm': (choose) => choose.site(),
     'site limit': (choose) => {
-      const site = choose.site();
+      const site = choose.otherSite();
       return { text: `${site} ${choose.oneOf('1KiB', '16KiB')}`, undo: `${site} off` };
     },
   },
