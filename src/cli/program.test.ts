@@ -20,6 +20,10 @@ test.each(['serve', 'dev'])('the help of %s lists all options by topic', async (
   expect(out.split('\n\n').find((section) => section.startsWith('Sites:'))).toContain('--arbiter');
 });
 
+test('`help plan` shows the options of the planner, which is loaded on demand', async () => {
+  expect(await run('help plan')).toEqual(await run('plan --help'));
+});
+
 test('no command uses a synonym of a usual verb', () => {
   const synonyms = /\b(remove|delete|del|drop|destroy|list|info|describe|new|make|update|edit|check)\b/;
   expect(commands.map(({ name }) => name).filter((name) => synonyms.test(name))).toEqual([]);

@@ -92,7 +92,8 @@ export const commands: readonly Command[] = [
  * other commands start quickly.
  */
 async function commandsFor(args: readonly string[]): Promise<readonly Command[]> {
-  if (args[0] !== 'plan') return commands;
+  const word = args[0] === 'help' ? args[1] : args[0];
+  if (word !== 'plan') return commands;
   const { planCommands } = await import('../../planner/commands.ts');
   return [...commands, ...planCommands];
 }
