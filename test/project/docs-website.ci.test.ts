@@ -89,6 +89,29 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
     await page.getByRole('heading', { name: 'Replace a broken disk' }).waitFor();
   });
 
+  test.each([
+    ['disk full', 'replace-a-disk.html'],
+    ['node is down', 'change-nodes.html'],
+    ['renew certificate', 'configure.html'],
+    ['leaked key', 'replace-secrets.html'],
+  ])('the first result for "%s" is its guide', async (query, guide) => {
+    await page.goto('/', { waitUntil: 'networkidle' });
+    await page.getByRole('button', { name: 'Search' }).click();
+    await page.locator('#localsearch-input').fill(query);
+    const firstResult = () => page.locator('a.result').first().getAttribute('href');
+    await expect.poll(firstResult, { timeout: 20_000 }).toContain(guide);
+  });
+
+  test('a phone shows at which site each command of the runbook runs, and splits no flag', async () => {
+    await page.goto('/docs/operating/site-down.html');
+    const textsOf = (selector: string, condition: string) =>
+      page.evaluate(`[...document.querySelectorAll('${selector}')].filter(${condition}).map((e) => e.textContent)`);
+    expect.soft(await textsOf('.vp-doc pre', '(e) => e.scrollWidth > e.clientWidth')).toEqual([]);
+    // In a narrow column, some flag is sure to meet the end of a line.
+    await page.addStyleTag({ content: '.vp-doc { width: 150px }' });
+    expect.soft(await textsOf('.vp-doc p > code', '(e) => e.getClientRects().length > 1')).toEqual([]);
+  });
+
   test('diagrams are drawn', async () => {
     await page.goto('/docs/operating/sites.html');
     expect(await page.evaluate('document.querySelector(".diagram img").naturalWidth')).toBeGreaterThan(0);

@@ -36,7 +36,15 @@ export const config = defineConfig({
     nav: parts.map(({ text }) => ({ text, link: `/#${slug(text)}` })),
     sidebar: parts.map(({ text, items }) => ({ text, items: items.map(sidebarItem) })),
     outline: [2, 3],
-    search: { provider: 'local' },
+    search: {
+      provider: 'local',
+      options: {
+        miniSearch: {
+          // Guides come before formats and designs that use the same words.
+          searchOptions: { boostDocument: (id: string) => (id.startsWith('/docs/operating/') ? 2 : 1) },
+        },
+      },
+    },
   },
 });
 
