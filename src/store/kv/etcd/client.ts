@@ -12,8 +12,8 @@ import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RangeResult } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
-import { type Call, type Endpoint, generated } from './endpoint.ts';
-import { KV, type WatchCreateRequestSchema, type WatchResponse } from './generated/rpc_pb.js';
+import { type Call, type Endpoint, generated, type HistoryRequest } from './endpoint.ts';
+import { KV, type WatchResponse } from './generated/rpc_pb.js';
 import { decodeRange, decodeRanges } from './ranges.ts';
 import { Survey, type SurveyOptions } from './survey.ts';
 
@@ -68,11 +68,8 @@ export class EtcdClient {
     return this.#call(generated(KV.method.compact), request, options);
   }
 
-  /** Yields past events from one watch. The call timeout limits the whole watch. */
-  async *history(
-    request: MessageInitShape<typeof WatchCreateRequestSchema>,
-    options: CallOptions = {},
-  ): AsyncGenerator<WatchResponse> {
+  /** Yields past events from one watch, which may take longer than the call timeout. */
+  async *history(request: HistoryRequest, options: CallOptions = {}): AsyncGenerator<WatchResponse> {
     const checked = this.#connected() ?? (await this.#connect(options));
     try {
       for await (const response of checked.endpoint.history(request, options)) {

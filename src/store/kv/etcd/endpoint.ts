@@ -25,6 +25,7 @@ import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
 import {
   Auth,
+  KV,
   Watch,
   type WatchCreateRequestSchema,
   type WatchRequest,
@@ -47,6 +48,8 @@ export type EndpointOptions = {
 
 /** With `needsLeader`, a member that has no leader refuses the call at once instead of waiting for one. */
 type Sending = CallOptions & { readonly needsLeader?: boolean };
+
+export type HistoryRequest = MessageInitShape<typeof WatchCreateRequestSchema> & { readonly key: Uint8Array };
 
 type Method<I extends DescMessage, O extends DescMessage> = {
   readonly name: string;
@@ -80,6 +83,9 @@ const channelOptions = {
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 2_000,
 };
+
+/** This limit ends a watch that is stuck although its member answers. */
+const maxHistoryMs = 120_000;
 
 export class Endpoint {
   /** `host:port` */
@@ -121,16 +127,18 @@ export class Endpoint {
     }
   }
 
-  /** Yields past events from one watch. The call timeout limits the whole watch. */
-  async *history(
-    request: MessageInitShape<typeof WatchCreateRequestSchema>,
-    options: CallOptions,
-  ): AsyncGenerator<WatchResponse> {
-    using expiry = deadline(this.#options.clock, this.#options.callTimeoutMs, "etcd's history", options);
+  /**
+   * Yields past events from one watch. etcd sends up to 1,000 revisions at once, however few the caller needs, so a
+   * backlog can take longer than the call timeout in every attempt. The watch therefore goes on while the member
+   * answers reads.
+   */
+  async *history(request: HistoryRequest, options: CallOptions): AsyncGenerator<WatchResponse> {
+    using expiry = deadline(this.#options.clock, maxHistoryMs, "etcd's history", options);
     throwIfAborted(expiry.signal);
     const stream = this.#openWatch(await this.#metadata({ signal: expiry.signal, needsLeader: true }));
     const cancel = () => stream.cancel();
     expiry.signal.addEventListener('abort', cancel, { once: true });
+    void this.#readUntilFailure(request.key, { signal: expiry.signal }).catch((error: unknown) => expiry.abort(error));
     try {
       stream.write(create(WatchRequestSchema, { requestUnion: { case: 'createRequest', value: request } }));
       for await (const response of stream) yield response as WatchResponse;
@@ -140,13 +148,23 @@ export class Endpoint {
       this.#token = undefined;
       throw this.#failure(error, expiry.signal);
     } finally {
-      expiry.signal.removeEventListener('abort', cancel);
+      // This ends the reads.
+      expiry.abort(undefined);
       cancel();
     }
   }
 
   close(): void {
     this.#channel.close();
+  }
+
+  /** The reads are linearizable, so they also fail if the member is cut off from its cluster. */
+  async #readUntilFailure(key: Uint8Array, options: CallOptions): Promise<never> {
+    const { clock, callTimeoutMs } = this.#options;
+    for (;;) {
+      await clock.sleep(callTimeoutMs / 4, options);
+      await this.call(generated(KV.method.range), { key, countOnly: true }, options);
+    }
   }
 
   #countConnections(): void {

@@ -1,0 +1,35 @@
+import { expect, test } from 'vitest';
+import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
+import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { Endpoint, generated } from './endpoint.ts';
+import { KV } from './generated/rpc_pb.js';
+import { operation } from './transaction.ts';
+
+const missing = whyNoEtcd();
+const callTimeoutMs = 2_000;
+
+test.skipIf(missing !== undefined)(
+  `history may take longer than a call, but only while the member answers${missing ? `: ${missing}` : ''}`,
+  { timeout: 60_000 },
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const etcd = stack.adopt(await startEtcd(), (each) => each.stop());
+    const [host, port] = etcd.endpoint.split(':');
+    const proxy = stack.adopt(await TcpProxy.start(Number(port), host), (each) => each.close());
+    const endpoint = new Endpoint(`${proxy.address.host}:${proxy.address.port}`, { clock: systemClock, callTimeoutMs });
+    stack.defer(() => endpoint.close());
+    const key = utf8('late');
+    const history = endpoint.history({ key, startRevision: 1n }, {});
+    expect((await history.next()).value).toMatchObject({ created: true });
+
+    // To the client, an event that is written late looks like one that etcd is slow to send.
+    const write = () => endpoint.call(generated(KV.method.txn), { success: [operation('requestPut', { key })] });
+    const [late] = await Promise.all([history.next(), systemClock.sleep(callTimeoutMs).then(write)]);
+    expect(late.value).toMatchObject({ events: [{ kv: { key } }] });
+
+    proxy.blackhole();
+    await expect(history.next()).rejects.toMatchObject({ code: 'timeout' });
+  },
+);
