@@ -13,14 +13,14 @@ import { pick, type Random, seededRandom, shuffled } from '../../src/base/random
 import { Network } from '../store/cluster/machines/network.ts';
 import { until } from '../support/until.ts';
 import { audit, checkLogs } from './checks/audit.ts';
-import { checkWatermarks } from './checks/claims.ts';
+import { checkWatermarks, targetOwner } from './checks/claims.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { objectsOf } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { runClients } from './clients/traffic.ts';
-import { askSite, Deployment } from './deployment/deployment.ts';
+import { askSite, Deployment, type Site } from './deployment/deployment.ts';
 import { setUp } from './deployment/setup.ts';
 import { isRunning, pickIfAny } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
@@ -45,6 +45,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
     unfinished: [],
     lastFaultMs: 0,
   };
+  history.target.owners.add(await targetOwner(world, (deployment.sites[0] as Site).name));
 
   const stopClients = new AbortController();
   const clients = runClients(world, seededRandom(plan.seed), stopClients.signal);

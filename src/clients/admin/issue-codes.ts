@@ -191,7 +191,10 @@ export const issueCodes = {
   ),
 
   'target.stopped': problem('A target accepts no copies, or is paused.', 'Remove the cause in the message.'),
-  'target.uncopied': problem('Some objects cannot be copied to a target.', 'Remove the reasons, or these objects.'),
+  'target.uncopied': problem(
+    'Some objects cannot be copied to a target.',
+    'Remove the reasons or these objects, or let the target overwrite what is in their way.',
+  ),
   'webhook.behind': problem('Events wait for a webhook.', 'Repair its receiver.'),
   'webhook.missed_events': problem(
     'Events were dropped before a webhook received them.',

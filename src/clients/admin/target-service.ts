@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { type Issue, issue, type Offer, offerFrom } from './issues.ts';
 
 /** A `paused` target waits for something in this store, such as the scan of a replica. */
@@ -73,14 +74,17 @@ export function targetLagMs({ handledMs }: TargetStatus, nowMs: number): number 
 /** A target that is further behind is a problem. Links and the alert CopysetTargetLag have the same limit. */
 const maxLagMs = 15 * 60_000;
 
-export function targetIssues(target: TargetStatus, nowMs: number): Issue[] {
+export function targetIssues(
+  target: TargetStatus,
+  { nowMs, needsOverwrite }: { readonly nowMs: number; readonly needsOverwrite: boolean },
+): Issue[] {
   const { name, problem, uncopiedObjects } = target;
   const behind = (_: Offer, show: Offer) =>
     `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
     `and the bandwidth limit, which ${show('copyset target ls')} shows.`;
-  const uncopied = (_: Offer, show: Offer) =>
+  const uncopied = (offer: Offer, show: Offer) =>
     `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}. ` +
-    `${show(`copyset target ls ${name}`)} lists the reasons.`;
+    `${show(`copyset target ls ${name}`)} lists the reasons.${needsOverwrite ? adviseOverwrite(target, offer) : ''}`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };
   return [
@@ -90,4 +94,23 @@ export function targetIssues(target: TargetStatus, nowMs: number): Issue[] {
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
     ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
   ];
+}
+
+/** `target add` resets the options that it is not given, so the command repeats them. It also starts a scan. */
+function adviseOverwrite(target: TargetStatus, offer: Offer): string {
+  const { name, bucket, prefix, url, deletes, limitBytesPerSecond: rate } = target;
+  // The status of any other target lacks the options for access.
+  const isDirectory = url.startsWith('/');
+  const line = [
+    `copyset target add ${name} ${shellWord(`s3://${bucket}/${prefix}`)} ${isDirectory ? shellWord(url) : 'URL'}`,
+    ...(deletes ? ['--delete'] : []),
+    ...(rate === undefined ? [] : [`--bandwidth ${rate}B`]),
+    '--overwrite',
+  ].join(' ');
+  return (
+    ' Unknown objects at the target are in the way: copies from before it was moved or added again, or the work of ' +
+    `another program. ${offer(line)} replaces them, and from then on everything there that has the name of an ` +
+    'object to be copied, whoever wrote it.' +
+    (isDirectory ? '' : ' For URL, give the place and its options for access as when you added the target.')
+  );
 }

@@ -20,6 +20,7 @@ import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import type { TargetParts } from './parts.ts';
+import { nameIsTaken } from './status.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &
@@ -93,8 +94,7 @@ export class KeyCopy {
     if (found?.obstacle !== undefined) return found.obstacle;
     const version = `${record.stamp} ${record.site}`;
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
-    if (verdict === 'foreign' && !target.overwrites)
-      return 'another program has written an object with this name at the target';
+    if (verdict === 'foreign' && !target.overwrites) return nameIsTaken;
     const written =
       found !== undefined && verdict === 'equal'
         ? found

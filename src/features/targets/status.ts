@@ -3,6 +3,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { TargetStatus } from '../../clients/admin/target-service.ts';
 import {
+  retriesAt,
+  retryCodec,
   type TargetProgress,
   type TargetRecord,
   targetProgressCodec,
@@ -52,6 +54,21 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
     pendingBytes,
     uncopiedObjects,
   };
+}
+
+/** The records of copies stay behind when a target moves, so Copyset cannot tell who has written such an object. */
+export const nameIsTaken =
+  'the target has an unknown object with this name: a copy from before the target was moved or added again, ' +
+  'or the work of another program; only --overwrite replaces it';
+
+/** `status` must stay cheap, so it reads only this many retry records of a target. */
+const maxRetriesRead = 1_000;
+
+/** Whether `--overwrite` would let some of the uncopied objects through. */
+export async function hasTakenNames(kv: Kv, target: TargetRecord, options: CallOptions): Promise<boolean> {
+  if (target.overwrites) return false;
+  const { entries } = await kv.range({ ...retriesAt(target.id), limit: maxRetriesRead }, options);
+  return entries.some(({ value }) => retryCodec.decode(value).problem === nameIsTaken);
 }
 
 /** Leaves out the user and the names of the files with secrets. */

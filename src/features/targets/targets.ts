@@ -31,7 +31,7 @@ import {
   unchanged,
 } from '../../store/catalog/stored.ts';
 import type { TargetParts } from './parts.ts';
-import { readStatus } from './status.ts';
+import { hasTakenNames, readStatus } from './status.ts';
 
 const pauseMs = 1_000;
 const cleanUpPauseMs = 60_000;
@@ -95,9 +95,14 @@ export class Targets {
   }
 
   async report(options: CallOptions): Promise<Report> {
-    const targets = await this.#list(options);
-    const issues = targets.flatMap((target) => targetIssues(target, this.#parts.clock.wallMs()));
-    return { fields: { targets }, issues };
+    const { kv, clock } = this.#parts;
+    const describe = async (target: TargetRecord) => {
+      const status = await readStatus(kv, target, options);
+      const needsOverwrite = status.uncopiedObjects > 0 && (await hasTakenNames(kv, target, options));
+      return { status, issues: targetIssues(status, { nowMs: clock.wallMs(), needsOverwrite }) };
+    };
+    const all = await Promise.all((await collectRecords(kv, targetCodec, allTargets, options)).map(describe));
+    return { fields: { targets: all.map(({ status }) => status) }, issues: all.flatMap(({ issues }) => issues) };
   }
 
   async stop(): Promise<void> {

@@ -1,5 +1,5 @@
 /** When a watermark or a backup claims an object, these checks read it there. */
-import { readFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { contentOf } from '../clients/session.ts';
@@ -46,15 +46,40 @@ export async function checkWatermarks(world: World, asked: Node, status: StoreSt
 async function checkTarget(world: World, { name, site }: Node, { targets = [] }: StoreStatus): Promise<void> {
   const asOfMs = targets.find((target) => target.name === 'nas')?.watermarkMs;
   if (asOfMs === undefined || !world.deployment.sites.every((each) => hasTrueClock(world, each.name))) return;
+  await excuseTargetMove(world, site, asOfMs);
   const where = `at the target, although ${name} gave the watermark ${timeOf(asOfMs)}`;
   for (const object of coveredObjects(world, publishedBucket, site, asOfMs).slice(-40)) {
     const content = await readFile(world.deployment.shared('target', object.key)).catch(() => undefined);
     if (content?.equals(contentOf(object)) === false)
       world.timeline.report('data', `The target has wrong bytes for ${object.key}.`);
     const isPresent = content !== undefined;
-    world.history.sightings.push({ object, isPresent, asOfMs, returnedMs: now(), site, kind: 'claim', where });
+    world.history.sightings.push({
+      object,
+      isPresent,
+      asOfMs,
+      returnedMs: now(),
+      site,
+      kind: 'claim',
+      isAtTarget: true,
+      where,
+    });
     world.timeline.count('check: object at the target');
   }
+}
+
+/** Each move gives the target a new id, which names a directory there. So a move away and back is noticed, too. */
+export async function targetOwner({ deployment }: World, site: string): Promise<string> {
+  return [site, ...(await readdir(deployment.shared('target', '.copyset-target'))).sort()].join(' ');
+}
+
+/** Deletes before the previous watermark were not pending, and a new owner has no watermark until its scan ends. */
+async function excuseTargetMove(world: World, site: string, watermarkMs: number): Promise<void> {
+  const { target, excuses } = world.history;
+  const owner = await targetOwner(world, site);
+  if (!target.owners.has(owner))
+    excuses.push({ limit: 'moved target', bucket: publishedBucket, fromMs: target.watermarkMs, toMs: now() });
+  target.owners.add(owner);
+  target.watermarkMs = watermarkMs;
 }
 
 /** Restores the site's own bucket from its last good backup. The store must be healthy. */

@@ -28,6 +28,7 @@ export type Sighting = {
   readonly site: string;
   /** A `claim` tests a watermark or a backup. The `audit` reads everything at the end. */
   readonly kind: 'client' | 'claim' | 'audit';
+  readonly isAtTarget?: boolean;
   /** Completes the sentence "It is missing …". */
   readonly where: string;
 };
@@ -43,6 +44,8 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
+  /** The owners that the target is known to have had (see claims.ts), and the last watermark that was checked. */
+  readonly target = { owners: new Set<string>(), watermarkMs: 0 };
   /** The buckets that have been multi-primary at some time. */
   readonly multiPrimary = new Set<string>();
   /** The dropped copies that the operator has made independent, as `BUCKET SITE`. Clients leave them alone. */

@@ -42,6 +42,7 @@ function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): 
   const request = { ...object, ...missed };
   const excuse =
     findExcuse(history, isPresent ? 'undone deletes' : 'lost writes', request, sighting) ??
+    (isPresent && sighting.isAtTarget ? findExcuse(history, 'kept copies', request) : undefined) ??
     (kind === 'audit' ? undefined : findExcuse(history, 'stale reads', request, sighting));
   if (excuse !== undefined) {
     verdict.excused.push(excuse.limit);

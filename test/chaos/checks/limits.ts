@@ -5,9 +5,16 @@
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.
+ * - `kept copies`: the target may keep its copy of the deleted object.
  * - `two histories`: conditional writes and locks need not exclude each other.
  */
-export type Effect = 'stale reads' | 'undone deletes' | 'set-aside writes' | 'lost writes' | 'two histories';
+export type Effect =
+  | 'stale reads'
+  | 'undone deletes'
+  | 'set-aside writes'
+  | 'lost writes'
+  | 'kept copies'
+  | 'two histories';
 
 type Limit = { readonly page: string; readonly sentence: string; readonly effects: readonly Effect[] };
 
@@ -36,6 +43,11 @@ export const limits = {
     page: 'docs/operating/sites.md',
     sentence: 'accepts ordinary writes until it hears of that. They stay in its copy.',
     effects: ['stale reads', 'undone deletes', 'set-aside writes'],
+  },
+  'moved target': {
+    page: 'docs/operating/targets.md',
+    sentence: 'deletes that were pending then, or are made before its first scan ends, can leave their copies there',
+    effects: ['kept copies'],
   },
   undo: {
     page: 'docs/operating/undo.md',

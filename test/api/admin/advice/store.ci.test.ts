@@ -180,6 +180,7 @@ test('a target gets its directory back, loses an object that it cannot take, and
   const put = (Key: string, more = {}) => site.client().putObject({ Bucket, Key, Body, ...more });
   await site.admin.addTarget({ name: 'nas', bucket: Bucket, url: path('nas') });
   await put('secret', { SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'k'.repeat(32) });
+  expect((await untilReported('target.uncopied', site.directory)).message).not.toContain('--overwrite');
   await remedyByHand('target.uncopied', site.directory, () => site.client().deleteObject({ Bucket, Key: 'secret' }));
 
   await rename(path('nas'), path('away'));
@@ -190,6 +191,23 @@ test('a target gets its directory back, loses an object that it cannot take, and
   await put('slow', { Body: randomBytes(2_000_000) });
   skipTime(16 * 60_000);
   await remedyByHand('replication.behind', site.directory, () => site.admin.limitTarget({ name: 'nas' }));
+});
+
+test('a target replaces an earlier copy that it does not know, and keeps its options', async () => {
+  const url = (await testFolder())("Bob's nas");
+  await using site = await startWithObject();
+  const target = { name: 'nas', bucket: Bucket, prefix: 'v1/', url, deletes: true };
+  const copiedBytes = async () => (await readFile(join(url, 'v1/weights'))).byteLength;
+  await site.admin.addTarget(target);
+  await expect.poll(copiedBytes, { timeout: 30_000 }).toBe(Body.byteLength);
+  // Like a move to another site, this gives the target a new id, which has no records of copies.
+  await site.admin.removeTarget({ name: 'nas' });
+  await site.client().putObject({ Bucket, Key: 'v1/weights', Body: 'new' });
+  await site.admin.addTarget({ ...target, bytesPerSecond: 1_234_567 });
+  const before = async () => expect(await copiedBytes()).toBe(Body.byteLength);
+  await followAdvice('target.uncopied', site.directory, { choose: '--overwrite', before });
+  expect(await copiedBytes()).toBe(3);
+  expect(await site.admin.listTargets({})).toMatchObject([{ ...target, limitBytesPerSecond: 1_234_567 }]);
 });
 
 test('a receiver comes back, and the events that it has missed are reported for a day', async () => {
