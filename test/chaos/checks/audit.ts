@@ -112,10 +112,8 @@ async function checkWritable(world: World, view: View, random: Random): Promise<
 
 async function checkFairness(world: World, node: Node, random: Random): Promise<void> {
   if (world.timeline.findings.length > 0) return;
-  using _stalled = stallUploads(sessionAt(world, node, localBucketOf(node.site), world.hostile));
+  using _stalled = await stallUploads(sessionAt(world, node, localBucketOf(node.site), world.hostile));
   const isServed = async () => (await probe(world, node, 'writes', random)) === undefined || undefined;
-  // The first round may overtake the hostile tenant.
-  await isServed();
   world.timeline.count('check: writes beside stalled uploads');
   if (!(await insist(10_000, isServed)))
     world.timeline.report('isolation', `Stalled uploads of one tenant stop the others at ${node.name}.`);

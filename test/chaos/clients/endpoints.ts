@@ -22,15 +22,17 @@ export function chooseEndpoint(site: Site, random: Random): Endpoint {
   return endpointOf(site, pick(random, site.nodes));
 }
 
+/** A site waits ten seconds for a forwarded write before it answers. */
+const patienceMs = 20_000;
+
 /** The client's clock is as wrong as that of the machine, so that a wrong clock does not simply keep it out. */
-export function connect({ host, hasTls }: Endpoint, key: Key): S3Client {
+export function connect({ host, hasTls }: Endpoint, key: Key, timeoutMs = patienceMs): S3Client {
   return new S3Client({
     ...key,
     endpoint: `${hasTls ? 'https' : 'http'}://${host.machine.address}:9000`,
     ca: hasTls ? testCertificate.cert : undefined,
     wallMs: () => Date.now() + host.clockAheadMs,
-    // A site waits ten seconds for a forwarded write before it answers.
-    timeoutMs: 20_000,
+    timeoutMs,
   });
 }
 

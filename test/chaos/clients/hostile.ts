@@ -1,5 +1,6 @@
 /** A tenant with a valid key for its own prefix, who wants the objects of the others, or to stop them. */
 import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
 import { findText, type S3Answer } from '../../support/client.ts';
 import { hubBucket } from '../deployment/plan.ts';
@@ -60,11 +61,16 @@ async function splitResponse(session: Session, random: Random): Promise<void> {
     session.world.timeline.report('isolation', `${session.endpoint.host.name} let a tenant add a line to a response.`);
 }
 
-/** Begins many uploads, and never sends their last bytes. Disposing of the result closes the connections. */
-export function stallUploads({ endpoint, tenant, bucket }: Session): Disposable {
-  const client = connect(endpoint, tenant);
+/**
+ * Begins many uploads, and never sends their last bytes. The attack is on memory and connections. The uploads begin one
+ * after the other, because a node does not share its CPU time fairly. Disposing of the result closes the connections.
+ */
+export async function stallUploads({ endpoint, tenant, bucket }: Session): Promise<Disposable> {
+  const client = connect(endpoint, tenant, 120_000);
   const stalled = { method: 'PUT', body: Buffer.alloc(200_000), lastByteAfter: new Promise<void>(() => undefined) };
-  for (let at = 0; at < 100; at++)
+  for (let at = 0; at < 100; at++) {
     void client.ask({ ...stalled, target: `/${bucket.name}/${tenant.name}/stalled-${at}` });
+    await sleep(40);
+  }
   return client;
 }
