@@ -44,7 +44,7 @@ import { serviceHealth } from './service-health.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
 import { clonedNodes, nodeStatuses } from './site-status.ts';
-import { siteSurvival } from './survival.ts';
+import { servingNodes, siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
 import { blocksHeld, estimateOfflineBlocks, volumeStatus } from './volume-status.ts';
@@ -197,7 +197,7 @@ async function siteStatus(
   const { cluster, storage } = parts;
   if (cluster === undefined) return undefined;
   const nodes = nodeStatuses(cluster, reports, volumes);
-  const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !cluster.clocks.isWrong(name)).length;
+  const serving = servingNodes(nodes, cluster.clocks);
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   const database =
     members &&
@@ -206,7 +206,7 @@ async function siteStatus(
       nodes: cluster.nodes,
       reports: withOwnReport(parts, reports),
     }));
-  const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
+  const survives = withCatalog(await siteSurvival(storage, { serving }, options), { database, nodes });
   return { node: cluster.name, nodes, database, survives, isRebalancing };
 }
 

@@ -37,8 +37,8 @@ import {
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { listBackends, nodePlaces } from './site-status.ts';
-import { siteSurvival } from './survival.ts';
+import { listBackends, nodePlaces, nodeStatuses } from './site-status.ts';
+import { servingNodes, siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
 import { checkFreeSpace } from './volume-status.ts';
 import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
@@ -167,15 +167,14 @@ async function changeMaintenance(
     await cluster.refresh(options);
   };
   await checkFreeSpace(storage, options);
-  const database = await findDatabase(parts, options);
+  const [database, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
   // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
   await mark(isOn);
   const without = cluster.nodes.flatMap(({ name, isInMaintenance }) =>
     isInMaintenance && node !== undefined ? name : [],
   );
-  const serving = cluster.nodes.filter(({ name, isLive }) => isLive && !cluster.clocks.isWrong(name));
-  const nodesUp = serving.filter(({ name }) => !without.includes(name)).length;
-  const survival = await siteSurvival(storage, { nodesUp, without }, options);
+  const serving = servingNodes(nodeStatuses(cluster, reports, []), cluster.clocks);
+  const survival = await siteSurvival(storage, { serving, without }, options);
   const refusal =
     isOn && node !== undefined
       ? ((before?.isLive === true ? whyDataNeeds(node, survival) : undefined) ??
@@ -192,7 +191,8 @@ function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival)
   if (Math.min(nodesForReads, nodesForWrites) >= 0) return undefined;
   return (
     `Without node ${node}, ${nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
-    'Wait until the other nodes are up and out of maintenance, no volume is full, and `copyset status` says that ' +
-    'the data is safe. To stop it anyway, run `copyset node maintenance on` for the whole site.'
+    'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
+    'no volume is full, and `copyset status` says that the data is safe. To stop it anyway, run ' +
+    '`copyset node maintenance on` for the whole site.'
   );
 }

@@ -2,12 +2,26 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
-import type { Survival } from '../../clients/admin/site-status.ts';
+import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
-import { type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
+import { type ServingNode, type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/storage/failure-domain.ts';
 import type { Storage } from '../../store/storage/storage.ts';
+
+/**
+ * Returns the nodes that clients can use. A node with a wrong clock is not among them, but the others use its disks.
+ * A node that does not answer this one may have crashed, so no node is taken to reach it.
+ */
+export function servingNodes(
+  nodes: readonly Pick<NodeStatus, 'name' | 'state' | 'cannotReach'>[],
+  clocks: { isWrong(node: string): boolean },
+): ServingNode[] {
+  const silent = nodes.flatMap(({ name, state }) => (state === 'unreachable' ? name : []));
+  return nodes
+    .filter(({ name, state }) => state === 'up' && !clocks.isWrong(name))
+    .map(({ name, cannotReach }) => ({ name, cannotReach: [...new Set([...cannotReach, ...silent])] }));
+}
 
 /** Calculates the survival for the placement classes and write quorums of all buckets. */
 export async function siteSurvival(storage: Storage, question: SurvivalQuestion, call: CallOptions): Promise<Survival> {
