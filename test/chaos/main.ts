@@ -26,7 +26,7 @@ function wholeNumber(text: string): number {
 const options = new Command('npm run test:chaos --')
   .option('--seed <N>', 'the first seed; each further run uses the next one', wholeNumber, randomInt(1e9))
   .option('--minutes <M>', 'begin new runs for this long; 0 makes one run', wholeNumber, 0)
-  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 20)
+  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 40)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
   .option('--keep-going', 'continue with the next seed after a failure')

@@ -1,10 +1,11 @@
 /**
  * Everything that a seed chooses before a run starts. Each step has a seed of its own, so removing a step does not
- * change the random numbers of the others. A run uses only a few kinds of faults and commands, because that reaches
- * deeper states than a little of everything (Groce and others, "Swarm testing", 2012).
+ * change the random numbers of the others. A run has few steps, so they are dealt like cards: no fault comes again
+ * before all others have come. The commands are too many for that, so a run keeps to a few topics (Groce and others,
+ * "Swarm testing", 2012).
  */
-import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
-import { chance, type DeploymentPlan, planDeployment } from './deployment/plan.ts';
+import { type Random, seededRandom, shuffled } from '../../src/base/random.ts';
+import { type DeploymentPlan, planDeployment } from './deployment/plan.ts';
 import { faults } from './faults/faults.ts';
 import { commandTopics } from './operator/commands.ts';
 
@@ -20,20 +21,23 @@ export type Step = {
 
 export type Plan = { readonly seed: number; readonly deployment: DeploymentPlan; readonly steps: readonly Step[] };
 
+/** How many of twenty steps have each kind. */
+const mix = { fault: 7, command: 9, advice: 1, claim: 3 } satisfies Record<Step['kind'], number>;
+
 export function planRun(seed: number, stepCount: number): Plan {
   const random = seededRandom(seed);
-  const deployment = planDeployment(random);
-  const possible = Object.keys(faults).filter((name) => faults[name]?.fits?.(deployment) ?? true);
-  // A fault that fits only some deployments gets a second chance in them.
-  const special = possible.filter((name) => faults[name]?.fits !== undefined);
-  const chosenFaults = [...shuffled(random, possible).slice(0, 3 + random.integer(3)), pick(random, special)];
-  const topics = chooseTopics(random, deployment);
+  const deployment = planDeployment(random, seed);
+  const kinds = Object.entries(mix).flatMap(([kind, count]) => Array<Step['kind']>(count).fill(kind as Step['kind']));
+  const possibleFaults = Object.keys(faults).filter((name) => faults[name]?.fits?.(deployment) ?? true);
+  const topics = chooseTopics(random, deployment).map((topic) => dealer(random, Object.keys(topic)));
+  const nextKind = dealer(random, kinds);
+  const nextFault = dealer(random, possibleFaults);
+  const nextTopic = dealer(random, topics);
   const chooseStep = (at: number): Pick<Step, 'kind' | 'name'> => {
     // Even the shortest run begins with a fault and a command.
-    const draw = [0, 0.5][at] ?? random.float();
-    if (draw < 0.3) return { kind: 'fault', name: pick(random, chosenFaults) };
-    if (draw < 0.77) return { kind: 'command', name: pick(random, Object.keys(pick(random, topics))) };
-    return { kind: draw < 0.85 ? 'advice' : 'claim', name: '' };
+    const kind = (['fault', 'command'] as const)[at] ?? nextKind();
+    if (kind === 'fault') return { kind, name: nextFault() };
+    return { kind, name: kind === 'command' ? nextTopic()() : '' };
   };
   const steps = Array.from({ length: stepCount }, (_, at) => ({
     ...chooseStep(at),
@@ -43,11 +47,20 @@ export function planRun(seed: number, stepCount: number): Plan {
   return { seed, deployment, steps };
 }
 
+/** Returns a function that deals the cards in a random order, and shuffles them again when they run out. */
+function dealer<Card>(random: Random, cards: readonly Card[]): () => Card {
+  const deck: Card[] = [];
+  return () => {
+    if (deck.length === 0) deck.push(...shuffled(random, cards));
+    return deck.pop() as Card;
+  };
+}
+
 /** The commands that move data or responsibility are the most dangerous ones, so they are chosen most often. */
 function chooseTopics(random: Random, { sites }: DeploymentPlan) {
   const { failover, sites: group, nodes: cluster, ...general } = commandTopics;
   const topics: object[] = shuffled(random, Object.values(general)).slice(0, 3);
-  if (sites.length > 1 && chance(random, 0.8)) topics.push(failover, failover, failover, group);
+  if (sites.length > 1) topics.push(failover, failover, failover, group);
   if (sites.some(({ nodes }) => nodes.length > 1)) topics.push(cluster);
   return topics;
 }

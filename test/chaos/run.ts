@@ -18,6 +18,7 @@ import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { objectsOf } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
+import { watchSplits } from './checks/splits.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { runClients } from './clients/traffic.ts';
 import { askSite, Deployment, type Site } from './deployment/deployment.ts';
@@ -55,6 +56,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
   for (const step of plan.steps) if (timeline.findings.length === 0) await takeStep(world, step);
   await endDisturbances(world, Infinity);
   timeline.say('All faults have ended.');
+  await watchSplits(world);
   stopClients.abort();
   await clients;
 
@@ -76,6 +78,7 @@ async function takeStep(world: World, { kind, name, seed, number }: Step): Promi
   await endDisturbances(world, number);
   // Like systemd, the machines restart a server that has ended.
   for (const host of world.deployment.hosts.filter(isRunning)) host.boot();
+  await watchSplits(world);
   let disturbance: Disturbance | undefined;
   if (kind === 'fault') disturbance = await beginFault(world, name, random);
   if (kind === 'command') disturbance = await runCommand(world, name, random);

@@ -82,7 +82,7 @@ function judgeLocks(history: History, verdict: Verdict): void {
     const holder = tenures.find((each) => each.bucket === bucket && each.fromMs < fromMs && fromMs < each.toMs);
     if (holder === undefined) continue;
     const excuse = findExcuse(history, 'two histories', { bucket, site, calledMs: holder.fromMs, returnedMs: toMs });
-    const text = `At ${timeOf(fromMs)}, site ${site} granted the lock of ${bucket}, which a client of ${holder.site} held.`;
+    const text = `At ${timeOf(fromMs)}, site ${site} granted the lock of ${bucket}, which was held at ${holder.site}.`;
     if (excuse === undefined) verdict.findings.push({ promise: 'exclusion', text });
     else verdict.excused.push(excuse.limit);
   }

@@ -29,7 +29,21 @@ export type DeploymentPlan = {
 };
 
 /** The number of nodes in each site. */
-const shapes = [[1], [3], [3], [4], [1, 1], [1, 1], [1, 1, 1], [1, 1, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
+const serverShapes = [[1], [1, 1], [1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1]];
+const clusterShapes = [[3], [3], [3], [3], [3], [4], [3, 1], [3, 1], [3, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
+
+type Engines = Pick<SitePlan, 'catalog' | 'hasS3Volumes'>;
+
+const singleServer: Engines = { catalog: 'SQLite', hasS3Volumes: false };
+/** Consecutive seeds take turns, so that even a short series of runs meets every catalog and both kinds of volumes. */
+const turns: readonly Engines[] = [
+  singleServer,
+  { catalog: 'etcd', hasS3Volumes: false },
+  { catalog: 'PostgreSQL', hasS3Volumes: true },
+  singleServer,
+  { catalog: 'PostgreSQL', hasS3Volumes: false },
+  { catalog: 'etcd', hasS3Volumes: true },
+];
 const siteNames = ['east', 'west', 'north'];
 
 /** The edge and the target copy this bucket from the first site. */
@@ -45,8 +59,19 @@ export function chance(random: Random, probability: number): boolean {
   return random.float() < probability;
 }
 
-export function planDeployment(random: Random): DeploymentPlan {
-  const sites = shuffled(random, pick(random, shapes)).map((count, at) => planSite(random, siteNames[at] ?? '', count));
+export function planDeployment(random: Random, seed: number): DeploymentPlan {
+  const engines = turns[seed % turns.length] as Engines;
+  const clusters = [
+    engines,
+    pick(
+      random,
+      turns.filter((each) => each !== singleServer),
+    ),
+  ];
+  const shape = shuffled(random, pick(random, engines === singleServer ? serverShapes : clusterShapes));
+  const sites = shape.map((count, at) =>
+    planSite(random, siteNames[at] ?? '', count, count === 1 ? singleServer : (clusters.shift() as Engines)),
+  );
   const names = sites.map(({ name }) => name);
   const buckets = [
     planBucket(random, publishedBucket, names),
@@ -54,19 +79,18 @@ export function planDeployment(random: Random): DeploymentPlan {
     planBucket(random, hubBucket, shuffled(random, names)),
     ...names.map((name) => planBucket(random, localBucketOf(name), [name])),
   ];
-  return { sites, buckets, mayForce: chance(random, 0.35) };
+  return { sites, buckets, mayForce: chance(random, 0.5) };
 }
 
-function planSite(random: Random, name: string, nodeCount: number): SitePlan {
+function planSite(random: Random, name: string, nodeCount: number, { catalog, hasS3Volumes }: Engines): SitePlan {
   const isCluster = nodeCount > 1;
-  const hasS3Volumes = isCluster && chance(random, 0.3);
   const planDisks = () => {
     const count = (isCluster ? 1 : 3) + random.integer(2);
     return Array.from({ length: hasS3Volumes ? 0 : count }, () => pick(random, [300, 600, 1500]));
   };
   return {
     name,
-    catalog: isCluster ? pick(random, ['PostgreSQL', 'etcd']) : 'SQLite',
+    catalog,
     nodes: Array.from({ length: nodeCount }, planDisks),
     hasS3Volumes,
     hasTls: chance(random, 0.4),
