@@ -1,4 +1,7 @@
-/** A short version of kills.long.test.ts, without the model. `COPYSET_TRACE=1` prints each step. */
+/**
+ * Unlike the whole-system test, this one checks `x-amz-replication-status`, and cuts a replica off before it reads
+ * there. `COPYSET_TRACE=1` prints each step.
+ */
 import { expect, test } from 'vitest';
 import { whyNoSites } from '../../support/machine-sites.ts';
 import { seedsToRun } from '../../support/seeds.ts';

@@ -1,15 +1,11 @@
 /**
- * Replicates a bucket to two sites, uploads a model, and then kills Copyset processes while clients
+ * Replicates a bucket to two sites, and kills Copyset processes while clients
  * work and auditors check every claim. At the end, all sites must have exactly what the clients wrote. The seed chooses
  * the settings, the victims and the requests; the timing differs from run to run.
  */
-import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom, shuffled } from '../../../../src/base/random.ts';
-import { awsEnvironment, type PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
-import { output } from '../../../api/s3/stock-clients/support/presence.ts';
-import { run } from '../../../store/cluster/machines/machine.ts';
 import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
@@ -19,11 +15,9 @@ import { trace } from '../../../support/seeds.ts';
 import { type AuditCounts, Auditor } from './auditor.ts';
 import { bucket, Writers } from './writers.ts';
 
-export type Plan = {
+type Plan = {
   readonly seed: number;
   readonly kills: number;
-  /** The folder of a model, and the AWS CLI that uploads it. */
-  readonly model?: { readonly folder: string; readonly awscli: PythonTool };
 };
 
 type Group = {
@@ -37,7 +31,7 @@ type Group = {
 const siteNames = ['sqlite', 'postgres', 'etcd'] as const;
 
 /** Returns the sums of both replicas' audits. Rejects if a guarantee was broken, and then keeps the logs. */
-export async function surviveKills({ seed, kills, model }: Plan): Promise<AuditCounts> {
+export async function surviveKills({ seed, kills }: Plan): Promise<AuditCounts> {
   const random = seededRandom(seed);
   // Six consecutive seeds try each home with and without versioning.
   const settings = { home: siteNames[seed % 3], versioning: seed % 2 === 1, large: pick(random, ['postgres', 'etcd']) };
@@ -50,7 +44,6 @@ export async function surviveKills({ seed, kills, model }: Plan): Promise<AuditC
   const group = { network, home, replicas: sites.filter((site) => site !== home), random };
   return await watchingLogs(sites, settings, async () => {
     await replicateBucket(group, settings.versioning);
-    if (model !== undefined) await shareModel(group, model);
     const counts = await killUnderLoad(group, kills);
     console.log(`Seed ${seed}, ${kills} kills: ${JSON.stringify({ ...settings, ...counts })}`);
     return counts;
@@ -66,21 +59,6 @@ async function replicateBucket(group: Group, isVersioned: boolean): Promise<void
   if (isVersioned) await client.enableVersioning(bucket);
   await command(home, 'bucket', 'replicate', bucket, '--sites', replicas.map(({ name }) => name).join());
   await untilReplicated(group);
-}
-
-async function shareModel(group: Group, { folder, awscli }: NonNullable<Plan['model']>): Promise<void> {
-  const sync = ({ nodes }: Site, from: string, to: string) =>
-    output(awscli.python, ['-m', 'awscli', 's3', 'sync', from, to], awsEnvironment(pick(group.random, nodes).target));
-  trace('the model is uploaded');
-  await sync(group.home, folder, `s3://${bucket}/model`);
-  await untilReplicated(group);
-  await whileCutOff(group, group.replicas, async () => {
-    for (const replica of group.replicas) {
-      const copy = join(group.network.folder, `model-from-${replica.name}`);
-      await sync(replica, `s3://${bucket}/model`, copy);
-      await run(['diff', '--recursive', folder, copy]);
-    }
-  });
 }
 
 async function killUnderLoad(group: Group, kills: number): Promise<AuditCounts> {
