@@ -14,6 +14,9 @@ const onlyInCi = [
   'test/{planted,simulation,project/bench,project/deploy}/**/*.test.ts',
 ];
 
+/** These seeds check that nodes answer in time, so they run after all other tests, with the machine to themselves. */
+const chaosSeeds = 'test/chaos/seeds.ci.test.ts';
+
 /** The default of one second is too short on a busy machine. */
 const expect = { poll: { timeout: 20_000 } };
 
@@ -59,7 +62,8 @@ export default defineConfig({
           ...processTests,
         },
       },
-      { test: { name: 'ci', include: onlyInCi, exclude: ['**/*.long.test.ts'], ...processTests } },
+      { test: { name: 'ci', include: onlyInCi, exclude: ['**/*.long.test.ts', chaosSeeds], ...processTests } },
+      { test: { name: 'chaos', include: [chaosSeeds], sequence: { groupOrder: 1 }, ...processTests } },
       {
         test: {
           name: 'long',

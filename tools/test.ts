@@ -27,7 +27,7 @@ type Report = {
 };
 
 function projectsOf(mode: string): readonly string[] {
-  return mode === 'quick' ? ['unit', 'process'] : ['unit', 'process', 'ci', 'long'];
+  return mode === 'quick' ? ['unit', 'process'] : ['unit', 'process', 'ci', 'long', 'chaos'];
 }
 
 /** Counts a file that could not be loaded as a failed test. */

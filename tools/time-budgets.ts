@@ -19,7 +19,7 @@ const areas = [
     paths: /engines|failover|^test\/store\/catalog|hdfs|ceph|postgres|etcd|redis|memcached/,
   },
   { name: 'clients and packages', minutes: 8, paths: /stock-clients|^test\/project\/deploy\// },
-  { name: 'faults and simulations', minutes: 19, paths: /durability|faults|disks|planted|simulation|overload/ },
+  { name: 'faults and simulations', minutes: 19, paths: /durability|faults|disks|planted|simulation|overload|chaos/ },
   { name: 'everything else', minutes: 31, paths: /^/ },
 ];
 

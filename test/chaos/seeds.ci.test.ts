@@ -1,0 +1,18 @@
+/** The first steps of a few seeds of the whole-system test: one with three sites, and one for each kind of cluster. */
+import { expect, test } from 'vitest';
+import { launch, whyNoChaos } from './launch.ts';
+import { planRun } from './plan.ts';
+import { describeFailure, idleKinds } from './report.ts';
+
+const missing = whyNoChaos();
+
+test.skipIf(missing !== undefined).for([18, 19, 22])(
+  `the whole system keeps its promises with seed %i${missing ? `, skipped: ${missing}` : ''}`,
+  { timeout: 20 * 60_000 },
+  async (seed) => {
+    const plan = planRun(seed, 3);
+    const result = await launch(plan);
+    expect(result.findings, await describeFailure(plan, result)).toEqual([]);
+    expect(idleKinds(result.counts)).toEqual([]);
+  },
+);
