@@ -18,7 +18,7 @@ import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { objectsOf } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
-import { watchSplits } from './checks/splits.ts';
+import { endExcuses, watchSplits } from './checks/splits.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { runClients } from './clients/traffic.ts';
 import { askSite, Deployment, type Site } from './deployment/deployment.ts';
@@ -62,6 +62,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
 
   if (await recover(world)) {
     timeline.say('No node reports a problem.');
+    endExcuses(history.excuses);
     await audit(world, seededRandom(plan.seed));
   }
   await checkLogs(world);

@@ -7,9 +7,10 @@ import { readRegister } from '../clients/exclusion.ts';
 import { stallUploads } from '../clients/hostile.ts';
 import { put } from '../clients/objects.ts';
 import type { Session } from '../clients/session.ts';
+import { actions } from '../clients/traffic.ts';
 import { askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
-import { type BucketPlan, hubBucket, localBucketOf } from '../deployment/plan.ts';
+import { type BucketPlan, hubBucket, localBucketOf, publishedBucket } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { checkBackup, checkWatermarks } from './claims.ts';
@@ -44,6 +45,7 @@ export async function audit(world: World, random: Random): Promise<void> {
     await checkBackup(world, node, status);
   }
   for (const view of views) await checkWritable(world, view, random);
+  await checkActions(world, views, random);
   await checkFairness(world, pick(random, deployment.nodes), random);
 }
 
@@ -78,6 +80,11 @@ async function auditCopy(session: Session, views: readonly View[]): Promise<void
     if (!(await insist(patienceMs, () => session.exists(object, `?versionId=${object.versionId}`))))
       timeline.report('retention', `Version ${object.versionId} of ${name} is gone at ${endpoint.host.name}.`);
   }
+  // A write without an answer may be absent, but `exists` reports it if it is torn.
+  const unanswered = history.objects.filter(
+    (each) => each.bucket === bucket.name && each.write.returnedMs === Infinity,
+  );
+  for (const object of unanswered) await session.exists(object);
   const registers = history.registers.filter((each) => each.bucket === bucket.name).map(({ key }) => key);
   for (const key of new Set(registers)) await insist(patienceMs, () => readRegister(session, key, true));
 }
@@ -100,13 +107,26 @@ async function checkWritable(world: World, view: View, random: Random): Promise<
   );
   for (const node of world.deployment.site(view.node.site).nodes) {
     for (const { name } of buckets) {
-      const session = sessionAt(world, node, name, world.tenants[0]);
+      const session = sessionAt(world, node, name, pick(random, world.tenants));
       if (await insist(patienceMs, async () => (await put(session, random)) || undefined)) continue;
       return world.timeline.report(
         'status',
         `${node.name} is healthy, but refuses writes to ${name}: ${session.lastFailure}`,
       );
     }
+  }
+}
+
+/** Faults may make any request fail. Without this check, a store that refuses all of one kind would pass. */
+async function checkActions(world: World, views: readonly View[], random: Random): Promise<void> {
+  for (const [name, action] of Object.entries(actions)) {
+    const wanted = name === 'Hub commit' ? hubBucket : publishedBucket;
+    const bucket = world.deployment.plan.buckets.find((each) => each.name === wanted) as BucketPlan;
+    const node = views.find((view) => mustHave(world, bucket, view))?.node;
+    if (node === undefined || world.timeline.findings.length > 0) return;
+    const session = sessionAt(world, node, wanted, name === 'attack' ? world.hostile : world.tenants[0]);
+    if (await insist(patienceMs, async () => (await action(session, random)) || undefined)) continue;
+    world.timeline.report('status', `${node.name} is healthy, but no ${name} works. ${session.lastFailure}`);
   }
 }
 

@@ -35,7 +35,8 @@ export async function checkWatermarks(world: World, asked: Node, status: StoreSt
     return coveredObjects(world, bucket, from, asOfMs)
       .slice(-3)
       .map(async (object) => {
-        const isPresent = await session.exists(object);
+        const lacksBucket = () => session.lastFailure.includes('NoSuchBucket');
+        const isPresent = (await session.exists(object)) ?? (lacksBucket() ? false : undefined);
         world.timeline.count('check: object before a watermark', isPresent !== undefined);
         if (isPresent !== undefined) session.record({ object, isPresent, asOfMs, kind: 'claim', where });
       });

@@ -60,6 +60,8 @@ test('an excuse covers only its own requests and effects', () => {
     { prefix: 'b/' },
     { sentTo: 'west' },
     { seenAt: { site: 'west', fromMs: 0 } },
+    { seenAt: { site: 'east', fromMs: 0, toMs: 50 } },
+    { newHome: { site: 'east', fromMs: 8 } },
     { limit: 'undo' },
   ];
   for (const other of others) expect(judgeStory({}, { ...failover, ...other })).toEqual(['data']);

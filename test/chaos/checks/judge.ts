@@ -25,13 +25,23 @@ export function findExcuse(
   request: Request,
   reader?: Reader,
 ): Excuse | undefined {
-  return excuses.find(({ limit, bucket, prefix = '', fromMs = 0, toMs = Infinity, sentTo = request.site, seenAt }) => {
+  return excuses.find((excuse) => {
+    const { limit, bucket, prefix = '', fromMs = 0, toMs = Infinity, sentTo = request.site, newHome } = excuse;
     const effects: readonly Effect[] = limits[limit].effects;
     const coversKey = bucket === request.bucket && (request.key ?? '').startsWith(prefix);
     const coversTime = request.returnedMs >= fromMs && request.calledMs <= toMs;
-    const coversReader = seenAt === undefined || (seenAt.site === reader?.site && reader.returnedMs >= seenAt.fromMs);
-    return effects.includes(effect) && coversKey && coversTime && coversReader && sentTo === request.site;
+    const isAtNewHome = newHome?.site === request.site && request.calledMs > newHome.fromMs;
+    // A site that has not heard of the failover misses what the new home does.
+    const isMissedElsewhere = effect === 'stale reads' && reader?.site !== request.site;
+    const coversSite = sentTo === request.site && (!isAtNewHome || isMissedElsewhere);
+    return effects.includes(effect) && coversKey && coversTime && coversSite && coversReader(excuse, reader);
   });
+}
+
+function coversReader({ seenAt }: Excuse, reader: Reader | undefined): boolean {
+  if (seenAt === undefined) return true;
+  const { site, fromMs, toMs = Infinity } = seenAt;
+  return reader?.site === site && reader.returnedMs >= fromMs && reader.returnedMs <= toMs;
 }
 
 function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): void {
@@ -81,7 +91,10 @@ function judgeLocks(history: History, verdict: Verdict): void {
     const { bucket, site, fromMs, toMs } = later;
     const holder = tenures.find((each) => each.bucket === bucket && each.fromMs < fromMs && fromMs < each.toMs);
     if (holder === undefined) continue;
-    const excuse = findExcuse(history, 'two histories', { bucket, site, calledMs: holder.fromMs, returnedMs: toMs });
+    const both = { bucket, calledMs: holder.fromMs, returnedMs: toMs };
+    const excuse =
+      findExcuse(history, 'two histories', { ...both, site }) ??
+      findExcuse(history, 'two histories', { ...both, site: holder.site });
     const text = `At ${timeOf(fromMs)}, site ${site} granted the lock of ${bucket}, which was held at ${holder.site}.`;
     if (excuse === undefined) verdict.findings.push({ promise: 'exclusion', text });
     else verdict.excused.push(excuse.limit);

@@ -72,6 +72,8 @@ export type Excuse = {
   toMs?: number;
   /** The site to which the request was sent. */
   readonly sentTo?: string;
-  /** The site that missed the request, and the time from which it may. */
-  readonly seenAt?: { readonly site: string; readonly fromMs: number };
+  /** The site that missed the request, and the time during which it may. */
+  readonly seenAt?: { readonly site: string; readonly fromMs: number; toMs?: number };
+  /** The site that has taken over. The requests that it gets from this time on are not covered. */
+  readonly newHome?: { readonly site: string; readonly fromMs: number };
 };

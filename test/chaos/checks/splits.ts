@@ -6,13 +6,16 @@ import type { BucketReplicationStatus } from '../../../src/clients/admin/replica
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
+import type { Excuse } from './limits.ts';
 import { objectsOf, sessionAt } from './reader.ts';
+
+const splits: readonly Excuse['limit'][] = ['forced failover', 'restored home', 'restored replica'];
+/** A read that a site has answered from its old state may still be on a slow link for this long. */
+const inFlightMs = 15_000;
 
 export async function watchSplits(world: World): Promise<void> {
   const { nodes } = world.deployment;
-  const open = world.history.excuses.filter(
-    ({ limit, toMs }) => (limit === 'forced failover' || limit === 'restored home') && toMs === undefined,
-  );
+  const open = world.history.excuses.filter(({ limit, toMs }) => splits.includes(limit) && toMs === undefined);
   if (open.length === 0) return;
   const statuses = await Promise.all(nodes.map((node) => node.status()));
   for (const [bucket, excuses] of Map.groupBy(open, (excuse) => excuse.bucket)) {
@@ -21,7 +24,15 @@ export async function watchSplits(world: World): Promise<void> {
       if (views[at]?.hold === 'restored') await checkRefusal(world, node, bucket);
     const holders = views.filter((view) => view !== undefined);
     if (statuses.includes(undefined) || !haveAgreed(holders, world.lastFaultMs)) continue;
-    for (const excuse of excuses) excuse.toMs = now();
+    endExcuses(excuses, inFlightMs);
+  }
+}
+
+/** Afterwards, the excuses cover no new request, and no stale answer that arrives more than `graceMs` from now. */
+export function endExcuses(excuses: readonly Excuse[], graceMs = 0): void {
+  for (const excuse of excuses) {
+    excuse.toMs ??= now();
+    if (excuse.seenAt !== undefined) excuse.seenAt.toMs ??= now() + graceMs;
   }
 }
 

@@ -1,6 +1,6 @@
 /** When `status` says that nodes may fail, this check stops their machines. The other faults go on meanwhile. */
 import { type Random, shuffled } from '../../../src/base/random.ts';
-import { put } from '../clients/objects.ts';
+import { put, readBack } from '../clients/objects.ts';
 import { askSite, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance, localBucketOf } from '../deployment/plan.ts';
@@ -68,6 +68,6 @@ export async function probe(world: World, node: Node, kind: Claim['promise'], ra
       ? Array.from({ length: probes }, () => put(session, random, 20_000))
       : objectsOf(world, bucket)
           .slice(-3 * probes)
-          .map(async (object) => (await session.exists(object)) !== undefined);
+          .map((object) => readBack(session, object));
   return (await Promise.all(requests)).every(Boolean) ? undefined : session.lastFailure;
 }

@@ -33,6 +33,11 @@ export const attack: Action = async (session, random) => {
           () => session.s3('PUT', loot, { headers: source }),
           () => session.s3('PUT', victim.key, { body: Buffer.from('overwritten') }),
           () => session.s3('DELETE', victim.key),
+          () => session.s3('HEAD', key),
+          () => session.s3('GET', `${key}?tagging=`),
+          () => session.s3('GET', `?prefix=${victim.tenant}&versions=`),
+          () => session.s3('DELETE', `?${pick(random, ['policy', 'lifecycle', 'encryption'])}=`),
+          () => deleteInBatch(session, victim.key),
           () => session.s3('POST', `${victim.tenant}/lock?copyset-lock=&ttl=60`),
           async () => {
             const upload = findText((await session.s3('POST', `${loot}?uploads=`)).body.toString(), 'UploadId');
@@ -46,9 +51,17 @@ export const attack: Action = async (session, random) => {
   const answer = await pick(random, forbidden)();
   if (isSuccess(answer))
     world.timeline.report('isolation', `${endpoint.host.name} let ${tenant.name} at ${bucket.name}/${victim.key}.`);
+  // A copy may have been made although its request has failed.
+  if (bucket.name !== hubBucket) await session.s3('GET', loot);
   if (bucket.name !== hubBucket && random.integer(3) === 0) await splitResponse(session, random);
-  return answer.status !== 0;
+  return answer.status >= 400 && answer.status < 500;
 };
+
+/** The status is 200 even if the key is refused, but `isSuccess` also looks for an error in the body. */
+function deleteInBatch(session: Session, key: string): Promise<S3Answer> {
+  const body = Buffer.from(`<Delete><Object><Key>${key}</Key></Object></Delete>`);
+  return session.s3('POST', '?delete=', { body, headers: [['content-md5', hash('md5', body, 'base64')]] });
+}
 
 /** Behind a balancer, a line break in a response's header could give one tenant the answer for another. */
 async function splitResponse(session: Session, random: Random): Promise<void> {

@@ -56,7 +56,7 @@ function chooseObject(objects: readonly StoredObject[], random: Random): StoredO
   return objects.length === 0 ? undefined : pick(random, chance(random, 0.5) ? objects.slice(-2) : objects);
 }
 
-async function readBack(session: Session, object: StoredObject): Promise<boolean> {
+export async function readBack(session: Session, object: StoredObject): Promise<boolean> {
   const asOfMs = now();
   const isPresent = await session.exists(object);
   if (isPresent !== undefined) session.record({ object, isPresent, asOfMs });
@@ -108,7 +108,9 @@ export const remove: Action = async (session, random) => {
   // The audit checks that the locked version has survived this attempt.
   if (session.bucket.versioning === 'object lock' && object.versionId !== undefined)
     await session.s3('DELETE', `${object.key}?versionId=${object.versionId}`);
-  if (!isSuccess(await session.s3('DELETE', object.key))) return false;
+  const answer = await session.s3('DELETE', object.key);
+  if (answer.status === 403) delete object.deletion;
+  if (!isSuccess(answer) || object.deletion === undefined) return false;
   object.deletion.returnedMs = now();
   return true;
 };

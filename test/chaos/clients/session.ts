@@ -14,6 +14,13 @@ export function contentOf({ tenant, label, bytes }: StoredObject): Buffer {
   return Buffer.concat([Buffer.from(`property of ${tenant}: ${label}\n`), noise.update(Buffer.alloc(bytes))]);
 }
 
+/** Whether the answer has content or keys of this tenant. An error may repeat a key from the request. */
+function reveals(answer: S3Answer, tenant: string): boolean {
+  return (
+    answer.body.includes(`property of ${tenant}`) || (isSuccess(answer) && answer.body.includes(`<Key>${tenant}/`))
+  );
+}
+
 export class Session {
   readonly world: World;
   readonly tenant: Tenant;
@@ -53,9 +60,7 @@ export class Session {
       `(sent ${timeOf(calledMs)}) ${tenant.name} ${endpoint.host.name} ${request} -> ${result}`,
     );
     const isTenant = tenant === world.hostile || world.tenants.includes(tenant);
-    const victim = world.tenants.find(
-      ({ name }) => name !== tenant.name && answer.body.includes(`property of ${name}`),
-    );
+    const victim = world.tenants.find(({ name }) => name !== tenant.name && reveals(answer, name));
     if (isTenant && victim !== undefined)
       world.timeline.report(
         'isolation',

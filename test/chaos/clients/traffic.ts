@@ -19,7 +19,7 @@ const readAtEdge: Action = async ({ world, bucket }, random) => {
   return objects.length > 0 && (await session.exists(pick(random, objects))) === true;
 };
 
-const actions = {
+export const actions = {
   put,
   'multipart upload': putInParts,
   copy,

@@ -7,6 +7,7 @@ import type { World } from '../world.ts';
 
 const patienceMs = 12_000;
 const internalError = 1;
+const refusal = 2;
 
 export async function runLine(world: World, node: Node, text: string, timeoutMs = patienceMs): Promise<CommandResult> {
   const { timeline, history, deployment } = world;
@@ -27,7 +28,8 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
   timeline.log('commands', `${node.name}: ${line} -> ${code}\n${out.slice(-6_000)}${err.slice(-3_000)}`);
   if (code === internalError) timeline.report('crash', `On ${node.name}, \`${short}\` failed: ${err.slice(0, 600)}`);
 
-  if (isForcedMove) history.excuses.push(...(stepsOf(result) ?? plan ?? []).flatMap((step) => excuseMove(world, step)));
+  const moves = isForcedMove ? (stepsOf(result) ?? plan ?? []) : [];
+  history.excuses.push(...moves.flatMap((step) => excuseMove(world, step, code === 0)));
   const multiPrimary = /^copyset bucket replicate (\S+) --multi-primary/.exec(line)?.[1];
   if (multiPrimary !== undefined) history.multiPrimary.add(multiPrimary);
   history.excuses.push(...excuseRestore(line, result));
@@ -42,16 +44,22 @@ function stepsOf({ out }: CommandResult): readonly FailoverStep[] | undefined {
 }
 
 /** Only the loss that the command has announced is excused. Its watermark says nothing if a clock was wrong. */
-function excuseMove({ deployment }: World, { what, name, kind, result, takeOver }: FailoverStep): Excuse[] {
+function excuseMove(
+  { deployment }: World,
+  { what, name, kind, result, takeOver }: FailoverStep,
+  isDone: boolean,
+): Excuse[] {
   const isHarmless = result === 'skipped' || kind === 'planned' || (kind === 'none' && result !== 'failed');
   if (what !== 'bucket' || isHarmless || takeOver?.isLossless) return [];
   const hadWrongClock = deployment.nodes.some(({ site, host }) => site === takeOver?.from && host.hadWrongClock);
-  return [{ limit: 'forced failover', bucket: name, fromMs: hadWrongClock ? 0 : (takeOver?.watermarkMs ?? 0) }];
+  const fromMs = hadWrongClock ? 0 : (takeOver?.watermarkMs ?? 0);
+  const exception = isDone && takeOver !== undefined && { newHome: { site: takeOver.to, fromMs: now() } };
+  return [{ limit: 'forced failover', bucket: name, fromMs, ...exception }];
 }
 
 function excuseRestore(line: string, { code }: CommandResult): Excuse[] {
   const [, bucket, prefix = ''] = /s3:\/\/([\w-]+)\/?(\S*)/.exec(line) ?? [];
-  if (bucket === undefined) return [];
+  if (bucket === undefined || code === refusal) return [];
   // The server goes on after an interruption.
   const scope = { bucket, prefix, toMs: code === 'interrupted' ? Infinity : now() };
   if (/^copyset undo .*--since/.test(line)) return [{ limit: 'undo', ...scope }];
