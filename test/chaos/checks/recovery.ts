@@ -68,6 +68,9 @@ function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: numbe
       issue,
     }));
   if (status.safety !== 'safe') return [obstacle('safety', status.summary)];
+  // After a clock was corrected, the schedule must replace such a backup by itself.
+  if ((status.backups?.backup.lastGoodMs ?? 0) > now())
+    return [obstacle('backup', 'its last backup is in the future.')];
   return linksOf(status.replication ?? [])
     .filter(({ state, watermarkMs = 0 }) => state !== 'in-sync' || watermarkMs < sinceMs)
     .map((link) => obstacle(`${link.bucket} ${link.from} ${link.to}`, `a link is behind: ${JSON.stringify(link)}`));

@@ -17,7 +17,7 @@ import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts';
-import { backupDueMs, drillDueMs, withoutFutureDates } from './schedule.ts';
+import { drillDueMs, isBackupDue, withoutFutureDates } from './schedule.ts';
 import { listSnapshots } from './snapshots.ts';
 
 /** For each kind of job, the kinds that it cannot run beside. */
@@ -119,11 +119,11 @@ export class Backups {
   async #runWhatIsDue(options: FollowOptions): Promise<void> {
     const parts = this.#parts;
     const { settings, context } = parts;
-    const isDue = (dueMs: number | undefined) => dueMs !== undefined && dueMs <= context.stamps.nowMs();
     const [backup, lastDrill] = [await this.#readRun('backup', options), await this.#readRun('drill', options)];
     if (backup === undefined || lastDrill === undefined || !parts.isCoordinator()) return;
-    const isDrillDue = isDue(drillDueMs(settings.drillSchedule, lastDrill, backup));
-    if (!isDrillDue && !isDue(backupDueMs(settings.backupSchedule, backup))) return;
+    const nowMs = context.stamps.nowMs();
+    const isDrillDue = (drillDueMs(settings.drillSchedule, lastDrill, backup) ?? Infinity) <= nowMs;
+    if (!isDrillDue && !isBackupDue(settings.backupSchedule, backup, nowMs)) return;
     // An outdated or incomplete state must not become the newest snapshot by itself.
     if (parts.isCatalogOld() || (await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
     // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.

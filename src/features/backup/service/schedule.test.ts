@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { backupOptions } from '../../../base/config/backup-options.ts';
-import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
+import { backupDueMs, drillDueMs, isBackupDue, isOverdue, withoutFutureDates } from './schedule.ts';
 
 const at = (time: string) => Date.parse(`2026-12-${time}Z`);
 const [hourly, weekly] = ['0 * * * *', '30 3 * * 0'];
@@ -12,6 +12,12 @@ test('a backup is due at once, then on schedule, and soon after a failure', () =
   expect(backupDueMs(hourly, good)).toBe(at('02T11:00'));
   expect(backupDueMs(hourly, { ...good, error: 'full' })).toBe(at('02T10:15'));
   expect(backupDueMs('off', { ...good, error: 'full' })).toBeUndefined();
+});
+
+test('a clock that was a few minutes ahead does not delay the next backup', () => {
+  const times = ['02T10:02', '02T10:04:59', '02T10:30', '02T11:00'];
+  expect(times.map((time) => isBackupDue(hourly, good, at(time)))).toEqual([true, false, false, true]);
+  expect(isBackupDue('off', good, at('02T10:02'))).toBe(false);
 });
 
 test('a drill waits for the first backup, and after damage for the next one', () => {

@@ -7,6 +7,8 @@ import { nextInSchedule } from '../../../base/config/backup-options.ts';
 import type { BackupRun } from '../../../store/catalog/records/backup-run.ts';
 
 const minuteMs = 60_000;
+/** Clocks that are synchronized differ by less than this. */
+const usualSkewMs = 5_000;
 const retryMs = 10 * minuteMs;
 const [minGraceMs, maxGraceMs] = [10 * minuteMs, 24 * 60 * minuteMs];
 
@@ -31,6 +33,15 @@ export function backupDueMs(schedule: string, { sinceMs, endedAtMs, error }: Bac
   if (endedAtMs === undefined) return sinceMs;
   const nextMs = nextInSchedule(schedule, endedAtMs);
   return error === undefined ? nextMs : Math.min(nextMs ?? Infinity, endedAtMs + retryMs);
+}
+
+/**
+ * Whether the coordinator should begin a backup. A date that is only minutes ahead is kept, because it may come from
+ * another node. It still must not delay the next backup, because `status` would call the last one new until then.
+ */
+export function isBackupDue(schedule: string, run: BackupRun, nowMs: number): boolean {
+  const dueMs = backupDueMs(schedule, run);
+  return dueMs !== undefined && (dueMs <= nowMs || (run.endedAtMs ?? 0) > nowMs + usualSkewMs);
 }
 
 /**
