@@ -82,9 +82,11 @@ export function targetIssues(
   const behind = (_: Offer, show: Offer) =>
     `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
     `and the bandwidth limit, which ${show('copyset target ls')} shows.`;
+  // `target add` accepts whatever is at the path, even the empty mount point of a disk that is missing.
+  const mayOverwrite = needsOverwrite && problem === undefined;
   const uncopied = (offer: Offer, show: Offer) =>
     `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}. ` +
-    `${show(`copyset target ls ${name}`)} lists the reasons.${needsOverwrite ? adviseOverwrite(target, offer) : ''}`;
+    `${show(`copyset target ls ${name}`)} lists the reasons.${mayOverwrite ? adviseOverwrite(target, offer) : ''}`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };
   return [
