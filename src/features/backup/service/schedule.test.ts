@@ -17,6 +17,10 @@ test('a backup is due at once, then on schedule, and soon after a failure', () =
 test('a clock that was a few minutes ahead does not delay the next backup', () => {
   const times = ['02T10:02', '02T10:04:59', '02T10:30', '02T11:00'];
   expect(times.map((time) => isBackupDue(hourly, good, at(time)))).toEqual([true, false, false, true]);
+  expect(isBackupDue(hourly, fresh, at('01T09:15'))).toBe(true);
+  const correctedMeanwhile = { ...good, goodAtMs: at('02T10:09') };
+  expect(isBackupDue(hourly, correctedMeanwhile, at('02T10:06'))).toBe(true);
+  expect(isBackupDue(hourly, { ...correctedMeanwhile, error: 'full' }, at('02T10:06'))).toBe(false);
   expect(isBackupDue('off', good, at('02T10:02'))).toBe(false);
 });
 

@@ -41,7 +41,10 @@ export function backupDueMs(schedule: string, { sinceMs, endedAtMs, error }: Bac
  */
 export function isBackupDue(schedule: string, run: BackupRun, nowMs: number): boolean {
   const dueMs = backupDueMs(schedule, run);
-  return dueMs !== undefined && (dueMs <= nowMs || (run.endedAtMs ?? 0) > nowMs + usualSkewMs);
+  if (dueMs === undefined) return false;
+  // A failed backup does not replace the date of the good one, and must not be repeated without a pause.
+  const dates = [run.endedAtMs ?? run.sinceMs, run.error === undefined ? run.goodAtMs : undefined];
+  return dueMs <= nowMs || dates.some((ms = 0) => ms > nowMs + usualSkewMs);
 }
 
 /**
