@@ -1,6 +1,6 @@
 /** Runs a plan in a process of its own. */
 import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { addAbortListener, once } from 'node:events';
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { installIfPossible } from '../../tools/engines/debian.ts';
@@ -32,14 +32,17 @@ export function whyNoChaos(): string | undefined {
     .find(Boolean);
 }
 
-/** `project` is the directory of the program under test. */
-export async function launch(plan: Plan, project = root): Promise<Result> {
+/** `project` is the directory of the program under test. After `signal`, the run still cleans up. */
+export async function launch(plan: Plan, project = root, signal?: AbortSignal): Promise<Result> {
   await mkdir(join(root, 'tmp/chaos'), { recursive: true });
   const folder = await mkdtemp(join(root, `tmp/chaos/${plan.seed}-`));
   await writeFile(join(folder, 'plan.json'), JSON.stringify(plan));
   const args = [`--import=${join(project, 'bin/resolve-sources.mjs')}`, join(project, 'test/chaos/run.ts'), folder];
   const timeout = (15 + plan.steps.length / 2) * 60_000;
-  const [code] = await once(spawn(process.execPath, args, { stdio: 'inherit', timeout }), 'exit');
+  const child = spawn(process.execPath, args, { stdio: 'inherit', timeout });
+  using _stopping = signal && addAbortListener(signal, () => child.kill());
+  const [code] = await once(child, 'exit');
+  signal?.throwIfAborted();
   const text = await readFile(join(folder, 'outcome.json'), 'utf8').catch(() => undefined);
   if (text === undefined)
     return {

@@ -33,14 +33,18 @@ const options = new Command('npm run test:chaos --')
   .option('--keep-logs', 'keep the logs of runs that pass, too')
   .option('--plant <N>', 'test a copy of the program with mistake N of test/planted/chaos.json', wholeNumber)
   .option('--results <FILE>', 'append the findings and counts of each run to this file, as a line of JSON')
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse()
   .opts<Options>();
 
 const mistakes = await readFaults('chaos');
 const mistake = options.plant === undefined ? undefined : mistakes[options.plant - 1];
 
+const stop = new AbortController();
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => stop.abort());
+
 async function runPlan(project: string, plan: Plan): Promise<Result> {
-  const result = await launch(plan, project);
+  const result = await launch(plan, project, stop.signal);
   if (result.findings.length === 0 && !options.keepLogs) await rm(result.folder, { recursive: true });
   return result;
 }
@@ -86,13 +90,23 @@ if (options.plant !== undefined && mistake === undefined) {
   console.error(`--plant takes a number from 1 to ${mistakes.length}.`);
   process.exit(2);
 }
+if (options.only?.some((number) => number < 1 || number > options.steps)) {
+  console.error(`--only takes numbers from 1 to ${options.steps}.`);
+  process.exit(2);
+}
+// A file that cannot be written should fail before the first run.
+if (options.results !== undefined) await appendFile(options.results, '');
 if (mistake !== undefined) console.log(`The planted mistake is: ${mistake.name}`);
 const missing = whyNoChaos();
 if (missing !== undefined) {
   console.error(`The whole-system test cannot run here: ${missing}`);
   process.exit(3);
 }
-const results = await (mistake === undefined ? runSeeds(root) : withPlanted(mistake.edits, runSeeds));
+const running = mistake === undefined ? runSeeds(root) : withPlanted(mistake.edits, runSeeds);
+const results = await running.catch((error: unknown) => {
+  if (stop.signal.aborted) process.exit(130);
+  throw error;
+});
 const failed = results.filter(hasFailed).length;
 const counts = addCounts(results.map((result) => result.counts));
 const idle = options.only === undefined ? idleKinds(counts) : [];

@@ -126,7 +126,8 @@ async function checkClaims(world: World, random: Random): Promise<void> {
 /** Rejects on Ctrl-C, and when launch.ts gives up the run. */
 function untilStopped(): Promise<never> {
   return new Promise((_, reject) => {
-    for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => reject(new Error(`the run got ${signal}`)));
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+      process.on(signal, () => reject(new Error(`the run got ${signal}`)));
   });
 }
 

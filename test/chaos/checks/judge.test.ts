@@ -83,6 +83,9 @@ test('two sites must not accept the same conditional create', () => {
   expect(brokenBy(history)).toEqual([]);
   history.registers.push({ ...create, site: 'west', value: '2', ...span(20) });
   expect(brokenBy(history)).toEqual(['exclusion']);
+  history.registers.push({ ...create, site: 'east', value: '0', ...span(1, Infinity) });
+  history.excuses.push({ limit: 'forced failover', bucket: 'runs', toMs: 5 });
+  expect(brokenBy(history)).toEqual(['exclusion']);
 });
 
 test('two clients must not hold a lock at once', () => {

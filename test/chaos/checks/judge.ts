@@ -68,11 +68,12 @@ function judgeRegister(history: History, operations: readonly RegisterOperation[
   const mayBeStale = (each: RegisterOperation) =>
     each.kind === 'read' && findExcuse(history, 'stale reads', each, each) !== undefined;
   const binding = operations.filter((each) => !mayBeStale(each));
-  const violation = findViolation(binding) as RegisterOperation | undefined;
+  const double = findDoubleWrite(history, operations);
+  const violation = double ?? (findViolation(binding) as RegisterOperation | undefined);
   if (violation === undefined) return;
   const earlier = operations.filter(({ kind, calledMs }) => kind === 'write' && calledMs <= violation.returnedMs);
   const excuse = [...earlier, violation].map((each) => findExcuse(history, 'two histories', each)).find(Boolean);
-  if (excuse !== undefined) {
+  if (excuse !== undefined && double === undefined) {
     verdict.excused.push(excuse.limit);
     return;
   }
@@ -83,6 +84,14 @@ function judgeRegister(history: History, operations: readonly RegisterOperation[
     `At ${timeOf(returnedMs)}, site ${site} ${verb} ${value ?? 'nothing'}${condition} for ${bucket}/${key}. ` +
     'No order of the requests explains that.';
   verdict.findings.push({ promise: 'exclusion', text });
+}
+
+/** Values never repeat, so two writes without an excuse cannot replace the same one, whatever else is excused. */
+function findDoubleWrite(history: History, operations: readonly RegisterOperation[]): RegisterOperation | undefined {
+  const writes = operations.filter(
+    (each) => each.kind === 'write' && each.returnedMs < Infinity && !findExcuse(history, 'two histories', each),
+  );
+  return [...Map.groupBy(writes, ({ onlyIf }) => onlyIf?.value).values()].find((same) => same.length > 1)?.[1];
 }
 
 function judgeLocks(history: History, verdict: Verdict): void {

@@ -35,7 +35,7 @@ const clusterShapes = [[3], [3], [3], [3], [3], [4], [3, 1], [3, 1], [3, 1], [3,
 type Engines = Pick<SitePlan, 'catalog' | 'hasS3Volumes'>;
 
 const singleServer: Engines = { catalog: 'SQLite', hasS3Volumes: false };
-/** Consecutive seeds take turns, so that even a short series of runs meets every catalog and both kinds of volumes. */
+/** Consecutive seeds take turns, so that any six runs meet both databases with both kinds of volumes. */
 const turns: readonly Engines[] = [
   singleServer,
   { catalog: 'etcd', hasS3Volumes: false },

@@ -61,7 +61,7 @@ function excuseRestore(line: string, { code }: CommandResult): Excuse[] {
   const [, bucket, prefix = ''] = /s3:\/\/([\w-]+)\/?(\S*)/.exec(line) ?? [];
   if (bucket === undefined || code === refusal) return [];
   // The server goes on after an interruption.
-  const scope = { bucket, prefix, toMs: code === 'interrupted' ? Infinity : now() };
+  const scope = { bucket, prefix, ...(code !== 'interrupted' && { toMs: now() }) };
   if (/^copyset undo .*--since/.test(line)) return [{ limit: 'undo', ...scope }];
   const isRestore = line.startsWith('copyset backup restore') && !line.includes('--into');
   return isRestore ? [{ limit: 'restored prefix', ...scope }] : [];
