@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 import { isFullRun } from './tools/long-share.ts';
+import { omittedFiles } from './tools/slow-tests.ts';
 
 /** Tests that `npm test` leaves out, but `.ci/run` runs: they need installed programs, or take minutes. */
 const onlyInCi = [
@@ -62,7 +63,14 @@ export default defineConfig({
           ...processTests,
         },
       },
-      { test: { name: 'ci', include: onlyInCi, exclude: ['**/*.long.test.ts', chaosSeeds], ...processTests } },
+      {
+        test: {
+          name: 'ci',
+          include: onlyInCi,
+          exclude: ['**/*.long.test.ts', chaosSeeds, ...omittedFiles],
+          ...processTests,
+        },
+      },
       { test: { name: 'chaos', include: [chaosSeeds], sequence: { groupOrder: 1 }, ...processTests } },
       {
         test: {

@@ -3,8 +3,10 @@
  * in different racks as far as there are racks. So the fullest disk counts, not the average.
  */
 import { partitionCount } from '../src/base/block-name.ts';
+import { codeFits } from '../src/base/erasure-code.ts';
 import type { Values } from './inputs.ts';
 import { range, sum } from './model/math.ts';
+import { isCode, type Redundancy, shareOfSlot, slotsOf, spaceOf } from './redundancy.ts';
 
 export const levels = ['disk', 'server', 'rack', 'site'] as const;
 export type Level = (typeof levels)[number];
@@ -53,10 +55,22 @@ export function largestDomain(site: Site): Level {
   return serversOf(site) > 1 ? 'server' : 'disk';
 }
 
-/** The most copies of a partition that one disk, server, rack or site holds. */
-export function copiesInOne(level: Level, site: Site, copies: number): number {
-  const count = { disk: disksOf(site), server: serversOf(site), rack: site.racks.length, site: 1 }[level];
-  return Math.ceil(copies / count);
+/** The most copies or fragments of a block that one disk, server, rack or site holds. */
+export function slotsInOne(level: Level, site: Site, redundancy: Redundancy): number {
+  const [slots, servers] = [slotsOf(redundancy), serversOf(site)];
+  if (level === 'rack' && isCode(redundancy) && servers < slots) {
+    // Fragments are spread over servers first, so the largest rack gets more than its share.
+    const inRack = Math.max(...site.racks);
+    return inRack * Math.floor(slots / servers) + Math.min(inRack, slots % servers);
+  }
+  return Math.ceil(slots / { disk: disksOf(site), server: servers, rack: site.racks.length, site: 1 }[level]);
+}
+
+/** Whether the store accepts the redundancy on this site. A code must also stay readable without one `survive`. */
+export function canHold(site: Site, redundancy: Redundancy, survive: Level = 'disk'): boolean {
+  if (!isCode(redundancy)) return disksOf(site) >= redundancy;
+  const disksPerServer = range(serversOf(site)).map(() => site.values.disksPerServer);
+  return codeFits(redundancy, disksPerServer) && slotsInOne(survive, site, redundancy) <= redundancy.parity;
 }
 
 /** Returns the number of partitions on the fullest disk. `disksInRacks` is the number of disks in each rack. */
@@ -83,6 +97,8 @@ function without(level: Level, { racks, values }: Site): number[] {
 export type Fill = {
   /** Partitions on the fullest disk. */
   readonly partitions: number;
+  /** The data, in bytes before replication, with which that disk is completely full. */
+  readonly fullAtData: number;
   /** The most data, in bytes before replication, that keeps the fullest disk below its limits, also after a failure. */
   readonly maxData: number;
   /** Whether the remaining disks can hold all copies. If not, copies are restored after the failed part is replaced. */
@@ -90,17 +106,24 @@ export type Fill = {
 };
 
 /** Calculates how much data fits on a site if one part of the level `survive` can fail and be restored. */
-export function fillOf(site: Site, copies: number, survive: Level): Fill {
+export function fillOf(site: Site, redundancy: Redundancy, survive: Level): Fill {
   const { fillLimit, fillLimitAfterFailure, disksPerServer } = site.values;
+  const slots = slotsOf(redundancy);
   const partitions = maxPartitions(
     site.racks.map((servers) => servers * disksPerServer),
-    copies,
+    slots,
   );
   const left = without(survive, site);
-  const isRestored = sum(left) >= copies;
-  const dataAt = (limit: number, count: number) => (limit * usableDiskBytes(site.values) * partitionCount) / count;
-  const afterFailure = isRestored ? dataAt(fillLimitAfterFailure, maxPartitions(left, copies)) : Infinity;
-  return { partitions, maxData: Math.min(dataAt(fillLimit, partitions), afterFailure), isRestored };
+  const isRestored = sum(left) >= slots;
+  const dataPerDisk = usableDiskBytes(site.values) / shareOfSlot(redundancy, site.values);
+  const dataAt = (limit: number, count: number) => (limit * dataPerDisk * partitionCount) / count;
+  const afterFailure = isRestored ? dataAt(fillLimitAfterFailure, maxPartitions(left, slots)) : Infinity;
+  return {
+    partitions,
+    fullAtData: dataAt(1, partitions),
+    maxData: Math.min(dataAt(fillLimit, partitions), afterFailure),
+    isRestored,
+  };
 }
 
 /** Distributes the servers evenly: returns the number of servers in each rack. */
@@ -111,7 +134,7 @@ export function inRacks(servers: number, racks: number): number[] {
 export type Need = {
   /** Bytes before replication. */
   readonly data: number;
-  readonly copies: number;
+  readonly redundancy: Redundancy;
   /** The largest failure after which all copies can be restored from what is left. */
   readonly survive?: Level | undefined;
   readonly isEnough: (site: Site) => boolean;
@@ -122,15 +145,21 @@ export type Need = {
  * the servers over more racks makes the loss of a rack smaller, and can save servers. So unless the racks are given,
  * the site has the fewest servers, and then the fewest racks.
  */
-export function smallestSite(request: SiteRequest, { data, copies, survive, isEnough }: Need): Site | undefined {
+export function smallestSite(request: SiteRequest, { data, redundancy, survive, isEnough }: Need): Site | undefined {
   const { name, values } = request;
   /** Once each disk holds only one partition, more servers do not help, except to replace a failed rack. */
-  const maxServers = Math.ceil((partitionCount * copies) / values.disksPerServer) + 2 * values.serversPerRack;
-  const toFillWhole = Math.ceil((copies * data) / (usableDiskBytes(values) * values.disksPerServer));
-  const fewest = Math.max(toFillWhole, survive === 'disk' ? 1 : copies + 1, request.servers ?? 0);
+  const maxServers =
+    Math.ceil((partitionCount * slotsOf(redundancy)) / values.disksPerServer) + 2 * values.serversPerRack;
+  const toFillWhole = Math.ceil(
+    (spaceOf(redundancy, values) * data) / (usableDiskBytes(values) * values.disksPerServer),
+  );
+  // Writes continue without one of these domains.
+  const domains = isCode(redundancy) ? Math.ceil(slotsOf(redundancy) / (redundancy.parity - 1)) : redundancy;
+  const fewest = Math.max(toFillWhole, survive === 'disk' ? 1 : domains + 1, request.servers ?? 0);
+  const fewestRacks = isCode(redundancy) ? domains : domains + 1;
   for (let servers = fewest; servers <= maxServers; servers++) {
     const needed = Math.ceil(servers / values.serversPerRack);
-    const spread = survive === 'rack' || (survive === undefined && needed > 1) ? copies + 1 : 1;
+    const spread = survive === 'rack' || (survive === undefined && needed > 1) ? fewestRacks : 1;
     const minRacks = Math.max(needed, spread, request.racks ?? 1);
     const justified = Math.floor(servers / Math.max(1, values.minServersPerRack));
     const maxRacks = spread > 1 && request.racks === undefined ? Math.max(minRacks, justified) : minRacks;

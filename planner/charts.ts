@@ -1,22 +1,21 @@
 /** The charts of `plan` (disk usage over time) and of `plan model` (the effect of one parameter at a time). */
 
-import { partitionCount } from '../src/base/block-name.ts';
 import { MiB } from '../src/base/units.ts';
-import { fillOf, serversOf, usableDiskBytes } from './capacity.ts';
+import { fillOf, serversOf } from './capacity.ts';
 import { behaviorOf, type Compared, type Comparison, type Parameters } from './model/comparison.ts';
 import { range } from './model/math.ts';
 import type { Mode } from './model/protocols.ts';
 import type { Plan } from './plan.ts';
 import type { Chart, Line } from './plots.ts';
+import { printRedundancy } from './redundancy.ts';
 import { daySec, monthSec, plural, printShare, yearSec } from './units.ts';
 
 /** The fullest disk of the first site; at the limit there is no room to restore what a failure destroys. */
 export function fillChart({ design, limits }: Plan): Chart {
   const [site] = design.sites;
   const { data, growth, period } = site.values;
-  const { partitions } = fillOf(site, design.copies, 'disk');
-  const percentAfter = (sec: number) =>
-    (100 * partitions * (data + growth * sec)) / partitionCount / usableDiskBytes(site.values);
+  const { fullAtData } = fillOf(site, design.redundancy, 'disk');
+  const percentAfter = (sec: number) => (100 * (data + growth * sec)) / fullAtData;
   const full = limits.find(({ what }) => what === 'Disk space')?.reachedInSec ?? Number.POSITIVE_INFINITY;
   const months = range(Math.ceil((2 * period) / monthSec) + 1);
   const atEnd = percentAfter(period);
@@ -27,7 +26,7 @@ export function fillChart({ design, limits }: Plan): Chart {
     y: 'Used space of the fullest disk (%)',
     lines: [
       {
-        name: `${design.copies} copies`,
+        name: printRedundancy(design.redundancy),
         points: months.map((month) => [month, percentAfter(month * monthSec)] as const),
       },
     ],

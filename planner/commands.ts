@@ -12,8 +12,8 @@ const plan = defineCommand({
   text: 'say how many servers the data needs, how full they get, and what happens when something fails',
   arguments: [{ name: 'file', text: 'YAML file that describes the sites', optional: true }],
   options: [
-    ...(['data', 'growth', 'disk', 'disksPerServer', 'copies', 'survive', 'servers', 'racks', 'sites', 'set'] as const),
-    ...(['live', 'dir', 'details', 'out', 'json'] as const),
+    ...(['data', 'growth', 'disk', 'disksPerServer', 'copies', 'erasure', 'survive', 'servers', 'racks'] as const),
+    ...(['sites', 'set', 'live', 'dir', 'details', 'out', 'json'] as const),
   ],
   run: async ({ args: [file], options }, { terminal, connect }) => {
     const { questionAbout } = await import('./question.ts');
@@ -21,8 +21,9 @@ const plan = defineCommand({
     const { detailsOf, jsonOf } = await import('./details.ts');
     const { summaryOf } = await import('./summary.ts');
     const { measure } = await import('./live.ts');
-    const { data, growth, disk, disksPerServer, copies, survive, servers, racks, sites } = options;
-    const flags = { data, growth, disk, 'disks-per-server': disksPerServer, copies, survive, servers, racks, sites };
+    const { data, growth, disk, disksPerServer, copies, erasure, survive, servers, racks, sites } = options;
+    const hardware = { disk, 'disks-per-server': disksPerServer, servers, racks, sites };
+    const flags = { data, growth, copies, erasure, survive, ...hardware };
     const given = Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== undefined));
     const live = options.live ? await measure(await connect(options.dir).status({})) : undefined;
     const question = questionAbout([

@@ -1,19 +1,24 @@
 /** The plan as tables, for those who check it, and as JSON. */
+
+import { printCode } from '../src/base/erasure-code.ts';
 import { type Column, printTable } from '../src/clients/terminal/print.ts';
 import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
+import { type Choice, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';
 import { complete, type InputName, inputs, keyOf } from './inputs.ts';
 import type { Failover, Links } from './links.ts';
 import { type Delays, latencyOf } from './load.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, influencesOf, type Plan, type Question } from './plan.ts';
+import { isCode } from './redundancy.ts';
 import { onceIn } from './summary.ts';
 import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd } from './units.ts';
 
 export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays>): string {
   const { design, failures, limits, siteLimits, peakLoad, catalog } = plan;
-  const { copies, risks } = design;
-  const latency = latencyOf(design.sites[0].values, copies, delays);
+  const { redundancy, risks } = design;
+  const latency = latencyOf(design.sites[0].values, redundancy, delays);
+  const { copies, codes } = compareCodes(question, design);
   const section = (title: string, text: string) => `\n${title}\n${text}`;
   const count = design.sites.length;
   const sites = count === 1 ? 'One site with its' : `${count} sites, joined by replication, each with its`;
@@ -40,6 +45,7 @@ export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays
         [plan.cheaper, design, plan.safer].filter((each) => each !== undefined),
       ),
     ),
+    section('Copies and erasure codes', printTable(choiceColumns, copies === undefined ? codes : [copies, ...codes])),
     section(
       'Performance',
       `peak load ${printShare(peakLoad)} of the busiest resource; small PUT ${printTime(latency.putSec)}, ` +
@@ -101,10 +107,21 @@ const siteLimitColumns: readonly Column<Plan['siteLimits'][number]>[] = [
 ];
 
 const designColumns: readonly Column<Design>[] = [
-  { head: 'COPIES', cell: ({ copies }) => String(copies), right: true },
+  {
+    head: 'COPIES',
+    cell: ({ redundancy }) => (isCode(redundancy) ? printCode(redundancy) : String(redundancy)),
+    right: true,
+  },
   { head: 'SERVERS', cell: ({ sites }) => printCount(sumOf(sites, serversOf)), right: true },
   { head: 'USD A MONTH', cell: ({ usdPerMonth }) => printUsd(usdPerMonth).replace(' USD', ''), right: true },
   { head: 'HARDWARE LOSES DATA', cell: ({ risks }) => onceIn(risks.hardware), right: true },
+];
+
+const choiceColumns: readonly Column<Choice>[] = [
+  ...designColumns,
+  { head: 'SPACE', cell: ({ space }) => space.toFixed(2), right: true },
+  { head: 'DISK REPAIR', cell: ({ diskRepairSec }) => (diskRepairSec ? printTime(diskRepairSec) : '-'), right: true },
+  { head: 'INDEX MEMORY', cell: ({ indexBytes }) => printBytes(indexBytes), right: true },
 ];
 
 type InputRow = { readonly name: InputName; readonly value: string; readonly source: string };
@@ -126,14 +143,18 @@ const inputColumns: readonly Column<InputRow>[] = [
 /** Plain numbers: bytes, seconds, shares of 1, USD. */
 export function jsonOf(plan: Plan, question: Question, delays: Partial<Delays>) {
   const { design, cheaper, safer, ...rest } = plan;
-  const brief = (each: Design | undefined) =>
-    each && {
-      copies: each.copies,
-      servers: sumOf(each.sites, serversOf),
-      newServers: each.newServers,
-      usdPerMonth: each.usdPerMonth,
-      risks: each.risks,
-    };
+  const brief = (each: Design) => ({
+    ...(isCode(each.redundancy) ? { erasure: printCode(each.redundancy) } : { copies: each.redundancy }),
+    servers: sumOf(each.sites, serversOf),
+    newServers: each.newServers,
+    usdPerMonth: each.usdPerMonth,
+    risks: each.risks,
+  });
+  const { copies, codes, recommended } = compareCodes(question, design);
+  const compared = (each: Choice) => {
+    const { space, diskRepairSec, indexBytes } = each;
+    return { ...brief(each), space, diskRepairSec, indexBytes };
+  };
   return {
     ...brief(design),
     racks: sumOf(design.sites, ({ racks }) => racks.length),
@@ -141,8 +162,10 @@ export function jsonOf(plan: Plan, question: Question, delays: Partial<Delays>) 
     rawBytes: sumOf(design.sites, rawBytesOf),
     sites: design.sites.map((site) => ({ name: site.name, servers: serversOf(site), serversInRacks: site.racks })),
     ...rest,
-    latency: latencyOf(design.sites[0].values, design.copies, delays),
-    alternatives: [brief(cheaper), brief(safer)].filter((each) => each !== undefined),
+    latency: latencyOf(design.sites[0].values, design.redundancy, delays),
+    alternatives: [cheaper, safer].filter((each) => each !== undefined).map(brief),
+    comparison: [copies, ...codes].filter((each) => each !== undefined).map(compared),
+    recommended: recommended && compared(recommended),
     influences: influencesOf(question, plan),
     inputs: Object.fromEntries(inputRows(question).map(({ name, value, source }) => [keyOf(name), { value, source }])),
   };

@@ -1,13 +1,14 @@
 /** Calculates the effect of each failure, the duration of its repair, and the probability of data loss. */
 import { partitionCount } from '../src/base/block-name.ts';
-import { copiesInOne, disksOf, fillOf, type Level, type Site, type Some, serversOf } from './capacity.ts';
+import { disksOf, fillOf, type Level, type Site, type Some, serversOf, slotsInOne } from './capacity.ts';
 import { mttdl, repairTime } from './model/durability.ts';
 import { sum } from './model/math.ts';
-import { atLeastOnce, choose } from './model/probability.ts';
+import { atLeastOnce, binomialAbove, choose } from './model/probability.ts';
+import { isCode, type Redundancy, shareOfSlot, slotsOf, sparesOf } from './redundancy.ts';
 import { daySec, yearSec } from './units.ts';
 
 /** The store's block size, and how many blocks it repairs at once. */
-const blockBytes = 8 * 2 ** 20;
+export const blockBytes = 8 * 2 ** 20;
 const blocksAtOnce = 8;
 
 export type Failure = {
@@ -19,36 +20,38 @@ export type Failure = {
   readonly repair?: { readonly bytes: number; readonly seconds: number };
 };
 
-/** W of M copies, as the store sets it. */
-export function writeQuorum(copies: number): number {
-  return Math.max(Math.min(2, copies), Math.floor(copies / 2) + 1);
+/** W of M copies, as the store sets it. A code needs one spare fragment. */
+export function writeQuorum(redundancy: Redundancy): number {
+  if (isCode(redundancy)) return redundancy.data + 1;
+  return Math.max(Math.min(2, redundancy), Math.floor(redundancy / 2) + 1);
 }
 
 /** A site and the data on it, counted once. */
-type Stored = { readonly site: Site; readonly copies: number; readonly data: number };
+type Stored = { readonly site: Site; readonly redundancy: Redundancy; readonly data: number };
 
 export function failureOf(level: Level, stored: Stored): Failure {
-  const { site, copies } = stored;
-  const left = copies - copiesInOne(level, site, copies);
-  if (left < 1) return { level, reads: 'stop', writes: 'stop' };
-  const writes = left >= writeQuorum(copies) ? 'continue' : 'pause';
+  const { site, redundancy } = stored;
+  const lost = slotsInOne(level, site, redundancy);
+  if (lost > sparesOf(redundancy)) return { level, reads: 'stop', writes: 'stop' };
+  const writes = slotsOf(redundancy) - lost >= writeQuorum(redundancy) ? 'continue' : 'pause';
   return { level, reads: 'continue', writes, repair: repairOf(level, stored) };
 }
 
 /** The estimate is cautious: it assumes that each server fills one disk at a time, although it fills all of them. */
-function repairOf(level: Level, { site, copies, data }: Stored) {
+function repairOf(level: Level, { site, redundancy, data }: Stored) {
   const { values } = site;
   const [largestRack = 1] = site.racks;
   const servers = { disk: 0, server: 1, rack: largestRack, site: 0 }[level];
   const disks = level === 'disk' ? 1 : servers * values.disksPerServer;
-  const { partitions } = fillOf(site, copies, level);
-  const bytes = (disks * partitions * data) / partitionCount;
+  const { partitions } = fillOf(site, redundancy, level);
+  const bytes = (disks * partitions * data * shareOfSlot(redundancy, values)) / partitionCount;
   const atOnce = Math.min(disks * partitions, serversOf(site) - servers);
-  const { totalSec } = repairTime({
+  const readShards = slotsOf(redundancy) - sparesOf(redundancy);
+  const { totalSec, trafficBytes } = repairTime({
     dataBytes: bytes,
-    blockBytes: Math.min(blockBytes, values.objectSize),
-    readShards: 1,
-    sources: atOnce,
+    blockBytes: Math.min(blockBytes, values.objectSize) * shareOfSlot(redundancy, values),
+    readShards,
+    sources: Math.max(atOnce, Math.min(atOnce * readShards, disksOf(site) - disks)),
     targets: atOnce,
     nodeBps: values.diskSpeed,
     throttle: values.repairShare,
@@ -56,7 +59,10 @@ function repairOf(level: Level, { site, copies, data }: Stored) {
     concurrencyPerSource: blocksAtOnce,
     detectSec: values.detection,
   });
-  return { bytes, seconds: totalSec };
+  if (!isCode(redundancy)) return { bytes, seconds: totalSec };
+  // To rebuild one fragment, a server's main thread receives, hashes and encodes the whole block.
+  const rebuildRate = atOnce * Math.min(values.network, values.serverWrite) * values.repairShare;
+  return { bytes, seconds: Math.max(totalSec, values.detection + trafficBytes / rebuildRate) };
 }
 
 /** Yearly probabilities of losing data, by cause. */
@@ -67,27 +73,43 @@ export type Risks = {
   readonly mistakes: number;
 };
 
-export function risksOf(sites: Some<Site>, copies: number, data: number): Risks {
+export function risksOf(sites: Some<Site>, redundancy: Redundancy, data: number): Risks {
   const [site] = sites;
   const { values } = site;
   const disks = disksOf(site);
-  const sets = Math.min(partitionCount, choose(disks, copies));
+  const [slots, fatal] = [slotsOf(redundancy), sparesOf(redundancy) + 1];
+  // On few disks the copysets overlap, and each fatal combination of disks must count only once.
+  const sets = Math.min(partitionCount, choose(disks, fatal) / choose(slots, fatal));
   const perYear = values.diskFailures + (serversOf(site) > 1 ? values.serverLosses : 0);
   const { mttdlYears } = mttdl({
-    n: copies * sites.length,
-    tolerate: copies * sites.length - 1,
+    n: slots * sites.length,
+    tolerate: fatal * sites.length - 1,
     mtbfSec: yearSec / perYear,
-    mttrSec: repairOf('disk', { site, copies, data }).seconds,
+    mttrSec: repairOf('disk', { site, redundancy, data }).seconds,
     repair: 'parallel',
   });
-  const inPowerFailure = atLeastOnce(values.lostAfterPowerFailure ** copies, sets) * values.powerFailures;
-  const whole = serversOf(site) > 1 ? 0 : values.serverLosses;
+  const setIsLost = binomialAbove(slots, values.lostAfterPowerFailure, fatal - 1);
+  const inPowerFailure = atLeastOnce(setIsLost, sets) * values.powerFailures;
+  const whole = serversOf(site) > 1 ? crowdedRisk({ site, redundancy, data }) : values.serverLosses;
   const alone = sites.length === 1;
   return {
     hardware: sum([sets / mttdlYears, alone ? inPowerFailure + whole : 0]),
     site: alone ? values.siteLosses : bothSitesLost(sites.length, values.siteLosses),
     mistakes: values.mistakes,
   };
+}
+
+/** The yearly risk that a server with several fragments of a block is destroyed, and more fails during its repair. */
+function crowdedRisk(stored: Stored): number {
+  const { site, redundancy } = stored;
+  const inServer = slotsInOne('server', site, redundancy);
+  if (!isCode(redundancy) || inServer === 1) return 0;
+  const { serverLosses, diskFailures, disksPerServer } = site.values;
+  const [others, spares] = [serversOf(site) - 1, redundancy.parity - inServer];
+  const duringRepair = (perYear: number) => -Math.expm1((-perYear * repairOf('server', stored).seconds) / yearSec);
+  const byServers = binomialAbove(others, duringRepair(serverLosses), Math.floor(spares / inServer));
+  const byDisks = binomialAbove(others * disksPerServer, duringRepair(diskFailures), spares);
+  return serversOf(site) * serverLosses * (byServers + byDisks);
 }
 
 const rebuildSec = 30 * daySec;

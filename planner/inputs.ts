@@ -60,6 +60,7 @@ export const inputs = {
   checkpoint: { unit: 'bytes', usual: '0GB', text: 'size of a checkpoint that is sent to the other sites' },
   checkpointEvery: { unit: 'time', usual: '1h', text: 'time between checkpoints', positive: true },
   checkpointWithin: { unit: 'time', usual: '10min', text: 'until one should be in the other sites', positive: true },
+  checkpointSaving: { unit: 'share', usual: '0%', text: 'share of a checkpoint that differences save on a slow link' },
   outage: { unit: 'time', usual: '1day', text: 'how long a link is down before it catches up' },
   response: { unit: 'time', usual: '15min', text: 'until an operator fails over to another site' },
   diskFailures: { unit: 'perYear', usual: '1.57%/year', text: 'disks that fail (Backblaze 2024)', positive: true },

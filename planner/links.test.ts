@@ -36,6 +36,7 @@ test('a home with two replicas', () => {
     averageRate: near(444.44e6),
     burstRate: near(722.22e6),
     siteRate: near(888.89e6),
+    checkpointBytes: 900e9,
     times: { firstCopySec: near(1e6), catchUpSec: near(69_120), checkpointSec: expect.closeTo(1200.25) },
     failovers: [
       {
@@ -89,4 +90,37 @@ test('all new data counts as traffic, and a single site has no links', () => {
   // 400 MB/s are 1,051,920 GB a month, and go to two sites.
   expect(usd({ 'traffic-cost': 0.01 }) - usd({})).toBeCloseTo(21_038.4);
   expect(planOf({ sites: 1 }).links).toBeUndefined();
+});
+
+/** This link carries 22.5 MB/s of data, and whole checkpoints would need 50 MB/s. */
+const steps = {
+  growth: '0MB/s',
+  churn: '0MB/s',
+  checkpoint: '15GB',
+  'checkpoint-every': '5min',
+  'checkpoint-saving': '96%',
+  link: '200Mbit/s',
+};
+
+test('differences let a slow link keep up, but a failover still loses a whole checkpoint', () => {
+  expect(planOf({ ...steps, 'checkpoint-saving': '0%' }).links?.times).toBeUndefined();
+  expect(planOf(steps).links).toMatchObject({
+    averageRate: near(2.2222e6),
+    burstRate: near(2.2222e6),
+    failovers: [{ lost: { bytes: 15e9 } }, {}, {}],
+  });
+  expect(textOf(steps)).toContain('Differences leave 600 MB of each checkpoint');
+  const usd = (raw: RawInputs) => planOf({ ...steps, ...raw }).design.usdPerMonth;
+  expect(usd({ 'traffic-cost': 0.01 }) - usd({})).toBeCloseTo(105.19);
+});
+
+test('differences are no faster than the encoder, and a fast link uses none', () => {
+  expect(planOf(steps).links?.times).toMatchObject({ checkpointSec: near(75.25), catchUpSec: near(28_800) });
+  expect(planOf({ ...steps, 'checkpoint-saving': '70%' }).links?.times?.checkpointSec).toBeCloseTo(200.25);
+  expect(planOf({ ...steps, 'checkpoint-within': '1min' }).shortcomings).toEqual([
+    expect.stringContaining('2.22 Gbit/s would deliver it in time'),
+  ]);
+  expect(planOf({ ...steps, 'checkpoint-every': '1min' }).links?.times).toBeUndefined();
+  expect(planOf({ 'checkpoint-saving': '96%' }).links).toEqual(planOf({}).links);
+  expect(textOf({ ...steps, link: '8Gbit/s' })).toContain('The saving is not counted');
 });

@@ -28,6 +28,8 @@ export type Links = {
   readonly burstRate: number;
   /** The average rate at which the busiest site sends, summed over its links. */
   readonly siteRate: number;
+  /** What crosses a link for each checkpoint. It is less than the checkpoint if differences are used. */
+  readonly checkpointBytes: number;
   /** Undefined if the link is too slow for the average rate, because it then falls further and further behind. */
   readonly times:
     | { readonly firstCopySec: number; readonly catchUpSec: number; readonly checkpointSec: number }
@@ -44,10 +46,19 @@ const processingSec = 0.1;
 const standbyRoundTrips = 2;
 /** The standby waits for six seconds without a heartbeat, asks the home, and takes over. */
 const automaticSec = 8;
+/** A sender encodes about this many bytes per second as differences, so `auto` uses none on a faster link. */
+export const differenceRate = 200e6;
 
-/** The average rate of all new data, whether it stays or not. */
-export function writtenRateOf({ growth, churn, checkpoint, checkpointEvery }: Values): number {
-  return growth + churn + checkpoint / checkpointEvery;
+/** The bytes of a checkpoint that cross a link of this rate, if the checkpoint has to arrive within `seconds`. */
+function sentBytesOf({ checkpoint, checkpointSaving }: Values, rate: number, seconds: number): number {
+  const usesDifferences = Math.max(rate, checkpoint / seconds) < differenceRate;
+  return usesDifferences ? checkpoint * (1 - checkpointSaving) : checkpoint;
+}
+
+/** The average rate at which new data crosses a link of this rate, whether the data stays or not. */
+export function sentRateOf(values: Values, rate: number): number {
+  const { growth, churn, checkpointEvery } = values;
+  return growth + churn + sentBytesOf(values, rate, checkpointEvery) / checkpointEvery;
 }
 
 /** Returns undefined for a single site. The workload is that of the first site, and the links are the worst of all. */
@@ -61,13 +72,17 @@ export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
   const roundTripSec = Math.max(...sites.map((site) => site.values.roundTrip));
   // The writers share the steady writes, but all checkpoints may come from one of them.
   const steady = (growth + churn) / writers;
-  const average = steady + checkpoint / checkpointEvery;
+  const checkpointBytes = sentBytesOf(values, rate, checkpointEvery);
+  const encodingSec = checkpointBytes < checkpoint ? checkpoint / differenceRate : 0;
+  const withinSec = Math.min(checkpointWithin, checkpointEvery);
+  const average = steady + checkpointBytes / checkpointEvery;
   const usable = efficiency * rate;
   const keepsUp = usable > average;
   const lagSec = lagRoundTrips * roundTripSec + processingSec;
   const secondsToSend = (bytes: number) => lagSec + bytes / (usable - steady);
-  const largest = Math.max(checkpoint, values.objectSize);
-  const lost = { bytes: largest + steady * secondsToSend(largest), seconds: secondsToSend(largest) };
+  const checkpointSec = checkpoint === 0 ? 0 : Math.max(secondsToSend(checkpointBytes), lagSec + encodingSec);
+  const lostSec = Math.max(checkpointSec, secondsToSend(values.objectSize));
+  const lost = { bytes: Math.max(checkpoint, values.objectSize) + steady * lostSec, seconds: lostSec };
   const standby = { lost: { bytes: 0, seconds: 0 }, addedWriteSec: standbyRoundTrips * roundTripSec };
   const withStandby: Failover[] = [
     { mode: 'synchronous', downSec: values.response, ...standby },
@@ -75,16 +90,17 @@ export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
   ];
   const times = {
     firstCopySec: data / (usable - average),
-    catchUpSec: (average * outage) / (usable - average),
-    checkpointSec: checkpoint === 0 ? 0 : secondsToSend(checkpoint),
+    catchUpSec: outage * Math.max(average / (usable - average), encodingSec / (checkpointEvery - encodingSec)),
+    checkpointSec,
   };
   return {
     topology: writers === 1 ? 'star' : 'mesh',
     count: (writers * (writers - 1)) / 2 + writers * (sites.length - writers),
     rate,
     averageRate: average / efficiency,
-    burstRate: (steady + checkpoint / Math.min(checkpointWithin, checkpointEvery)) / efficiency,
+    burstRate: (steady + sentBytesOf(values, rate, withinSec) / withinSec) / efficiency,
     siteRate: ((sites.length - 1) * average) / efficiency,
+    checkpointBytes,
     times: keepsUp ? times : undefined,
     failovers: [
       { mode: 'asynchronous', lost: keepsUp ? lost : undefined, downSec: values.response, addedWriteSec: 0 },

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import type { ClassStatus } from '../src/clients/admin/class-status.ts';
 import type { VolumeStatus } from '../src/clients/admin/contract.ts';
 import { type LiveStore, measure } from './live.ts';
 import { questionAbout } from './question.ts';
@@ -47,4 +48,12 @@ test('the growth is used once it has been measured for a day', async () => {
   expect(await after(2)).not.toHaveProperty('growth');
   const [{ values }] = questionAbout([[await after(24), 'measured']]).sites;
   expect(values.growth * 86_400).toBeCloseTo(2e10, 0);
+});
+
+test('a store whose data is mostly coded is planned with that code', async () => {
+  const classes = [
+    { copies: 3, spaceFactor: 3, storedBytes: 12e12 },
+    { erasure: '3+3', spaceFactor: 2, storedBytes: 12e12 },
+  ] as Partial<ClassStatus>[] as ClassStatus[];
+  expect((await measure({ ...site, classes })).raw).toMatchObject({ erasure: '3+3', data: '10 TB' });
 });

@@ -5,6 +5,7 @@
 
 import { deadline, systemClock } from '../src/base/clock.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import type { ClassStatus } from '../src/clients/admin/class-status.ts';
 import type { StoreStatus, VolumeStatus } from '../src/clients/admin/contract.ts';
 import { diskOf } from '../src/clients/admin/shared-disks.ts';
 import { parseExposition, type Sample } from './exposition.ts';
@@ -18,7 +19,7 @@ export type Live = { readonly raw: RawInputs; readonly delays: Partial<Delays>; 
 
 export type LiveStore = Pick<
   StoreStatus,
-  'copies' | 'volumes' | 'forecast' | 'metrics' | 'problems' | 'warnings' | 'underReplicatedBlocks'
+  'copies' | 'classes' | 'volumes' | 'forecast' | 'metrics' | 'problems' | 'warnings' | 'underReplicatedBlocks'
 >;
 
 const answerMs = 30_000;
@@ -41,23 +42,35 @@ function disksOf(volumes: readonly VolumeStatus[]): VolumeStatus[][] {
   return [...Map.groupBy(volumes, diskOf).values()];
 }
 
+/**
+ * A plan has one redundancy for all data: that of the class with the most data. `space` is the bytes on disk for each
+ * byte of data, over all classes. Only a store with a coded bucket measures its classes.
+ */
+function redundancyOf({ copies, classes = [] }: LiveStore): { readonly choice: RawInputs; readonly space: number } {
+  const dataIn = ({ storedBytes = 0, spaceFactor }: ClassStatus) => storedBytes / spaceFactor;
+  const [largest] = classes.toSorted((left, right) => dataIn(right) - dataIn(left));
+  if (largest === undefined || dataIn(largest) === 0) return { choice: { copies }, space: copies };
+  const space = sumOf(classes, ({ storedBytes = 0 }) => storedBytes) / sumOf(classes, dataIn);
+  return { choice: { copies: largest.copies, erasure: largest.erasure }, space };
+}
+
 /** Offline volumes report no usage, so they are assumed to be like the others. Drained volumes do not count. */
 function inputsOf(store: LiveStore, answering: readonly VolumeStatus[]): RawInputs {
-  const { copies } = store;
+  const { choice, space } = redundancyOf(store);
   const volumes = [...answering, ...store.volumes.filter(({ state }) => state === 'gone' || state === 'suspect')];
   const count = (level: number) => new Set(volumes.map(({ domain }) => domain.split('/').slice(0, level).join())).size;
   const servers = count(4);
   const live = sumOf(answering, ({ liveBytes }) => liveBytes);
   const raw = sumOf(answering, ({ liveBytes, engineCopies }) => liveBytes * engineCopies);
   const answeringShare = sumOf(answering, ({ weight }) => weight) / sumOf(volumes, ({ weight }) => weight);
-  const data = live / answeringShare / copies;
+  const data = live / answeringShare / space;
   // Volumes on one disk share its free space.
   const size = sumOf(disksOf(answering), (sharing) => {
     const free = Math.max(...sharing.map(({ freeBytes, engineCopies }) => freeBytes * engineCopies));
     return sumOf(sharing, ({ usedBytes, engineCopies }) => usedBytes * engineCopies) + free;
   });
   return {
-    copies,
+    ...choice,
     servers,
     racks: count(3),
     disk: printBytes(size / answeringShare / volumes.length),
@@ -67,9 +80,10 @@ function inputsOf(store: LiveStore, answering: readonly VolumeStatus[]): RawInpu
 }
 
 /** A plan covers months, so the growth of less than a day is no basis for it. */
-function growthOf({ forecast, copies }: LiveStore): RawInputs {
+function growthOf(store: LiveStore): RawInputs {
+  const { forecast } = store;
   if (forecast === undefined || forecast.historyMs < 1000 * daySec || forecast.bytesPerDay <= 0) return {};
-  return { growth: `${printBytes(forecast.bytesPerDay / copies)}/day` };
+  return { growth: `${printBytes(forecast.bytesPerDay / redundancyOf(store).space)}/day` };
 }
 
 function adviceOn(store: LiveStore, answering: readonly VolumeStatus[]): string[] {

@@ -43,7 +43,7 @@ test('the copies of a storage engine below the volumes take disks, but do not co
   const usual = { data: '100TB', growth: '0%/year', disk: '8TB', copies: 2 };
   const question = questionFrom([[{ ...usual, 'engine-copies': 3 }, 'given']]);
   const plan = planFor(question);
-  expect(plan.design.copies).toBe(2);
+  expect(plan.design.redundancy).toBe(2);
   expect(sumOf(plan.design.sites, rawBytesOf)).toBeGreaterThan(600e12);
   expect(plan.fill.atEnd).toBeLessThanOrEqual(0.85 * rounding);
   expect(summaryOf(plan, question, { columns: 1000, advice: [] })).toContain('2 copies of 100 TB (600 TB with');

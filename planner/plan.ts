@@ -3,6 +3,7 @@
 import { partitionCount } from '../src/base/block-name.ts';
 import { CopysetError } from '../src/base/errors.ts';
 import {
+  canHold,
   disksOf,
   fillOf,
   inRacks,
@@ -19,9 +20,10 @@ import {
 } from './capacity.ts';
 import { type Failure, failureOf, type Risks, risksOf } from './failures.ts';
 import { type InputName, inputs, type KnownInputs } from './inputs.ts';
-import { type Links, linkShortcomings, linksOf, writtenRateOf } from './links.ts';
+import { type Links, linkShortcomings, linksOf, sentRateOf } from './links.ts';
 import { loadOf } from './load.ts';
 import { sumOf } from './model/math.ts';
+import { isCode, printRedundancy, type Redundancy, shareOfSlot, sparesOf } from './redundancy.ts';
 import { maxServersInSite, type SiteLimit, siteLimitsOf } from './site-limits.ts';
 import { monthSec, plural, printBytes, printCount, printShare, type Unit } from './units.ts';
 
@@ -29,14 +31,14 @@ export type Question = {
   readonly sites: Some<SiteRequest>;
   /** Inputs that were given or measured; the others are assumed. */
   readonly known: KnownInputs;
-  /** Number of copies in each site. */
-  readonly copies?: number | undefined;
+  /** The copies or the code in each site. By default, the planner chooses a number of copies. */
+  readonly redundancy?: Redundancy | undefined;
   /** The largest failure after which all copies can be restored from what is left. */
   readonly survive?: Level | undefined;
 };
 
 export type Design = {
-  readonly copies: number;
+  readonly redundancy: Redundancy;
   readonly sites: Some<Site>;
   /** Servers to add to the existing ones. */
   readonly newServers: number;
@@ -71,39 +73,40 @@ const offeredCopies = [2, 3, 4, 5];
 
 export function planFor(question: Question): Plan {
   const requests = question.sites;
-  if (question.copies === 1 && question.survive !== undefined && question.survive !== 'site') {
+  if (question.redundancy === 1 && question.survive !== undefined && question.survive !== 'site') {
     throw new CopysetError('request.invalid', `A single copy does not survive the loss of a ${question.survive}`);
   }
-  const designs = new Map<number, Design>();
-  for (const copies of new Set([...offeredCopies, question.copies ?? 3])) {
-    const design = designWith(copies, requests, question.survive);
-    if (design !== undefined) designs.set(copies, design);
+  const designs = new Map<Redundancy, Design>();
+  for (const redundancy of new Set([...offeredCopies, question.redundancy ?? 3])) {
+    const design = designWith(redundancy, requests, question.survive);
+    if (design !== undefined) designs.set(redundancy, design);
   }
-  const design = question.copies === undefined ? cheapestSafe([...designs.values()]) : designs.get(question.copies);
+  const design =
+    question.redundancy === undefined ? cheapestSafe([...designs.values()]) : designs.get(question.redundancy);
   if (design === undefined) throw tooLarge(question);
-  const { copies, sites } = design;
+  const { redundancy, sites } = design;
   const data = dataAtEnd(sites);
   const [site] = sites;
   const links = linksOf(sites);
   const largest = sites.reduce((left, right) => (serversOf(right) > serversOf(left) ? right : left));
   const siteLimits = siteLimitsOf(largest, catalogOf(largest, data), data);
   const fills = sites.map((each) => {
-    const perData = fillOf(each, copies, 'disk').partitions / partitionCount / usableDiskBytes(each.values);
-    return { today: each.values.data * perData, atEnd: data * perData };
+    const { fullAtData } = fillOf(each, redundancy, 'disk');
+    return { today: each.values.data / fullAtData, atEnd: data / fullAtData };
   });
   return {
     design,
-    cheaper: designs.get(copies - 1),
-    safer: designs.get(copies + 1),
+    cheaper: isCode(redundancy) ? undefined : designs.get(redundancy - 1),
+    safer: isCode(redundancy) ? undefined : designs.get(redundancy + 1),
     fill: { today: Math.max(...fills.map(({ today }) => today)), atEnd: Math.max(...fills.map(({ atEnd }) => atEnd)) },
     limits: limitsOf(design, question),
     failures: failuresOf(design, data),
-    peakLoad: Math.max(...sites.map((each) => loadOf(each, copies))),
+    peakLoad: Math.max(...sites.map((each) => loadOf(each, redundancy))),
     catalog: catalogOf(site, data),
     siteLimits,
     shortcomings: [
       ...requests.flatMap((request) => {
-        const found = shortcomingsOf(request, copies, question.survive);
+        const found = shortcomingsOf(request, redundancy, question.survive);
         return requests.length === 1 ? found : found.map((each) => `${request.name}: ${each}`);
       }),
       ...tooManyObjects(site, data),
@@ -114,7 +117,7 @@ export function planFor(question: Question): Plan {
   };
 }
 
-function dataAtEnd(sites: readonly Pick<SiteRequest, 'values'>[]): number {
+export function dataAtEnd(sites: readonly Pick<SiteRequest, 'values'>[]): number {
   return Math.max(...sites.map(({ values }) => values.data + values.growth * values.period));
 }
 
@@ -125,49 +128,54 @@ function existingSite({ name, servers, racks, values }: SiteRequest): Site | und
 }
 
 /** The most data that leaves space to restore all copies after the failure of `survive` or the largest domain. */
-function maxDataOn(site: Site, copies: number, survive: Level | undefined): number {
+function maxDataOn(site: Site, redundancy: Redundancy, survive: Level | undefined): number {
   const isAsked = survive !== undefined && survive !== 'site';
-  const { maxData, isRestored } = fillOf(site, copies, isAsked ? survive : largestDomain(site));
-  return disksOf(site) < copies || (isAsked && !isRestored) ? 0 : maxData;
+  const { maxData, isRestored } = fillOf(site, redundancy, isAsked ? survive : largestDomain(site));
+  return !canHold(site, redundancy, isAsked ? survive : undefined) || (isAsked && !isRestored) ? 0 : maxData;
 }
 
-function isEnoughFor(data: number, site: Site, { copies, survive }: Pick<Need, 'copies' | 'survive'>): boolean {
-  return data <= maxDataOn(site, copies, survive) && loadOf(site, copies) <= busyLimit;
+function isEnoughFor(data: number, site: Site, { redundancy, survive }: Pick<Need, 'redundancy' | 'survive'>): boolean {
+  return data <= maxDataOn(site, redundancy, survive) && loadOf(site, redundancy) <= busyLimit;
 }
 
 /**
  * Whether the existing servers can hold the data until the end of the period. By default with three copies, or two if
  * there are only two disks or several sites.
  */
-export function fitsExistingServers({ sites: requests, copies, survive }: Question): boolean {
+export function fitsExistingServers({ sites: requests, redundancy, survive }: Question): boolean {
   const data = dataAtEnd(requests);
   const sites = requests.map(existingSite).filter((site) => site !== undefined);
   if (sites.length < requests.length) return false;
   const usual = sites.length > 1 ? 2 : Math.max(2, Math.min(3, ...sites.map(disksOf)));
-  return sites.every((site) => isEnoughFor(data, site, { copies: copies ?? usual, survive }));
+  return sites.every((site) => isEnoughFor(data, site, { redundancy: redundancy ?? usual, survive }));
 }
 
-/** The smallest design with this number of copies; undefined if no hardware is enough. */
+/** The smallest design with these copies or this code; undefined if no hardware is enough. */
 export function designWith(
-  copies: number,
+  redundancy: Redundancy,
   requests: readonly SiteRequest[],
   survive: Level | undefined,
 ): Design | undefined {
   const data = dataAtEnd(requests);
-  const isEnough = (site: Site) => isEnoughFor(data, site, { copies, survive });
+  const isEnough = (site: Site) => isEnoughFor(data, site, { redundancy, survive });
   const sites = requests.map((request) => {
     const existing = existingSite(request);
     if (existing !== undefined && isEnough(existing)) return existing;
-    return smallestSite(request, { data, copies, isEnough, survive: survive === 'site' ? undefined : survive });
+    return smallestSite(request, { data, redundancy, isEnough, survive: survive === 'site' ? undefined : survive });
   });
   if (!isComplete(sites)) return undefined;
   return {
-    copies,
+    redundancy,
     sites,
     newServers: sumOf(sites, (site, index) => serversOf(site) - (requests[index]?.servers ?? 0)),
     usdPerMonth: sumOf(sites, costOf) + trafficCostOf(sites),
-    risks: risksOf(sites, copies, data),
+    risks: risksOf(sites, redundancy, data),
   };
+}
+
+/** The design that the planner chooses if it may use only copies; undefined if no hardware is enough. */
+export function designWithCopies({ sites, survive }: Question): Design | undefined {
+  return cheapestSafe(offeredCopies.flatMap((copies) => designWith(copies, sites, survive) ?? []));
 }
 
 function isComplete(sites: readonly (Site | undefined)[]): sites is Some<Site> {
@@ -180,7 +188,8 @@ function costOf(site: Site): number {
 
 /** The cost of sending new data to every other site once. */
 function trafficCostOf([first, ...others]: Some<Site>): number {
-  return (others.length * writtenRateOf(first.values) * monthSec * first.values.trafficCost) / 1e9;
+  const rates = others.map(({ values }) => sentRateOf(first.values, Math.min(first.values.link, values.link)));
+  return (rates.reduce((sum, rate) => sum + rate, 0) * monthSec * first.values.trafficCost) / 1e9;
 }
 
 /**
@@ -190,40 +199,44 @@ function trafficCostOf([first, ...others]: Some<Site>): number {
 function cheapestSafe(designs: readonly Design[]): Design | undefined {
   const complete = designs.filter(({ newServers }) => newServers === 0);
   const offered = complete.length > 0 ? complete : designs;
-  const writable = offered.filter(({ copies, sites }) => copies > 2 || sites.length > 1);
+  const writable = offered.filter(({ redundancy, sites }) => sparesOf(redundancy) >= 2 || sites.length > 1);
   const possible = writable.length > 0 ? writable : offered;
   const least = Math.min(...possible.map(({ risks }) => risks.hardware));
   const safe = possible.filter(({ risks }) => risks.hardware <= Math.max(risks.mistakes, 1.1 * least));
   return safe.toSorted((left, right) => left.usdPerMonth - right.usdPerMonth)[0];
 }
 
-function tooLarge({ sites }: Question): CopysetError {
+function tooLarge({ sites, redundancy = 3 }: Question): CopysetError {
   const { disk, fillLimit } = sites[0].values;
-  const most = partitionCount * usableDiskBytes(sites[0].values) * fillLimit;
+  const most =
+    (partitionCount * usableDiskBytes(sites[0].values) * fillLimit) / shareOfSlot(redundancy, sites[0].values);
   const partitions = `a store has ${printCount(partitionCount)} partitions, each on one disk`;
   return new CopysetError(
     'request.invalid',
     dataAtEnd(sites) > most
       ? `Too much data: ${partitions}, so disks of ${printBytes(disk)} hold at most ${printBytes(most)}. ` +
-          'Use larger disks, or divide the data among several stores'
+          'Use larger disks or a wide code such as --erasure 12+4, or divide the data among several stores'
       : `Too much load, or not enough space after a failure: ${partitions}, so more servers do not help. ` +
           'Use faster and larger disks and networks, or divide the data among several stores',
   );
 }
 
 /** Describes why the existing hardware of a site is not sufficient. */
-function shortcomingsOf(request: SiteRequest, copies: number, survive: Level | undefined): string[] {
+function shortcomingsOf(request: SiteRequest, redundancy: Redundancy, survive: Level | undefined): string[] {
   const site = existingSite(request);
   if (site === undefined) return [];
-  const most = maxDataOn(site, copies, survive);
+  const most = maxDataOn(site, redundancy, survive);
   const data = dataAtEnd([request]);
-  const load = loadOf(site, copies);
+  const load = loadOf(site, redundancy);
   const servers = plural(serversOf(site), 'server');
   return [
-    ...(most === 0 ? [`${servers} in ${plural(site.racks.length, 'rack')} cannot keep ${copies} copies apart`] : []),
+    ...(most === 0
+      ? [`${servers} in ${plural(site.racks.length, 'rack')} cannot keep ${printRedundancy(redundancy)} apart`]
+      : []),
     ...(most > 0 && most < data
       ? [
-          `${copies} copies of ${printBytes(data)} do not fit on ${servers}, only of ${printBytes(most)}; ` +
+          `${printRedundancy(redundancy)} of ${printBytes(data)} do not fit on ${servers}, ` +
+            `only of ${printBytes(most)}; ` +
             `disks of ${printBytes((site.values.disk * data) / most)} would be large enough`,
         ]
       : []),
@@ -259,7 +272,7 @@ function exceededLimits(site: Site, limits: readonly SiteLimit[]): string[] {
   ];
 }
 
-function limitsOf({ sites, copies }: Design, { known, survive }: Question): Limit[] {
+function limitsOf({ sites, redundancy }: Design, { known, survive }: Question): Limit[] {
   const limits = sites.flatMap((site): Limit[] => {
     const { data, growth, objectSize } = site.values;
     const until = (most: number) => (growth > 0 ? Math.max(0, most - data) / growth : Number.POSITIVE_INFINITY);
@@ -267,10 +280,10 @@ function limitsOf({ sites, copies }: Design, { known, survive }: Question): Limi
     /** A given load is assumed to stay constant. */
     const growsWithData = known.read === undefined && known.write === undefined;
     return [
-      { what: 'Disk space', reachedInSec: until(maxDataOn(site, copies, survive)) },
+      { what: 'Disk space', reachedInSec: until(maxDataOn(site, redundancy, survive)) },
       { what: 'Catalog space', reachedInSec: until(objects * objectSize) },
       ...(growsWithData
-        ? [{ what: 'Throughput', reachedInSec: until((busyLimit * data) / loadOf(site, copies)) }]
+        ? [{ what: 'Throughput', reachedInSec: until((busyLimit * data) / loadOf(site, redundancy)) }]
         : []),
     ];
   });
@@ -279,7 +292,7 @@ function limitsOf({ sites, copies }: Design, { known, survive }: Question): Limi
 }
 
 /** The effects of losing a disk, a server, a rack (if there are several) and a whole site. */
-function failuresOf({ sites, copies }: Design, data: number): Failure[] {
+export function failuresOf({ sites, redundancy }: Design, data: number): Failure[] {
   const [site] = sites;
   const parts = (['disk', 'server', 'rack'] as const).filter(
     (level) => level === 'disk' || level === 'server' || site.racks.length > 1,
@@ -288,7 +301,7 @@ function failuresOf({ sites, copies }: Design, data: number): Failure[] {
     sites.length > 1
       ? { level: 'site', reads: 'continue', writes: 'continue' }
       : { level: 'site', reads: 'stop', writes: 'stop' };
-  return [...parts.map((level) => failureOf(level, { site, copies, data })), whole];
+  return [...parts.map((level) => failureOf(level, { site, redundancy, data })), whole];
 }
 
 /** Only inputs with these units affect the amount of hardware. */
@@ -304,7 +317,7 @@ export function influencesOf({ sites, known, survive }: Question, { design }: Pl
     const changed = sites.map((site) => {
       return { ...site, values: { ...site.values, [name]: Math.min(most, site.values[name] * factor) } };
     });
-    const other = designWith(design.copies, changed, survive);
+    const other = designWith(design.redundancy, changed, survive);
     return other === undefined ? 0 : Math.abs(sumOf(other.sites, disksOf) - now);
   };
   return (Object.keys(inputs) as InputName[])

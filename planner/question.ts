@@ -1,17 +1,20 @@
 /** Combines flags, a YAML file and the measurements of a running store into one question. */
+
+import { parseCode } from '../src/base/erasure-code.ts';
 import { CopysetError } from '../src/base/errors.ts';
 import { type Level, levels, type SiteRequest, type Some } from './capacity.ts';
 import { inputNamed, type KnownInputs, type Source, valuesOf } from './inputs.ts';
 import { bisectUpwards } from './model/math.ts';
 import { fitsExistingServers, type Question } from './plan.ts';
+import type { Redundancy } from './redundancy.ts';
 
-/** Values from one source. Keys: the names of the inputs, and `copies`, `survive`, `servers`, `racks`, `sites`. */
+/** Values from one source. Keys: the inputs, and `copies`, `erasure`, `survive`, `servers`, `racks`, `sites`. */
 export type RawInputs = Readonly<Record<string, unknown>>;
 
 type ParsedInputs = {
   readonly known: KnownInputs;
   readonly name?: string;
-  readonly copies?: number;
+  readonly redundancy?: Redundancy;
   readonly survive?: Level;
   readonly servers?: number;
   readonly racks?: number;
@@ -29,7 +32,10 @@ export function questionAbout(sources: Sources): Question {
   }
   const most = bisectUpwards((bytes) => !fitsExistingServers(withData(bytes)));
   if (most < 1)
-    throw new CopysetError('request.invalid', 'Nothing fits on these servers; relax --copies, --survive or --growth');
+    throw new CopysetError(
+      'request.invalid',
+      'Nothing fits on these servers; relax --copies, --erasure, --survive or --growth',
+    );
   const digits = 10 ** Math.max(0, Math.floor(Math.log10(most)) - 2);
   return withData(Math.floor(most / digits) * digits);
 }
@@ -39,7 +45,7 @@ export function questionFrom(sources: Sources): Question {
   const parsed = sources.map(([raw, source]) => parseSource(raw, source));
   const whole = Object.assign({}, ...parsed) as ParsedInputs;
   const known = Object.assign({}, ...parsed.map((each) => each.known)) as KnownInputs;
-  const { copies, survive } = whole;
+  const { redundancy, survive } = whole;
   const [first, ...others] = whole.sites ?? unnamedSites(survive === 'site' ? 2 : 1);
   const requestOf = (site: ParsedInputs, index: number): SiteRequest => {
     const { servers = whole.servers, racks = whole.racks, name = `site ${index + 1}` } = site;
@@ -52,7 +58,7 @@ export function questionFrom(sources: Sources): Question {
   };
   return {
     known: { ...known, ...first.known },
-    copies,
+    redundancy,
     survive,
     sites: [requestOf(first, 0), ...others.map((site, index) => requestOf(site, index + 1))],
   };
@@ -63,12 +69,17 @@ function unnamedSites(count: number): Some<ParsedInputs> {
 }
 
 function parseSource(raw: RawInputs, source: Source): ParsedInputs {
-  const { copies, survive, servers, racks, sites, name, ...rest } = raw;
+  const { copies, erasure, survive, servers, racks, sites, name, ...rest } = raw;
+  if (copies !== undefined && erasure !== undefined)
+    throw new CopysetError('request.invalid', 'Give either copies or erasure; the plan compares them anyway');
   const known = Object.entries(rest).map(([key, value]) => [inputNamed(key), { text: String(value), source }] as const);
   return {
     known: Object.fromEntries(known) as KnownInputs,
     ...(typeof name === 'string' ? { name } : {}),
-    ...(copies === undefined ? {} : { copies: countOf(copies, 'copies', 5) }),
+    ...(copies === undefined ? {} : { redundancy: countOf(copies, 'copies', 5) }),
+    ...(erasure === undefined
+      ? {}
+      : { redundancy: parseCode(typeof erasure === 'string' ? erasure : JSON.stringify(erasure)) }),
     ...(servers === undefined ? {} : { servers: countOf(servers, 'servers', 100_000) }),
     ...(racks === undefined ? {} : { racks: countOf(racks, 'racks', 10_000) }),
     ...(survive === undefined ? {} : { survive: levelOf(survive) }),

@@ -1,10 +1,14 @@
 /** The answer in a few sentences; the first one answers the question. */
+
+import { printCode } from '../src/base/erasure-code.ts';
 import { disksOf, rawBytesOf, type Site, type SiteRequest, serversOf } from './capacity.ts';
+import { type Choice, type Comparison, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';
 import { complete, keyOf, type Values } from './inputs.ts';
-import type { Links } from './links.ts';
+import { differenceRate, type Links } from './links.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, designWith, influencesOf, type Plan, type Question } from './plan.ts';
+import { isCode, printRedundancy, slotsOf, spaceOf } from './redundancy.ts';
 import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd, yearSec } from './units.ts';
 
 export type Layout = {
@@ -20,10 +24,11 @@ export function summaryOf(plan: Plan, question: Question, { columns, advice }: L
     ...advice.map((each) => ['Advice', each]),
     ...racksIn(plan, question),
     ['Space', spaceIn(plan)],
-    ['Failures', failuresIn(plan.failures)],
+    ['Failures', failuresIn(plan)],
     ...(plan.links === undefined ? [] : [['Links', linksIn(plan.links, plan.design.sites[0].values)]]),
     ...(plan.links === undefined ? [] : [['Failover', failoverIn(plan.links)]]),
-    ['Copies', copiesIn(plan)],
+    [isCode(plan.design.redundancy) ? 'Risk' : 'Copies', copiesIn(plan)],
+    ['Erasure', codesIn(compareCodes(question, plan.design))],
     ['Assumed', assumptionsIn(plan, question)],
   ];
   const labelled = sections.map(([label = '', text = '']) => wrapped(`${label.padEnd(10)}${text}`, columns, 10));
@@ -76,7 +81,7 @@ function racksIn({ design }: Plan, { sites, survive }: Question): string[][] {
     (site: SiteRequest) => ({ ...site, values: { ...site.values, minServersPerRack: 1 } }),
   ];
   const others = changes
-    .flatMap((change) => designWith(design.copies, sites.map(change), survive) ?? [])
+    .flatMap((change) => designWith(design.redundancy, sites.map(change), survive) ?? [])
     .filter(({ newServers }) => newServers !== design.newServers)
     .map((other) => placesOf(other.sites));
   if (others.length === 0) return [];
@@ -86,12 +91,13 @@ function racksIn({ design }: Plan, { sites, survive }: Question): string[][] {
 /** Dates further ahead than this are not useful for planning. */
 const farAheadSec = 20 * yearSec;
 
-function spaceIn({ fill, limits: [first], design: { sites, copies } }: Plan): string {
+function spaceIn({ fill, limits: [first], design: { sites, redundancy } }: Plan): string {
   const { data, period, engineCopies } = sites[0].values;
-  const onDisks = printBytes(copies * engineCopies * data);
+  const onDisks = printBytes(spaceOf(redundancy, sites[0].values) * engineCopies * data);
   const raw = engineCopies === 1 ? '' : ` (${onDisks} with the copies of the storage engine below)`;
-  const stored = `${copiesText(copies)} of ${printBytes(data)}${sites.length > 1 ? ' at each site' : ''}${raw}`;
-  const fills = copies === 1 ? 'fills' : 'fill';
+  const where = sites.length > 1 ? ' at each site' : '';
+  const stored = `${printRedundancy(redundancy)} of ${printBytes(data)}${where}${raw}`;
+  const fills = redundancy === 1 ? 'fills' : 'fill';
   const later = `in ${printTime(period)} to ${printShare(fill.atEnd)}`;
   const full = `${fills} the disks to ${printShare(fill.today)}, ${later}.`;
   if (first === undefined || first.reachedInSec > farAheadSec) return `${stored} ${full}`;
@@ -99,7 +105,7 @@ function spaceIn({ fill, limits: [first], design: { sites, copies } }: Plan): st
   return `${stored} ${full} ${first.what} ${end}.`;
 }
 
-function failuresIn(failures: readonly Failure[]): string {
+function failuresIn({ failures, design }: Plan): string {
   const repaired = failures.filter(({ repair }) => repair !== undefined);
   const down = failures.filter(({ level, reads }) => reads === 'stop' && level !== 'disk');
   const byTime = Map.groupBy(repaired, ({ repair }) => printTime(repair?.seconds ?? 0));
@@ -111,24 +117,31 @@ function failuresIn(failures: readonly Failure[]): string {
       ? []
       : [
           `When a ${levelsOf(repaired)} fails, ${isPausing ? 'some writes wait for minutes' : 'nothing stops'}; ` +
-            `all copies are restored in ${listed(times, 'or')}.`,
+            `all ${isCode(design.redundancy) ? 'fragments' : 'copies'} are restored in ${listed(times, 'or')}.`,
         ]),
     ...(down.length === 0 ? [] : [`While the ${levelsOf(down)} is down, so is the data.`]),
   ];
   return sentences.join(' ');
 }
 
-function linksIn({ count, rate, averageRate, burstRate, times }: Links, values: Values): string {
+function linksIn({ count, rate, averageRate, burstRate, checkpointBytes, times }: Links, values: Values): string {
   const { checkpoint, checkpointWithin, checkpointEvery, outage } = values;
   const within = printTime(Math.min(checkpointWithin, checkpointEvery));
   const burst = checkpoint === 0 ? '' : `, and ${printBitRate(burstRate)} to deliver a checkpoint in ${within}`;
   const subject = count === 1 ? 'The link' : `Each of the ${count} links`;
-  const need = `${subject} needs ${printBitRate(averageRate)} on average${burst}.`;
+  const need = `${subject} needs ${printBitRate(averageRate)} on average${burst}.${savingIn(checkpointBytes, values)}`;
   if (times === undefined) return need;
   return (
     `${need} At ${printBitRate(rate)}, the first copy takes ${printTime(times.firstCopySec)}, and catching up after ` +
     `an outage of ${printTime(outage)} takes ${printTime(times.catchUpSec)}.`
   );
+}
+
+function savingIn(sentBytes: number, { checkpoint, checkpointSaving }: Values): string {
+  if (checkpoint === 0 || checkpointSaving === 0) return '';
+  return sentBytes < checkpoint
+    ? ` Differences leave ${printBytes(sentBytes)} of each checkpoint, but a synchronous standby needs all of it.`
+    : ` The saving is not counted, because differences help only below ${printBitRate(differenceRate)}.`;
 }
 
 function failoverIn({ topology, failovers }: Links): string {
@@ -153,25 +166,37 @@ function levelsOf(failures: readonly Failure[]): string {
 
 /** Compares with the next cheaper and the next safer design. */
 function copiesIn({ design, cheaper, safer }: Plan): string {
-  const { copies, risks, newServers } = design;
-  const sentences = [`With ${copiesText(copies)}, hardware failures destroy data ${onceIn(risks.hardware)}.`];
+  const { redundancy, risks, newServers } = design;
+  const sentences = [`With ${printRedundancy(redundancy)}, hardware failures destroy data ${onceIn(risks.hardware)}.`];
   if (cheaper !== undefined) {
     const [risk, cheaperRisk] = [onceIn(risks.hardware), onceIn(cheaper.risks.hardware)];
     const difference = risk === cheaperRisk ? 'and are about as safe' : `but lose data ${cheaperRisk}`;
-    sentences.push(`${cheaper.copies} ${priceOf(cheaper, design)}${risk === cheaperRisk ? '' : ','} ${difference}.`);
+    sentences.push(
+      `${slotsOf(cheaper.redundancy)} ${priceOf(cheaper, design)}${risk === cheaperRisk ? '' : ','} ${difference}.`,
+    );
   }
   if (safer !== undefined && safer.newServers > 0 && newServers === 0) {
-    sentences.push(`${safer.copies} do not fit.`);
+    sentences.push(`${slotsOf(safer.redundancy)} do not fit.`);
   } else if (safer !== undefined) {
     const isEnough = risks.hardware <= risks.mistakes;
     const limit = isEnough ? ' and do not help against mistakes, the larger risk' : '';
-    sentences.push(`${safer.copies} ${priceOf(safer, design)}${limit}.`);
+    sentences.push(`${slotsOf(safer.redundancy)} ${priceOf(safer, design)}${limit}.`);
   }
   return sentences.join(' ');
 }
 
-function copiesText(copies: number): string {
-  return copies === 1 ? '1 copy' : `${copies} copies`;
+/** Compares the best code with copies, and recommends one of the two. */
+function codesIn({ copies, bestCode, recommended }: Comparison): string {
+  if (bestCode === undefined) return 'No usual erasure code is suitable here.';
+  const repairOf = ({ diskRepairSec }: Choice) => (diskRepairSec === undefined ? 'never' : printTime(diskRepairSec));
+  const code = printRedundancy(bestCode.redundancy);
+  const space = `${code} take ${bestCode.space.toFixed(2)} times the data on ${placesOf(bestCode.sites)}`;
+  const price = copies && `, and ${priceOf(bestCode, copies)} compared with ${printRedundancy(copies.redundancy)}`;
+  const repair = `a disk is repaired in ${repairOf(bestCode)}${copies ? ` (copies: ${repairOf(copies)})` : ''}`;
+  const { redundancy } = recommended ?? bestCode;
+  const advice = isCode(redundancy) ? `--erasure ${printCode(redundancy)}` : 'copies, until you need the space';
+  const risk = onceIn(bestCode.risks.hardware);
+  return `${space}${price ?? ''}. They lose data ${risk}, and ${repair}. Recommended: ${advice}.`;
 }
 
 function priceOf(other: Design, design: Design): string {

@@ -3,6 +3,7 @@
 /** These modules select drivers. Others may import only the types of a driver. */
 export const driverUsers: readonly string[] = [
   'store/storage',
+  'store/managed',
   'features/edge',
   'features/backup',
   'server',
@@ -47,7 +48,9 @@ export const ioFolders: readonly string[] = [
   'clients/balancer',
   'store/storage',
   'store/cluster',
+  'store/managed',
   'features/sites/wire',
+  'features/sites/differences/codec.ts',
   'features/events/webhook.ts',
   'features/targets/destinations',
   'features/backup',
@@ -70,6 +73,7 @@ export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts',
 export const environmentFolders: readonly string[] = [
   'base/config',
   'store/storage',
+  'store/managed/etcd-program.ts',
   'server',
   'clients/terminal',
   'cli',

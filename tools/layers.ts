@@ -225,6 +225,23 @@ export const modules: Readonly<Record<string, Module>> = {
       'It tracks who is a member, who owns each volume, and who runs the jobs that are needed only once.',
     ],
   },
+  'store/managed': {
+    imports: [
+      'clients/admin',
+      'store/disk',
+      'store/rpc',
+      'store/kv',
+      'store/catalog',
+      'store/volume',
+      'store/access',
+      'store/storage',
+      'store/cluster',
+    ],
+    purpose: [
+      'Runs etcd for a site that has no external database.',
+      'It creates the site, admits nodes, and keeps the members of etcd running.',
+    ],
+  },
   'api/openid': {
     imports: ['clients/admin', 'store/access'],
     purpose: [
@@ -251,6 +268,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/storage',
       'store/maintenance',
       'store/cluster',
+      'store/managed',
       'api/s3',
     ],
     purpose: [
@@ -300,6 +318,7 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: [
       'clients/admin',
       'store/disk',
+      'store/rpc',
       'store/kv',
       'store/catalog',
       'store/volume',
@@ -366,6 +385,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/storage',
       'store/maintenance',
       'store/cluster',
+      'store/managed',
       'api/openid',
       'api/s3',
       'api/admin',
@@ -399,6 +419,7 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'cli/doctor': {
     imports: [
+      'store/managed',
       'clients/hub',
       'clients/admin',
       'store/disk',
@@ -432,6 +453,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/s3/cache',
       'clients/terminal',
       'store/storage',
+      'store/managed',
       'api/s3',
       'features/backup',
       'server',

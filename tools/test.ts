@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { runChecks } from './check.ts';
 import { packaged, run } from './process.ts';
+import { omittedFiles } from './slow-tests.ts';
 import { budgetTable } from './time-budgets.ts';
 
 type Counts = { readonly passed: number; readonly failed: number; readonly skipped: readonly string[] };
@@ -22,7 +23,11 @@ type Report = {
     readonly status: string;
     readonly startTime?: number;
     readonly endTime?: number;
-    readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
+    readonly assertionResults: readonly {
+      readonly status: string;
+      readonly fullName: string;
+      readonly failureMessages?: readonly string[];
+    }[];
   }[];
 };
 
@@ -58,11 +63,20 @@ async function runVitest(mode: string, args: readonly string[]): Promise<Counts>
       ms: endTime - startTime,
     }));
     if (mode === 'ci') console.log(budgetTable(times));
-    const counts = countReport(report, exitCode);
+    const ran = countReport(report, exitCode);
+    const omitted = mode === 'quick' || args.length > 0 ? [] : omittedFiles;
+    const counts = {
+      ...ran,
+      skipped: [...ran.skipped, ...omitted.map((file) => `all of ${file}: only in a full run`)],
+    };
     for (const name of counts.skipped) console.log(`skipped: ${name}`);
     // Failures come last, because some CI services keep only the end of the output.
     for (const { name, assertionResults } of report.testResults.filter(({ status }) => status === 'failed')) {
-      const tests = assertionResults.filter(({ status }) => status === 'failed').map(({ fullName }) => fullName);
+      const tests = assertionResults
+        .filter(({ status }) => status === 'failed')
+        .map(
+          ({ fullName, failureMessages = [] }) => `${fullName} (${failureMessages[0]?.split('\n')[0]?.slice(0, 300)})`,
+        );
       console.log(`failed: ${relative(process.cwd(), name)}: ${tests.join('; ')}`);
     }
     return counts;

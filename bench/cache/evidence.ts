@@ -126,6 +126,8 @@ export async function scanOnce({ cacheMiB }: { readonly cacheMiB: number }): Pro
   }
 }
 
+const readsInARow = 3;
+
 export type StaleReads = { readonly reads: number; readonly stale: number; readonly fromCaches: number };
 
 /**
@@ -136,21 +138,19 @@ export async function readDuringChanges({ reads }: { readonly reads: number }): 
   try {
     await using store = await CachedStore.start({ cache: [urlOf(redis)] });
     const objects = Array.from({ length: 32 }, (_, number) => new ChangingObject(store, `${number}`));
-    // Otherwise all reads could end before the first write, because a read of a missing object is so quick.
-    await Promise.all(objects.map((object) => object.change()));
     let [done, stale] = [0, 0];
-    // On a busy machine, the first reads may all miss the caches, and would then prove nothing.
-    const hasHit = () => store.served.entries().some(([source, bytes]) => source !== 'volumes' && bytes > 0);
-    const continues = () => done < (hasHit() ? reads : 50 * reads);
-    const writing = Promise.all(
-      objects.map(async (object) => {
-        while (continues()) await object.change();
-      }),
-    );
-    await inParallel(Array.from({ length: 32 }), 32, async () => {
-      while (continues()) if (await objects[done++ % objects.length]?.isStale()) stale++;
+    const readRepeatedly = async (object: ChangingObject) => {
+      for (let read = 0; read < readsInARow; read++) {
+        done++;
+        if (await object.isStale()) stale++;
+      }
+    };
+    await inParallel(objects, objects.length, async (object) => {
+      while (done < reads) {
+        // The first reads race with a change. The others find the new version, and all but one of them in a cache.
+        await Promise.all([readRepeatedly(object), object.change().then(() => readRepeatedly(object))]);
+      }
     });
-    await writing;
     const all = [...store.served.values()].reduce((sum, bytes) => sum + bytes, 0);
     return { reads: done, stale, fromCaches: 1 - (store.served.get('volumes') ?? 0) / all };
   } finally {
@@ -175,7 +175,6 @@ class ChangingObject {
     if (number % 10 === 0) await this.#store.delete(this.#key);
     else await this.#store.put(this.#key, Buffer.from(`${number}`.padEnd(4096)));
     this.#acknowledged = number;
-    await new Promise((resolve) => setTimeout(resolve, 20)); // so that most reads can be cached
   }
 
   /** Whether a read returned something older than the last change that was acknowledged before it. */

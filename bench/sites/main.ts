@@ -1,12 +1,14 @@
 /**
- * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, then failover and an
- * edge: `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,failover,edge] [--mbits N] [--write]`.
+ * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, then the steps of a
+ * training, failover and an edge:
+ * `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,steps,failover,edge] [--mbits N] [--write]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KiB, MiB } from '../../src/base/units.ts';
+import { train } from '../../test/features/sites/training/steps.ts';
 import { SlowLink } from '../../test/support/slow-link.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { loadText, machine } from '../machine.ts';
@@ -14,10 +16,11 @@ import { type ResultSection, writeResult } from '../results-file.ts';
 import { formatFixed, formatWhole, median } from '../statistics.ts';
 import { measureEdge } from './edge.ts';
 import { type FailoverTimes, measureFailover } from './failover.ts';
-import { type Place, replicators } from './replicators.ts';
+import { type Place, type Replicator, replicators } from './replicators.ts';
+import { type MeasuredSteps, measureSteps } from './steps.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
-const parts = [...Object.keys(replicators), 'failover', 'edge'];
+const parts = [...Object.keys(replicators), 'steps', 'failover', 'edge'];
 const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
@@ -78,22 +81,53 @@ const rows: readonly Row[] = [
 
 const verdictOf = (isMet: boolean) => (isMet ? 'met' : '**not met**');
 
-async function compareReplicators(ids: readonly string[]): Promise<string[]> {
-  const results = new Map<string, Measured>();
+/** Returns the results by the names of the replicators, and a note for each one that is not installed. */
+async function measureEach<T>(ids: readonly string[], run: (replicator: Replicator, link: SlowLink) => Promise<T>) {
+  const results = new Map<string, T>();
   const notes: string[] = [];
   for (const [id, start] of Object.entries(replicators).filter(([each]) => ids.includes(each))) {
     await using cleanUp = new AsyncDisposableStack();
     const place = await placeFor(id, cleanUp);
     const replicator = await start(place);
     if ('missing' in replicator) notes.push(`Skipped ${id}: ${replicator.missing}`);
-    else results.set(replicator.name, await measure(replicator, place.link, sizes));
+    else results.set(replicator.name, await run(replicator, place.link));
   }
+  return { results, notes };
+}
+
+async function compareReplicators(ids: readonly string[]): Promise<string[]> {
+  const { results, notes } = await measureEach(ids, (replicator, link) => measure(replicator, link, sizes));
   const ours = results.get('Copyset');
   const cellsOf = ({ what, show, goal }: Row) => {
     const verdict = ours === undefined || goal === undefined ? '' : verdictOf(goal.isMet(ours));
     return [what, ...Array.from(results.values(), show), goal?.text ?? '', verdict];
   };
   return [markdownTable(['what', ...results.keys(), 'accepted', ''], rows.map(cellsOf)), ...notes];
+}
+
+async function compareSteps(): Promise<string[]> {
+  const training = await train();
+  if ('missing' in training) return [`Skipped steps: ${training.missing}`];
+  const { results, notes } = await measureEach(['copyset', 'minio'], (each, link) =>
+    measureSteps(each, link, training),
+  );
+  const row = (what: string, show: (steps: MeasuredSteps) => string) => [what, ...Array.from(results.values(), show)];
+  const table = markdownTable(
+    ['what', ...results.keys()],
+    [
+      row('first step: readable in the other site after', ({ firstMs }) => seconds(firstMs)),
+      row('later steps: readable after', ({ laterMs }) => seconds(laterMs)),
+      row('later steps: share that crosses the link', ({ sentShare }) => `${formatFixed(100 * sentShare, 1)} %`),
+      row('later steps: time of the save itself', ({ saveMs }) => seconds(saveMs)),
+    ],
+  );
+  const [ours, theirs] = results.values();
+  if (ours === undefined || theirs === undefined) return [table, ...notes];
+  const ratio = theirs.laterMs / ours.laterMs;
+  return [
+    table,
+    `Later steps arrive ${formatFixed(ratio, 1)} times as fast. The goal of 5 is ${verdictOf(ratio >= 5)}.`,
+  ];
 }
 
 async function timeFailover(): Promise<string[]> {
@@ -159,5 +193,6 @@ const only = values.only.split(',');
 const unknown = only.find((id) => !parts.includes(id));
 if (unknown !== undefined) throw new Error(`--only takes some of ${parts.join()}, not ${unknown}`);
 if (only.some((id) => id in replicators)) await report('sites', () => compareReplicators(only));
+if (only.includes('steps')) await report('steps', compareSteps);
 if (only.includes('failover')) await report('failover', timeFailover);
 if (only.includes('edge')) await report('edge', readAtEdge);

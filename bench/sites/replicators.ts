@@ -7,6 +7,7 @@ import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { startDev } from '../../test/support/dev-process.ts';
 import { command, startLinkedSites } from '../../test/support/linked-sites.ts';
 import type { SlowLink } from '../../test/support/slow-link.ts';
+import { until } from '../../test/support/until.ts';
 import { minio, serviceKey, startS3Service } from '../../tools/engines/s3-services.ts';
 import { bucket } from '../load/endpoint.ts';
 
@@ -34,6 +35,11 @@ async function startCopyset({ link, folder, cleanUp }: Place): Promise<Replicato
   const { home, replica } = cleanUp.use(await startLinkedSites(folder, link, oneCopy));
   await createBucket(home.dev.ready);
   await command(home, 'bucket', 'replicate', bucket, '--sites', replica.name);
+  // A new replica forwards reads to the home until its scan has ended, which would look like an instant arrival.
+  await until('the replica to be in sync', async () => {
+    const { replication = [] } = await replica.dev.status();
+    return replication.some(({ links }) => links.some(({ state }) => state === 'in-sync'));
+  });
   const target = { ...home.dev.ready, endpoint: replica.dev.ready.endpoint };
   return { name: 'Copyset', source: home.dev.ready, target };
 }

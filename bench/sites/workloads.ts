@@ -119,7 +119,7 @@ async function timed({ target, sync }: Ends, keys: readonly string[], write: () 
  * Returns the time at which the target had all keys. Listing thousands of objects again and again would slow the target
  * down, so this waits for the last missing key, and lists only to find out whether others are missing.
  */
-async function arrivalOf(target: S3Client, keys: readonly string[]): Promise<number> {
+export async function arrivalOf(target: S3Client, keys: readonly string[]): Promise<number> {
   const deadlineMs = performance.now() + maxWaitMs;
   for (let missing = keys; ; ) {
     const head = { method: 'HEAD', target: `/${bucket}/${missing.at(-1)}` };

@@ -13,6 +13,8 @@ type Start = {
   readonly port: number;
   /** Added to the variables of this process. */
   readonly env?: Readonly<Record<string, string>>;
+  /** Hides the log of a server that is expected to report many errors. */
+  readonly isQuiet?: boolean;
 };
 
 export type ServerProcess = ChildProcess & { readonly pid: number };
@@ -21,9 +23,12 @@ export type ServerProcess = ChildProcess & { readonly pid: number };
 export async function startServer(
   command: string,
   args: readonly string[],
-  { port, env = {} }: Start,
+  { port, env = {}, isQuiet = false }: Start,
 ): Promise<ServerProcess> {
-  const child = spawn(command, args, { stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ...env } });
+  const child = spawn(command, args, {
+    stdio: ['ignore', 'ignore', isQuiet ? 'ignore' : 'inherit'],
+    env: { ...process.env, ...env },
+  });
   for (const startedMs = performance.now(); performance.now() < startedMs + readyWithinMs; await wait(pollMs)) {
     if (child.exitCode !== null) throw new Error(`${command} ended with exit code ${child.exitCode}`);
     if (await takesConnections(port)) return child as ServerProcess;

@@ -13,8 +13,13 @@ services:
       COPYSET_ADMIN_LISTEN: 0.0.0.0:9003
       COPYSET_CONSOLE_URL: http://localhost:9003
       COPYSET_VOLUMES: /volumes/disk1,/volumes/disk2,/volumes/disk3
+      # For encryption and backups, put the key files into ./keys, and set these variables in .env, with paths in /keys.
+      COPYSET_MASTER_KEY_FILE:
+      COPYSET_BACKUP_KEY_FILE:
+      COPYSET_BACKUP_URL:
     volumes:
       - data:/data
+      - ./keys:/keys:ro
       - /mnt/disk1/copyset:/volumes/disk1
       - /mnt/disk2/copyset:/volumes/disk2
       - /mnt/disk3/copyset:/volumes/disk3

@@ -1,6 +1,7 @@
 # A site of three nodes with one disk each, behind HAProxy, with the metadata in PostgreSQL. The directories on the
 # disks must belong to user 1000. Any one node or disk can fail, and the nodes can be updated one at a time. To survive
-# the loss of a machine, run each node on its own, and PostgreSQL with a synchronous standby: docs/operating/nodes.md
+# the loss of a machine, run each node on its own, and PostgreSQL with a synchronous standby:
+# docs/operating/databases.md
 #
 # Put POSTGRES_PASSWORD and COPYSET_ROOT_SECRET_KEY into the file .env, then:
 #   docker compose -f three-nodes.yaml up -d
@@ -18,6 +19,10 @@ x-copyset: &copyset
     # Docker takes the address of HAProxy from these ranges. The nodes publish no port, so clients come through it.
     COPYSET_TRUSTED_PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
     COPYSET_VOLUMES: /volumes/disk
+    # For encryption and backups, put the key files into ./keys, and set these variables in .env, with paths in /keys.
+    COPYSET_MASTER_KEY_FILE:
+    COPYSET_BACKUP_KEY_FILE:
+    COPYSET_BACKUP_URL:
   stop_grace_period: 60s
   depends_on:
     postgres:
@@ -41,18 +46,21 @@ services:
     hostname: copyset1
     volumes:
       - data1:/data
+      - ./keys:/keys:ro
       - /mnt/disk1/copyset:/volumes/disk
   copyset2:
     <<: *copyset
     hostname: copyset2
     volumes:
       - data2:/data
+      - ./keys:/keys:ro
       - /mnt/disk2/copyset:/volumes/disk
   copyset3:
     <<: *copyset
     hostname: copyset3
     volumes:
       - data3:/data
+      - ./keys:/keys:ro
       - /mnt/disk3/copyset:/volumes/disk
   haproxy:
     image: haproxy:3.0

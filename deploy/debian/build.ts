@@ -1,8 +1,9 @@
 /**
- * Builds a Debian package with dpkg-deb. It contains Node and the installed dependencies, so that it needs no other
- * package source. Usage: `npm run package:debian`
+ * Builds a Debian package with dpkg-deb. It contains Node, etcd and the installed dependencies, so that it needs no
+ * other package source. Usage: `npm run package:debian`
  */
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,12 +28,23 @@ Version: ${version}
 Architecture: ${stdout.trim()}
 Installed-Size: ${kibibytes}
 Maintainer: The Copyset developers <copyset@localhost>
-Depends: adduser, libc6 (>= 2.28), libstdc++6
+Depends: adduser, libc6 (>= 2.34), libstdc++6
 Section: net
 Priority: optional
 Description: replicated S3 object store
  Stores every block on several disks or servers, and repairs lost copies.
 `;
+}
+
+/**
+ * Copies etcd and its license from Debian's package. A dependency on that package would start a second etcd as a
+ * service, and would let an upgrade of the system change the version under a running site.
+ */
+async function addEtcd(tree: string): Promise<void> {
+  const license = '/usr/share/doc/etcd-server/copyright';
+  if (!existsSync(license)) throw new Error('The package carries etcd. To build it, run: apt-get install etcd-server');
+  await cp('/usr/bin/etcd', join(tree, 'usr/lib/copyset/libexec/etcd'));
+  await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.etcd'));
 }
 
 async function writeTree(tree: string): Promise<void> {
@@ -43,6 +55,7 @@ async function writeTree(tree: string): Promise<void> {
   for (const name of ['docs', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE']) {
     await rename(join(program, name), join(tree, 'usr/share/doc/copyset', name));
   }
+  await addEtcd(tree);
   await mkdir(join(tree, 'usr/bin'));
   await writeFile(join(tree, 'usr/bin/copyset'), command, { mode: 0o755 });
   await cp(join(here, 'copyset.service'), join(tree, 'lib/systemd/system/copyset.service'));

@@ -1,5 +1,5 @@
 # One server with four volumes, for `kubectl apply -f`. Rendered from the Helm chart:
-#   helm template copyset deploy/helm/copyset
+#   helm template copyset deploy/helm/copyset --set mode=single
 ---
 # Source: copyset/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -155,6 +155,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 120
           livenessProbe:
+            # This page does not depend on the catalog, because a restart cannot bring back a quorum.
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 10

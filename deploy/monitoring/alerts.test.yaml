@@ -45,6 +45,24 @@ tests:
           - { labels: '{alertname="CopysetCatalogMemberDown", member="db2"}', value: 1 }
           - { labels: '{alertname="CopysetForeignCatalogMember", member="db3"}', value: 1 }
 
+  - name: one site cannot add a member of etcd, and the catalog of another is half full
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_voters{job="a"}', values: "2x60" }
+      - { series: 'copyset_catalog_wanted_voters{job="a"}', values: "3x60" }
+      - { series: 'copyset_catalog_used_bytes{job="a"}', values: "1x60" }
+      - { series: 'copyset_catalog_quota_bytes{job="a"}', values: "8x60" }
+      - { series: 'copyset_catalog_voters{job="b"}', values: "3x60" }
+      - { series: 'copyset_catalog_wanted_voters{job="b"}', values: "3x60" }
+      - { series: 'copyset_catalog_used_bytes{job="b"}', values: "5x60" }
+      - { series: 'copyset_catalog_quota_bytes{job="b"}', values: "8x60" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CopysetTooFewCatalogMembers", job="a"}', value: 1 }
+          - { labels: '{alertname="CopysetCatalogLarge", job="b"}', value: 1 }
+
   - name: all servers are down
     interval: 1m
     input_series:
@@ -252,6 +270,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetLifecycleBehind"}', value: 1 }
 
+  - name: the checkpoints of one bucket pile up
+    interval: 1m
+    input_series:
+      - { series: 'copyset_checkpoint_troubled_runs{job="copyset", bucket="m"}', values: "2x60" }
+      - { series: 'copyset_checkpoint_troubled_runs{job="copyset", bucket="n"}', values: "0x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetCheckpointsKept"}', value: 1 }
+
   - name: object lock refuses a delete
     interval: 1m
     input_series:
@@ -261,6 +290,16 @@ tests:
         eval_time: 3m
         exp_samples:
           - { labels: '{alertname="CopysetObjectLockRefusals"}', value: 1 }
+
+  - name: a wrong fragment is reported
+    interval: 1m
+    input_series:
+      - { series: 'copyset_wrong_fragments{job="copyset-b"}', values: "0 0 1 1" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CopysetWrongFragments"}', value: 1 }
 
   - name: a mass deletion is reported at once
     interval: 1m
@@ -494,6 +533,47 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetEdgeDisconnected", edge="cut"}', value: 1 }
           - { labels: '{alertname="CopysetEdgePinsIncomplete", edge="full"}', value: 1 }
+
+  - name: a fleet whose members cannot reach each other, one with a failed disk, and one that only shrinks
+    interval: 1m
+    input_series:
+      - { series: 'copyset_edge_members{edge="split", state="skipped"}', values: "2x30" }
+      - { series: 'copyset_edge_members{edge="shrinking", state="skipped"}', values: "0x30" }
+      - { series: 'copyset_edge_members{edge="shrinking", state="silent"}', values: "5x30" }
+      - { series: 'copyset_edge_members{edge="worn", state="disk-failed"}', values: "1x30" }
+      - { series: 'copyset_edge_unmet_pins{edge="split"}', values: "1x30" }
+      - { series: 'copyset_edge_unmet_pins{edge="shrinking"}', values: "1x10 0x20" }
+    promql_expr_test:
+      - expr: count by (alertname, edge) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CopysetFleetDegraded", edge="split"}', value: 1 }
+          - { labels: '{alertname="CopysetFleetDegraded", edge="worn"}', value: 1 }
+          - { labels: '{alertname="CopysetEdgePinsUnmet", edge="split"}', value: 1 }
+
+  - name: only lasting refusals of a verified team cause an alert
+    interval: 1m
+    input_series:
+      - { series: 'copyset_team_refused_total{team="user:often"}', values: "0+3x20" }
+      - { series: 'copyset_team_refused_total{team="user:once"}', values: "0x12 50x7" }
+      - { series: 'copyset_team_refused_total{team="anonymous"}', values: "0+3x20" }
+    promql_expr_test:
+      - expr: count by (alertname, team) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CopysetTeamRefused", team="user:often"}', value: 1 }
+
+  - name: only an erasure code without a spare fragment causes that alert
+    interval: 1m
+    input_series:
+      - { series: 'copyset_class_survivable_disk_failures{class="4+2", redundancy="erasure"}', values: "0x20" }
+      - { series: 'copyset_class_survivable_disk_failures{class="5+3", redundancy="erasure"}', values: "1x20" }
+      - { series: 'copyset_class_survivable_disk_failures{class="1 copy", redundancy="copies"}', values: "0x20" }
+    promql_expr_test:
+      - expr: count by (alertname, class) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CopysetNoSpareFragment", class="4+2"}', value: 1 }
 
   - name: a repair that makes progress causes no alert
     interval: 1m

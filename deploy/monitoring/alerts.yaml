@@ -38,6 +38,22 @@ groups:
           summary: "Server {{ $labels.member }} of the catalog's database does not answer"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogmemberdown
 
+      - alert: CopysetTooFewCatalogMembers
+        expr: max by (job) (copyset_catalog_wanted_voters - copyset_catalog_voters) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: etcd has fewer members than the nodes of the site allow
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysettoofewcatalogmembers
+
+      - alert: CopysetCatalogLarge
+        expr: max by (job) (copyset_catalog_used_bytes / copyset_catalog_quota_bytes) >= 0.5
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The catalog uses {{ $value | humanizePercentage }} of etcd's quota"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcataloglarge
+
       - alert: CopysetForeignCatalogMember
         expr: max by (job, member) (copyset_catalog_member_foreign) == 1
         for: 1m
@@ -80,6 +96,14 @@ groups:
         annotations:
           summary: "Writes to {{ $labels.job }} can stop if one more node fails"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnosparenode
+
+      - alert: CopysetNoSpareFragment
+        expr: min by (job, class) (copyset_class_survivable_disk_failures{redundancy="erasure"}) < 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Data with the code {{ $labels.class }} in {{ $labels.job }} does not survive another disk failure"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnosparefragment
 
       - alert: CopysetNotServing
         expr: max by (job) (copyset_ready or 0 * up{job=~"copyset.*"}) == 0
@@ -161,6 +185,22 @@ groups:
         annotations:
           summary: "Edge {{ $labels.edge }} lacks {{ $value | humanize1024 }}B of its pinned objects"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgepinsincomplete
+
+      - alert: CopysetEdgePinsUnmet
+        expr: max by (edge) (copyset_edge_unmet_pins) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.edge }} cannot meet {{ $value }} of its pins"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgepinsunmet
+
+      - alert: CopysetFleetDegraded
+        expr: max by (edge, state) (copyset_edge_members{state=~"skipped|duplicate|disk-failed"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} members of edge {{ $labels.edge }} cannot share their caches ({{ $labels.state }})"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetfleetdegraded
 
       - alert: CopysetSitesDiffer
         expr: max by (bucket, replica) (copyset_verification_differences) > 0
@@ -265,12 +305,27 @@ groups:
           summary: "The lifecycle rules of bucket {{ $labels.bucket }} are not being applied"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlifecyclebehind
 
+      - alert: CopysetCheckpointsKept
+        expr: max by (job, bucket) (copyset_checkpoint_troubled_runs) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Checkpoints in bucket {{ $labels.bucket }} conflict, or cannot be deleted by their rule"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcheckpointskept
+
       - alert: CopysetObjectLockRefusals
         expr: sum by (job) (increase(copyset_object_lock_refusals_total[1h])) > 0
         labels: { severity: warning }
         annotations:
           summary: "A client has tried to delete versions that object lock protects, or to shorten their retention"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetobjectlockrefusals
+
+      - alert: CopysetWrongFragments
+        expr: sum by (job) (increase(copyset_wrong_fragments[1d])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A fragment of a coded block had wrong bytes with valid checksums, which points to bad memory"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetwrongfragments
 
       - alert: CopysetMassDeletion
         expr: max by (job, bucket) (copyset_mass_deletion_objects) > 0
@@ -466,6 +521,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open files"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetopenfiles
+
+      - alert: CopysetTeamRefused
+        expr: sum by (job, team) (rate(copyset_team_refused_total{team!="anonymous"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} keeps refusing requests of team {{ $labels.team }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetteamrefused
 
       - alert: CopysetServerErrors
         expr: |

@@ -4,14 +4,14 @@ import { asBuffer, writeHex } from './bytes.ts';
 
 /**
  * Identifies a placement class. The ids 1 to 5 stand for that many full copies, and ids from 16 on stand for copies
- * with a placement rule. The other ids are reserved.
+ * with a placement rule. Ids from 0x8000 on stand for erasure codes (erasure-code.ts).
  */
 export type ClassId = number;
 
 export type BlockAddress = {
   readonly name: BlockName;
   readonly classId: ClassId;
-  /** Position in the copyset with erasure coding; 0 for full copies. */
+  /** 0 for a whole copy, and i+1 for fragment i of a coded block. */
   readonly fragment: number;
 };
 
@@ -61,6 +61,11 @@ export function addressKey(address: BlockAddress): string {
 }
 
 export function compareAddresses(left: BlockAddress, right: BlockAddress): number {
+  return compareBlocks(left, right) || left.fragment - right.fragment;
+}
+
+/** Works like `compareAddresses`, but all fragments of a block are equal. */
+export function compareBlocks(left: BlockAddress, right: BlockAddress): number {
   if (left.name !== right.name) return left.name < right.name ? -1 : 1;
-  return left.classId - right.classId || left.fragment - right.fragment;
+  return left.classId - right.classId;
 }

@@ -3,7 +3,7 @@
  * SHA-256 (2 GB/s). Chunks are checked by CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). The
  * native packages are optional: without them `node:zlib` computes CRC-32, and WASM code computes BLAKE3 and CRC32C.
  */
-import { createHash, createHmac, type Hash, hash } from 'node:crypto';
+import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
@@ -156,3 +156,8 @@ const crcsNative = nativeCrcs();
 export const crc32c: Crc = crcsNative?.crc32c ?? (await wasmCrc32c());
 /** CRC-32 with the polynomial of zlib, gzip and IEEE 802.3. The fallback, `node:zlib`, is half as fast (7 GB/s). */
 export const crc32: Crc = crcsNative?.crc32 ?? zlibCrc32;
+
+/** Compares two signatures in a time that does not depend on where they differ. */
+export function equalSignatures(left: Uint8Array, right: Uint8Array): boolean {
+  return left.byteLength === right.byteLength && timingSafeEqual(left, right);
+}

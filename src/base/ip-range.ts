@@ -18,6 +18,10 @@ export function ipRange(text: string): ((address: string) => boolean) | undefine
   return (given) => isIP(given) === family && range.check(given, type);
 }
 
+export function isIpAddress(text: string): boolean {
+  return isIP(text) !== 0;
+}
+
 /** Normalizes an IP address. An IPv4-mapped IPv6 address becomes IPv4. Text that is not an address is unchanged. */
 export function plainAddress(text: string): string {
   if (!text.includes(':') || isIP(text) === 0) return text;

@@ -2,8 +2,11 @@
  * Resolves the options of a command. A server reads all of them from its configuration file. Other commands read the
  * same file only to find that server and its root key.
  */
+
 import { access, constants } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { ConfigFile } from '../base/config/file.ts';
+import { nodeConfigName } from '../base/config/node-file.ts';
 import type { OptionName } from '../base/config/options.ts';
 import {
   type Environment,
@@ -36,25 +39,38 @@ export async function optionsOf(
   if (inFile !== undefined) {
     rejectMisspelledVariables(inFile, environment);
     const file = await readFileAt(path, inFile);
-    const resolved = resolveWithOrigins(names, given, environment, { defaults, file });
+    const nodeFile = inFile.includes('catalog') ? await readNodeFile(given, environment, file) : undefined;
+    const resolved = resolveWithOrigins(names, given, environment, { defaults, file, nodeFile });
     return { ...resolved, configuredKey: async () => undefined };
   }
   const isChosen = path !== undefined || given.dir !== undefined || environment.COPYSET_DIR !== undefined;
   const usesService = !isChosen && names.includes('dir') && (await shouldUseService(serviceFile));
   const whole = await readFileAt(usesService ? serviceFile : path, devOptionNames);
   const wanted: readonly OptionName[] = ['dir', ...(command.fromServerFile ?? [])];
-  const file = whole && { ...whole, entries: new Map([...whole.entries].filter(([name]) => wanted.includes(name))) };
+  const file = only(wanted, whole);
   // A store that the flag --config names takes precedence over COPYSET_DIR, which may have been set long ago.
   const namesStore = given.config !== undefined && file?.entries.has('dir') === true;
   const variables = namesStore ? { ...environment, COPYSET_DIR: undefined } : environment;
+  const nodeFile = command.fromServerFile && only(wanted, await readNodeFile(given, variables, file));
   return {
-    ...resolveWithOrigins(names, given, variables, { defaults, file }),
+    ...resolveWithOrigins(names, given, variables, { defaults, file, nodeFile }),
     configuredKey: async () => {
       const key = whole && rootKeyOf(resolveOptions(rootKeyNames, {}, environment, { file: whole }));
       // Users who are not allowed to read the service's secret can still use their own key.
       return usesService ? key?.catch(() => undefined) : key;
     },
   };
+}
+
+function only(names: readonly OptionName[], file: ConfigFile | undefined): ConfigFile | undefined {
+  return file && { ...file, entries: new Map([...file.entries].filter(([name]) => names.includes(name))) };
+}
+
+/** Reads the configuration that `node init` or `node join` has written to the data directory, if there is one. */
+async function readNodeFile(given: Given, environment: Environment, file: ConfigFile | undefined) {
+  const path = join(resolveOptions(['dir'], given, environment, { file }).dir, nodeConfigName);
+  const names = devOptionNames.filter((name) => name !== 'dir');
+  return (await isReadable(path)) ? readFileAt(path, names) : undefined;
 }
 
 /** Reads the configuration file, if there is one. The YAML parser is loaded only in that case. */

@@ -34,6 +34,7 @@ export type EndpointCall = Pick<Call<(typeof endpointOptionNames)[number]>, 'opt
 export type ConnectionUse = {
   readonly maxConnections: number;
   readonly maxAttempts?: number;
+  readonly stallTimeoutMs?: number;
   readonly userAgent?: string;
 };
 

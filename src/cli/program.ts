@@ -15,6 +15,8 @@ import { balancerCommand } from './commands/balancer.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
+import { checkpointRule } from './commands/checkpoint-rule.ts';
+import { checkpointLatest, checkpointLs } from './commands/checkpoints.ts';
 import { clockConfirm } from './commands/clock.ts';
 import { configShow } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
@@ -30,6 +32,7 @@ import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
 import { lifecycleExplain } from './commands/lifecycle.ts';
 import { lockCommands } from './commands/lock.ts';
+import { newNodeCommands } from './commands/new-nodes.ts';
 import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
 import { roleCommands } from './commands/roles.ts';
@@ -57,6 +60,9 @@ export const commands: readonly Command[] = [
   consoleCommand,
   ...bucketCommands,
   lifecycleExplain,
+  checkpointRule,
+  checkpointLs,
+  checkpointLatest,
   ...keyCommands,
   ...roleCommands,
   ...s3Commands,
@@ -72,6 +78,7 @@ export const commands: readonly Command[] = [
   ...encryptionCommands,
   ...cacheCommands,
   ...volumeCommands,
+  ...newNodeCommands,
   ...nodeCommands,
   balancerCommand,
   ...siteCommands,

@@ -31,14 +31,21 @@ function showAsText(
   volumes: readonly VolumeStatus[],
 ): (progress: JobProgress) => void {
   let shownTenth = -1;
+  let shownObstacle: string | undefined;
   return (progress) => {
     const tenth = Math.floor(fractionDone(progress) * 10);
     for (const { where, problem } of progress.findings ?? [])
       output.note(withVolumeNames(`${where}: ${problem}`, volumes));
-    const staysVisible = progress.state !== 'running' || (!terminal.errIsTerminal && tenth > shownTenth);
+    const isNews = tenth > shownTenth || progress.waitsFor !== shownObstacle;
+    const staysVisible = progress.state !== 'running' || (!terminal.errIsTerminal && isNews);
     const text = withVolumeNames(describeProgress(progress), volumes);
     if (staysVisible) output.note(text);
-    else output.progress(text);
+    else output.progress(['move', 'warmup'].includes(progress.kind) ? `${barOf(tenth)} ${text}` : text);
     shownTenth = tenth;
+    shownObstacle = progress.waitsFor;
   };
+}
+
+function barOf(tenths: number): string {
+  return `[${'#'.repeat(tenths).padEnd(10, '.')}]`;
 }

@@ -1,8 +1,10 @@
 /** Runs the server of `dev` and `serve` until a signal stops it. */
+
 import { flushCompileCache } from 'node:module';
 import { raceAbort } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import type { Origins } from '../base/config/resolve.ts';
+import { managedCatalog } from '../base/config/value.ts';
 import { type CopysetError, isCopysetError } from '../base/errors.ts';
 import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
@@ -28,15 +30,19 @@ const rejoinCodes = ['not_serving', 'kv.unreachable', 'kv.unknown_outcome', 'tim
  * Runs a server and restarts it if it fails. Resolves when the server is stopped, or fails again soon after a restart.
  */
 export async function runServer(
-  options: ServerOptions,
+  configured: ServerOptions,
   { terminal, onReady, onFailure, stopping: given }: ServerRun,
 ): Promise<ExitCode> {
   const { startServer } = await import('../server/start.ts');
   const stopping = given ?? stopSignal();
-  await refuseOtherOwner(options.directory);
+  await refuseOtherOwner(configured.directory);
+  const options = await unlessStopped(withPeers(configured, stopping), stopping);
+  if (options === undefined) return stoppedEarly(terminal);
+  await using stack = new AsyncDisposableStack();
+  const managed = await startManaged(stack, options);
   const start = async (wanted: ServerOptions): Promise<RunningServer | undefined> => {
     try {
-      return await unlessStopped(startServer(wanted, { signal: stopping }), stopping);
+      return await unlessStopped(startServer({ ...wanted, managed }, { signal: stopping }), stopping);
     } catch (error) {
       if (wanted.catalog === undefined || !isCopysetError(error, ...rejoinCodes)) throw error;
       onFailure(error);
@@ -49,14 +55,24 @@ export async function runServer(
   // Node writes its compile cache at exit. A server that is killed would never get the faster start.
   flushCompileCache();
   const again = { ...options, ...onSameAddresses(server) };
-  return serve(server, { stopping, terminal, onFailure, startAgain: () => start(again) });
+  return await serve(server, { stopping, terminal, onFailure, startAgain: () => start(again) });
+}
+
+/** The code for managed etcd is loaded on demand, because its libraries delay the start. */
+async function startManaged(stack: AsyncDisposableStack, options: ServerOptions): Promise<ServerOptions['managed']> {
+  if (options.catalog !== managedCatalog && options.siteTls === undefined) return undefined;
+  const { startFormerNode, startManagedNode } = await import('../server/start-managed.ts');
+  return (options.catalog === managedCatalog ? startManagedNode : startFormerNode)(stack, options);
+}
+
+async function withPeers(options: ServerOptions, signal: AbortSignal): Promise<ServerOptions> {
+  if (options.peerSettings === undefined) return options;
+  const { enterSite } = await import('../server/enter-site.ts');
+  return enterSite(options, options.peerSettings, { signal });
 }
 
 /** Waits for the server to start. Returns undefined if a stop signal interrupted the start. */
-async function unlessStopped(
-  starting: Promise<RunningServer>,
-  stopping: AbortSignal,
-): Promise<RunningServer | undefined> {
+async function unlessStopped<T>(starting: Promise<T>, stopping: AbortSignal): Promise<T | undefined> {
   try {
     return await starting;
   } catch (error) {

@@ -14,7 +14,8 @@ export function openAccount({ key, store, directory }: OpenStore, options: Serve
   const path = rootKeyDirectoryOf(options);
   if (path === undefined) return new ServerAccount(account, undefined);
   return new ServerAccount(account, (next) => {
-    const volumes = options.rootKey === undefined ? directory.local : [];
+    const isAlone = options.catalog === undefined || options.catalog === 'postgres';
+    const volumes = options.rootKey === undefined && isAlone ? directory.local : [];
     return replaceRootKey({ home: openOsDisk(path), volumes, log }, next);
   });
 }

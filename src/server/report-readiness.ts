@@ -5,8 +5,10 @@ import type { Cluster } from '../store/cluster/cluster.ts';
 import type { Storage } from '../store/storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
+import type { ServerOptions } from './running-server.ts';
 
 type Parts = {
+  readonly options: Pick<ServerOptions, 'managed'>;
   readonly monitoring: Monitoring;
   readonly cluster?: Cluster | undefined;
   readonly sites: Sites;
@@ -16,7 +18,8 @@ type Parts = {
   readonly s3: { problem(): string | undefined };
 };
 
-export function reportReadiness({ monitoring, cluster, sites, catalog, storage, writeQuorum, s3 }: Parts): void {
+export function reportReadiness(parts: Parts): void {
+  const { options, monitoring, cluster, sites, catalog, storage, writeQuorum, s3 } = parts;
   const ofWrites = () => writeProblem(storage, writeQuorum);
   const canWrite = () => ofWrites() === undefined;
   monitoring.readiness.serve(
@@ -25,6 +28,7 @@ export function reportReadiness({ monitoring, cluster, sites, catalog, storage, 
       cluster?.problem?.message,
       cluster?.clockProblem?.message,
       cluster?.isolation(canWrite),
+      options.managed?.isCatchingUp ? "this node's member of etcd has not caught up yet" : undefined,
       sites.group.removal,
     ],
     () => [catalog.readOnlyReason(), ofWrites()],

@@ -15,6 +15,7 @@ import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { NodeSettings } from '../store/cluster/open-node.ts';
+import type { ManagedNode } from '../store/managed/managed-node.ts';
 import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
@@ -22,6 +23,18 @@ export type ListenAddress = { readonly host: string; readonly port: number };
 export type ServerOptions = OwnOptions & NodeSettings & KeySettings & BackendSettings & FeatureSettings;
 
 type FeatureSettings = SiteSettings & BackupSettings & CatalogCopySettings & EventSettings & HubSettings;
+
+/** With these, a node founds or joins its site by itself. `peers` and `self` have the form `host:port`. */
+export type PeerSettings = {
+  readonly peers: readonly string[];
+  readonly self: string;
+  readonly siteKey: string;
+  /** The root key of a new site. Unlike `rootKey`, it does not override the one in the data directory. */
+  readonly firstRootKey?: AccessKey | undefined;
+};
+
+/** `path` is the file for the certificate and its key. It is valid for `names`, and for the machine's own ones. */
+export type SiteTls = { readonly path: string; readonly names: readonly string[] };
 
 type OwnOptions = {
   /** Absolute path of the data directory. */
@@ -31,6 +44,11 @@ type OwnOptions = {
    * the catalog is in SQLite with journals.
    */
   readonly catalog: string | undefined;
+  /** Set if `catalog` is `managed`. It comes from start-managed.ts, and outlives this server. */
+  readonly managed?: ManagedNode | undefined;
+  readonly peerSettings?: PeerSettings | undefined;
+  /** Set if the node signs the certificate of `tls` itself. */
+  readonly siteTls?: SiteTls | undefined;
   /** URLs of cache tiers on other servers, in the order in which they are asked. */
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */

@@ -6,22 +6,25 @@ import { absoluteLocation } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
 import { readSecret } from '../store/storage/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
+import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';
 import { signOnOf } from './sign-on-options.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
   const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...more } = others;
-  const { adminTlsCert, adminTlsKey, ...rest } = more;
+  const { adminTlsCert, adminTlsKey, siteKey: _siteKey, firstRootSecretKey: _firstSecret, ...rest } = more;
   await checkKeySettings(options);
+  const managed = managedOptions(options);
+  const signed = managed.siteTls && { tlsCert: managed.siteTls.path, tlsKey: managed.siteTls.path };
   const read = {
     rootKey: await rootKeyOf(options),
-    tls: tlsOf(options),
+    tls: tlsOf({ ...options, ...signed }),
     signOn: await signOnOf(options),
     adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };
-  return { directory: resolve(dir), copies: replicas, ...read, ...rest };
+  return { directory: resolve(dir), copies: replicas, ...rest, ...read, ...managed };
 }
 
 /** A server never creates the key itself, because it would be lost together with the store. */

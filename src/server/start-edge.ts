@@ -1,4 +1,5 @@
 /** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
+import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
 import { startLocalAdmin } from '../api/admin/http/server.ts';
@@ -9,6 +10,7 @@ import { defaultS3Limits } from '../api/s3/limits.ts';
 import { type S3Options, startS3 } from '../api/s3/server.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
+import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
@@ -18,6 +20,7 @@ import { edgeSettingsName as settingsPath } from '../clients/admin/edge-director
 import type { EdgeService, StatusAtEdge } from '../clients/admin/edge-service.ts';
 import { operationNames } from '../clients/admin/operations.ts';
 import { type Edge, openEdge } from '../features/edge/edge.ts';
+import type { MemberSettings } from '../features/edge/fleet/membership.ts';
 import { defineAtEdge } from '../features/edge/metrics.ts';
 import { viewLimits } from '../features/edge/view.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
@@ -41,13 +44,18 @@ import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
 type Shared = 'directory' | 'listen' | 'metricsListen' | 'tls' | 'hostDomains' | 'trustedProxies' | 'region';
-type Operating = 'memoryBytes' | 'logLevel' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';
+type Operating = 'memoryBytes' | 'logLevel' | 'logFields' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';
 
 export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   /** The next three are stored in the directory, so only the first start needs the token and the budget. */
   readonly token?: string | undefined;
   readonly budgetBytes?: number | undefined;
   readonly upstream?: readonly string[] | undefined;
+  /** Either address makes the edge a member of a fleet, under the name `machine`. */
+  readonly memberListen?: Address | undefined;
+  readonly memberAddress?: Address | undefined;
+  readonly machine?: string | undefined;
+  readonly encryptBlocks?: 'auto' | 'on' | undefined;
   readonly logTo?: Writable | undefined;
 };
 
@@ -65,14 +73,15 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   stack.adopt(await home.lock('lock'), (lock) => lock.release());
   const { budgetBytes, upstream: addresses, ...settings } = await settle(home, options);
   const token = parseToken(settings.token);
-  const { metricsListen: listen, logLevel, logTo = process.stderr } = options;
-  const monitoring = await startMonitoring({ listen, logLevel, logTo, clock: systemClock, isEdge: true });
+  const { metricsListen: listen, logLevel, logFields, logTo = process.stderr } = options;
+  const monitoring = await startMonitoring({ listen, logLevel, logFields, logTo, clock: systemClock, isEdge: true });
   stack.defer(() => monitoring.close());
   const { log, audit, metrics, readiness } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
   const context = await openContext(stack, directory, { shares, monitoring });
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
-  const edge = await openEdge(stack, { ...disks, context, token, addresses, clock: systemClock, log });
+  const member = memberOf(options);
+  const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log });
   const own = { waiting: () => context.memory.waiting, limits: shares.s3Api };
   const endpoint = await serveReads(stack, { edge, token, monitoring, options }, own);
   const status = () => ({ ...edge.status(), version, endpoint, metrics: monitoring.url });
@@ -83,6 +92,12 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   stack.defer(() => readiness.drain());
   const running = stack.move();
   return { status, [Symbol.asyncDispose]: () => running.disposeAsync() };
+}
+
+function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
+  const { memberListen, memberAddress: address, machine: name = hostname(), encryptBlocks, tls } = options;
+  const listen = memberListen ?? (address && { ...address, host: address.host.includes(':') ? '::' : '0.0.0.0' });
+  return listen && { name, listen, address, encryptsBlocks: encryptBlocks === 'on' || tls !== undefined };
 }
 
 /** Combines the options with those of the last start, and stores the result. */
@@ -172,7 +187,7 @@ async function serveReads(
     accountId: () => view.accountId,
     clock: systemClock,
     random: systemRandom,
-    edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket) },
+    edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket), openPlan: store.openPlan },
     openHub,
     hubBuckets: hubBucketsOf(options),
     log: (record) => monitoring.record(record),

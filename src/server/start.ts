@@ -33,11 +33,14 @@ import { openNode } from '../store/cluster/open-node.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { type BackgroundJobs, startBackgroundJobs } from '../store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../store/maintenance/catalog-history.ts';
+import { startCheckpointPasses } from '../store/maintenance/checkpoints/passes.ts';
 import { DiskErrors } from '../store/maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../store/maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../store/maintenance/early-warnings.ts';
 import { startLifecycle } from '../store/maintenance/lifecycle.ts';
 import type { StoreDate } from '../store/maintenance/store-date.ts';
+import { withFormerSettings } from '../store/managed/former-node.ts';
+import { openManagedStore } from '../store/managed/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/storage/cache-tiers.ts';
 import { cutReporter } from '../store/storage/cut-reports.ts';
@@ -51,9 +54,11 @@ import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/storage/
 import { assembleStorage, type Storage } from '../store/storage/storage.ts';
 import { VolumeClaims } from '../store/storage/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
+import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
+import { explainInStatus, explainWhileWaiting } from './missing-catalog.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
@@ -131,6 +136,7 @@ async function startInto(
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
   const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
+  stack.adopt(startCheckpointPasses({ ...started, ...monitoring }), (job) => job.stop());
   startHubCleanup(host, storeOf({ ...started, sites, cluster }));
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
@@ -151,9 +157,11 @@ async function startInto(
     hub,
     startCatalogCopies(host, opened.history),
     startTargets(host, sites.attachments),
+    reportSiteKey(host),
   ] as const;
   const storeService = createAdminService({
     ...storageParts(opened, started),
+    voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
     history: opened.history,
@@ -162,6 +170,8 @@ async function startInto(
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,
+    teamUsage: () => monitoring.teams.lastMinute(),
+    admittedNodes: () => options.managed?.file.record.nodes ?? [],
     identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
     endpoint: () => endpoint,
     front: () => s3.status(),
@@ -171,7 +181,8 @@ async function startInto(
     features,
   });
   const service: AdminService = { ...storeService, ...joinServices(features) };
-  const admin = await serveAdmin(stack, service, consoleHost);
+  const admin = await serveAdmin(stack, explainInStatus(options.managed, service), consoleHost);
+  connectAdmission(host);
   monitoring.show(service);
   reportReadiness({ ...parts, sites, s3, writeQuorum });
   return {
@@ -208,6 +219,13 @@ function hostOf(
   return { options, stack, storage, store, dataKey, account, jobs, duties, cluster, log, metrics };
 }
 
+/** The code for managed etcd is loaded on demand, because its libraries delay the start. */
+async function startVoters({ stack, options: { managed: node }, cluster, storage }: Host<ServerOptions>) {
+  if (node === undefined || cluster === undefined) return undefined;
+  const { SiteVoters } = await import('../store/managed/members/site-voters.ts');
+  return new SiteVoters(stack, { node, cluster, storage });
+}
+
 function reachableVolumes({ registry }: Storage, cluster: Cluster | undefined): RunningServer['volumes'] {
   return registry
     .all()
@@ -242,6 +260,7 @@ function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, ti
     garbageObstacle: () => background.collection.obstacle,
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
+    maintainJournals: background.maintainJournals,
     scrubJournals: (job: JobControl) => background.scrubJournals(job),
   };
 }
@@ -325,13 +344,16 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const onDamage = notices.badCopy.bind(notices);
   const own = { home, path: options.directory, initialVolumes: options.volumes, onDamage, ...shared };
   const jobs = new Jobs(systemClock);
-  const { catalog: url } = options;
+  const { catalog: url, managed } = options;
   const onWaiting = (reason: string | undefined) => monitoring.waitFor(reason);
   const { incomingBytes } = shares;
   const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
+  const node = { ...options, own, version, incomingBytes, calls, onWaiting };
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
-    : openNode(stack, { ...options, own, url, version, incomingBytes, calls, onWaiting }, call));
+    : managed === undefined
+      ? openNode(stack, await withFormerSettings({ ...node, url }), call)
+      : explainWhileWaiting(managed, monitoring, () => openManagedStore(stack, { ...node, url, managed }, call)));
   return { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, ...opened };
 }
 

@@ -5,8 +5,10 @@
  * "Swarm testing", 2012).
  */
 import { type Random, seededRandom, shuffled } from '../../src/base/random.ts';
-import { type DeploymentPlan, planDeployment } from './deployment/plan.ts';
+import { addCodes, hasCodes } from './deployment/codes.ts';
+import { type DeploymentPlan, isManaged, planDeployment } from './deployment/plan.ts';
 import { faults } from './faults/faults.ts';
+import { fleetFaults } from './faults/fleet.ts';
 import { commandTopics } from './operator/commands.ts';
 
 export type Step = {
@@ -26,9 +28,12 @@ const mix = { fault: 7, command: 9, advice: 1, claim: 3 } satisfies Record<Step[
 
 export function planRun(seed: number, stepCount: number): Plan {
   const random = seededRandom(seed);
-  const deployment = planDeployment(random, seed);
+  const withCopies = planDeployment(random, seed);
+  const deployment = hasCodes(seed) ? addCodes(seededRandom(seed + 2 ** 29), withCopies) : withCopies;
   const kinds = Object.entries(mix).flatMap(([kind, count]) => Array<Step['kind']>(count).fill(kind as Step['kind']));
-  const possibleFaults = Object.keys(faults).filter((name) => faults[name]?.fits?.(deployment) ?? true);
+  const possibleFaults = Object.keys(faults).filter(
+    (name) => !(name in fleetFaults) && (faults[name]?.fits?.(deployment) ?? true),
+  );
   const topics = chooseTopics(random, deployment).map((topic) => dealer(random, Object.keys(topic)));
   const nextKind = dealer(random, kinds);
   const nextFault = dealer(random, possibleFaults);
@@ -44,7 +49,28 @@ export function planRun(seed: number, stepCount: number): Plan {
     seed: random.integer(2 ** 31),
     number: at + 1,
   }));
-  return { seed, deployment, steps };
+  const mixed = withTenantSteps(steps, seed, deployment);
+  return { seed, deployment, steps: deployment.fleet === undefined ? mixed : withFleetSteps(mixed, seed) };
+}
+
+/** Every ninth step is about the rule or the limits, if the run has them. The other steps stay the same. */
+function withTenantSteps(steps: readonly Step[], seed: number, deployment: DeploymentPlan): readonly Step[] {
+  const names = [
+    ...(deployment.checkpointBucket === undefined ? [] : Object.keys(commandTopics.checkpoints)),
+    ...(deployment.hasLimits ? ['key set'] : []),
+  ];
+  if (names.length === 0) return steps;
+  const next = dealer(seededRandom(seed + 2 ** 25), names);
+  return steps.map((step) => (step.number % 9 === 0 ? { ...step, kind: 'command', name: next() } : step));
+}
+
+/** Every fifth step is about the fleet. A separate stream keeps all other steps the same. */
+function withFleetSteps(steps: readonly Step[], seed: number): Step[] {
+  const next = dealer<Pick<Step, 'kind' | 'name'>>(seededRandom(seed + 2 ** 27), [
+    ...Object.keys(fleetFaults).map((name) => ({ kind: 'fault', name }) as const),
+    ...Object.keys(commandTopics.warming).map((name) => ({ kind: 'command', name }) as const),
+  ]);
+  return steps.map((step) => (step.number % 5 === 0 ? { ...step, ...next() } : step));
 }
 
 /** Returns a function that deals the cards in a random order, and shuffles them again when they run out. */
@@ -58,9 +84,11 @@ function dealer<Card>(random: Random, cards: readonly Card[]): () => Card {
 
 /** The commands that move data or responsibility are the most dangerous ones, so they are chosen most often. */
 function chooseTopics(random: Random, { sites }: DeploymentPlan) {
-  const { failover, sites: group, nodes: cluster, ...general } = commandTopics;
+  const { failover, sites: group, nodes: cluster, managed, warming: _, checkpoints: __, ...general } = commandTopics;
   const topics: object[] = shuffled(random, Object.values(general)).slice(0, 3);
   if (sites.length > 1) topics.push(failover, failover, failover, group);
   if (sites.some(({ nodes }) => nodes.length > 1)) topics.push(cluster);
+  if (sites.some(isManaged)) topics.push(cluster, managed);
+  if (sites.some((site) => site.codes !== undefined)) topics.push(general.placement, general.volumes);
   return topics;
 }

@@ -13,6 +13,7 @@ import { pick, type Random, seededRandom, shuffled } from '../../src/base/random
 import { Network } from '../store/cluster/machines/network.ts';
 import { until } from '../support/until.ts';
 import { audit, checkLogs } from './checks/audit.ts';
+import { watchCheckpoints } from './checks/checkpoints.ts';
 import { checkWatermarks, targetOwner } from './checks/claims.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
@@ -20,7 +21,9 @@ import { objectsOf } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
 import { endExcuses, watchSplits } from './checks/splits.ts';
 import { checkSurvival } from './checks/survival.ts';
+import { saveCheckpoints } from './clients/checkpoints.ts';
 import { runClients } from './clients/traffic.ts';
+import { beginTraining, continueTraining } from './clients/trainer.ts';
 import { askSite, Deployment, type Site } from './deployment/deployment.ts';
 import { setUp } from './deployment/setup.ts';
 import { isRunning, pickIfAny } from './faults/fault.ts';
@@ -50,6 +53,10 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
 
   const stopClients = new AbortController();
   const clients = runClients(world, seededRandom(plan.seed), stopClients.signal);
+  const saving = saveCheckpoints(world, seededRandom(plan.seed), stopClients.signal);
+  const watching = watchCheckpoints(world, seededRandom(plan.seed), stopClients.signal);
+  await beginTraining(world, seededRandom(plan.seed));
+  const trainer = continueTraining(world, seededRandom(plan.seed), stopClients.signal);
   const isInUse = () => buckets.every(({ name }) => objectsOf(world, name).length > 0);
   await until('a write to every bucket', isInUse, { withinMs: 120_000 });
   timeline.say('The deployment is healthy, and the tenants have written to every bucket.');
@@ -58,7 +65,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
   timeline.say('All faults have ended.');
   await watchSplits(world);
   stopClients.abort();
-  await clients;
+  await Promise.all([clients, trainer, saving, watching]);
 
   if (await recover(world)) {
     timeline.say('No node reports a problem.');

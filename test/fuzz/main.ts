@@ -13,6 +13,8 @@ const instrumented = [
   'clients/s3/sigv4/',
   'store/access/',
   'features/hub/',
+  'features/sites/differences/',
+  'features/sites/link/',
   'clients/hub/format/',
   'store/object/tensors/',
   'base/xml',

@@ -1,4 +1,5 @@
 import type { FuzzTarget } from './target.ts';
+import { differences } from './targets/differences.ts';
 import { forms } from './targets/forms.ts';
 import { http } from './targets/http.ts';
 import { hubApi } from './targets/hub.ts';
@@ -17,4 +18,5 @@ export const targets: Readonly<Record<string, FuzzTarget>> = {
   hub: hubApi,
   xet,
   tensors,
+  differences,
 };

@@ -24,7 +24,32 @@ type Listed = Partial<Edit & Pick<PlantedFault, 'edits' | 'suite' | 'seed' | 'ex
   readonly name: string;
 };
 
-export const faultLists = ['simulation', 'journal', 'nodes', 'failover', 'chaos'] as const;
+export const faultLists = [
+  'simulation',
+  'journal',
+  'bases',
+  'checkpoint-rules',
+  'conversion',
+  'nodes',
+  'members',
+  'read-plans',
+  'shares',
+  'fleet-list',
+  'joining',
+  'teams',
+  'shared-cache',
+  'warmup',
+  'limits',
+  'peers',
+  'pruning',
+  'failover',
+  'differences',
+  'coded-blocks',
+  'coded-repair',
+  'coded-layout',
+  'recovery',
+  'chaos',
+] as const;
 
 export async function readFaults(list: (typeof faultLists)[number]): Promise<PlantedFault[]> {
   const listed: Listed[] = JSON.parse(await readFile(new URL(`${list}.json`, import.meta.url), 'utf8'));

@@ -13,6 +13,25 @@ else {
   await describePlantedSimulation('test/planted/planted.long.test.ts', { list: 'failover' });
   await describePlantedSuites('test/planted/planted.long.test.ts');
   await describePlantedUnits('simulation');
+  await describePlantedUnits('coded-layout');
+  await describePlantedUnits('read-plans');
+  await describePlantedUnits('shares');
+  await describePlantedUnits('fleet-list');
+  await describePlantedUnits('joining');
+  await describePlantedUnits('teams');
+  await describePlantedUnits('shared-cache');
+  await describePlantedUnits('warmup');
+  await describePlantedUnits('limits');
   await describePlantedUnits('journal');
+  await describePlantedUnits('differences');
+  await describePlantedUnits('bases');
+  await describePlantedUnits('checkpoint-rules');
+  await describePlantedUnits('pruning');
+  await describePlantedUnits('conversion');
+  await describePlantedUnits('coded-blocks');
+  await describePlantedUnits('coded-repair');
   await describePlantedUnits('nodes');
+  await describePlantedUnits('recovery');
+  await describePlantedUnits('peers');
+  await describePlantedUnits('members');
 }

@@ -38,6 +38,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
     'apt install ./dist/copyset_*.deb',
     /^(install -d|systemctl) /,
   ],
+  'project/deploy/debian-site.long.test.ts': [/^copyset node (init|join) /],
   'project/deploy/npm-package.test.ts': ['npm run package', /^npm install --global /],
   'project/deploy/docker-image.long.test.ts': [/^docker /, /^image=/],
   'project/deploy/helm-chart.test.ts': [/^(helm|kubectl) /],
@@ -176,8 +177,7 @@ test('access keys', async () => {
   await startServer();
 });
 
-test('the commands for building a site and for upgrading', async () => {
-  await runPage('build-a-site', (command) => command.replace(' -o copyset', ''));
+test('the commands for upgrading', async () => {
   await runPage('upgrade');
 });
 

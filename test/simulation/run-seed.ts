@@ -1,12 +1,14 @@
 /** Runs one seed: clients, faults and repairs, then a quiet time after which everything must be correct. */
 import { createObjectStore } from '../../src/store/object/object-store.ts';
+import { classWithCode } from '../../src/store/replica/coded-classes.ts';
+import { firstCodedSeed } from '../support/seeds.ts';
 import { checkQuiescence } from './check/quiescence.ts';
 import { verifyObjects } from './check/verify-objects.ts';
 import type { Life } from './life.ts';
 import type { Simulation } from './seed-workers.ts';
 import { Tally } from './tally.ts';
 import { Client } from './workload/client.ts';
-import { blockBytes, buckets } from './workload/contents.ts';
+import { blockBytes, buckets, codedCopies } from './workload/contents.ts';
 import { replaceGivenUp } from './workload/operator.ts';
 import { TroubleMaker } from './workload/trouble-maker.ts';
 import { Uploads } from './workload/uploads.ts';
@@ -30,6 +32,8 @@ export const oneMachine: Simulation = {
   seedsPerWorker: 10,
 };
 
+export const codedMachine: Simulation = { ...oneMachine, firstSeed: firstCodedSeed };
+
 /** Throws if something went wrong. Returns counts of what happened. */
 async function runSeed({ seed, operations = operationsPerSeed, trace }: SeedOptions): Promise<Tally> {
   const tally = new Tally();
@@ -50,7 +54,7 @@ export async function runCheckedSeed(options: Omit<SeedOptions, 'operations'>): 
 async function history(world: World, operations: number): Promise<void> {
   const { machine } = world;
   await machine.makeFirstSlots();
-  await makeBuckets(await world.start());
+  await makeBuckets(world, await world.start());
   machine.trouble();
   const isOver = () => {
     world.rethrow();
@@ -74,10 +78,11 @@ async function releaseNowAndThen({ clock, random, machine }: World): Promise<nev
   }
 }
 
-async function makeBuckets({ storage }: Life): Promise<void> {
+async function makeBuckets({ code }: World, { storage }: Life): Promise<void> {
   const store = createObjectStore(storage.context);
+  const coded = code && { classId: await classWithCode(storage.repair.kv, { code }) };
   for (const { name, copies, writeQuorum } of buckets)
-    await store.createBucket(name, { set: { copies, writeQuorum, blockBytes } });
+    await store.createBucket(name, { set: { copies, writeQuorum, blockBytes }, ...(copies === codedCopies && coded) });
 }
 
 /** Some stores are restarted first, to lose everything that only the process knew. */

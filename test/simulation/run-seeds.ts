@@ -6,7 +6,7 @@ import { Tally } from './tally.ts';
 /** Prints the counts and returns what never happened. Throws if seeds failed or had too few faults. */
 export async function runSeeds(simulation: Simulation, count: number, file: string): Promise<string[]> {
   const total = new Tally();
-  const seeds = seedsToRun(1, count);
+  const seeds = seedsToRun(simulation.firstSeed ?? 1, count);
   if (isReplay()) for (const seed of seeds) total.addAll((await simulation.runSeed({ seed, trace: traceTo() })).counts);
   else await runAll(simulation, seeds, total, file);
   for (const line of total.lines()) console.log(line);

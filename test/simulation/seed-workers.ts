@@ -13,6 +13,8 @@ export type Simulation = {
   /** The file of a thread that calls `reportSeeds` with `runSeed`. */
   readonly program: URL;
   readonly seedsPerWorker: number;
+  /** By default, the seeds begin at 1. */
+  readonly firstSeed?: number;
 };
 
 /** `failure`: the error with its stack. */

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { shareOf } from '../../tools/long-share.ts';
-import { oneMachine } from './run-seed.ts';
+import { codedMachine, oneMachine } from './run-seed.ts';
 import { runSeeds } from './run-seeds.ts';
 
 const all = 2_000;
@@ -15,6 +15,14 @@ test.skipIf(seeds < all)(
   async () => {
     const never = await runSeeds(oneMachine, seeds, 'test/simulation/simulation.long.test.ts');
     expect(never, 'faults that never struck').toEqual([]);
+  },
+  6 * 3_600_000,
+);
+
+test.skipIf(seeds < all)(
+  '500 stores with coded buckets do so too',
+  async () => {
+    await runSeeds(codedMachine, 500, 'test/simulation/simulation.long.test.ts');
   },
   6 * 3_600_000,
 );

@@ -1,5 +1,8 @@
 /** What the clients, faults and checks of one seed share: the machine, the running server, the model and the counts. */
+
+import type { ErasureCode } from '../../src/base/erasure-code.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
+import { firstCodedSeed } from '../support/seeds.ts';
 import type { SimClock } from '../support/sim-clock.ts';
 import { Life } from './life.ts';
 import { Machine } from './machine/machine.ts';
@@ -24,6 +27,8 @@ export class World {
   readonly random: Random;
   /** A clock that outlives the processes. */
   readonly clock: SimClock;
+  /** The code of some buckets. It has as many fragments as the operator keeps devices, so a loss can leave a hole. */
+  readonly code: ErasureCode | undefined;
   readonly #cached: boolean;
   readonly #trace: ((line: string) => void) | undefined;
   #life = Promise.withResolvers<Life>();
@@ -38,6 +43,7 @@ export class World {
     this.random = seededRandom(seed ^ 0x5eed);
     this.clock = this.machine.time.clock();
     this.tally = tally;
+    this.code = seed < firstCodedSeed ? undefined : { data: 2, parity: 2 };
     this.#cached = seed % 2 === 0;
     this.#trace = trace;
   }

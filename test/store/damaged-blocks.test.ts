@@ -41,7 +41,7 @@ test('a bucket moves to another kind of volume except for the damaged object, wh
   const last = JSON.parse(out.trim().split('\n').at(-1) ?? '') as unknown;
   expect(last).toMatchObject({
     state: 'failed',
-    error: expect.stringContaining('1 object has no intact copy') as unknown,
+    error: expect.stringContaining('1 object could not be read intact') as unknown,
     findings: [{ where: `s3://models/${damaged}`, problem: expect.stringContaining('no valid copy') as unknown }],
   });
   const moved = await copiesOn(join(folder, 'other'));

@@ -7,7 +7,11 @@ import type { End, SlowLink } from './slow-link.ts';
 /** A site's name, and the data directory of one of its nodes. */
 export type NamedSite = { readonly name: string; readonly dir: string };
 
-export type LinkedSite = NamedSite & { readonly dev: DevProcess };
+export type LinkedSite = NamedSite & {
+  readonly dev: DevProcess;
+  /** The flags with which `startDev` starts the site again behind the same link. */
+  readonly flags: readonly string[];
+};
 export type LinkedSites = AsyncDisposable & { readonly home: LinkedSite; readonly replica: LinkedSite };
 
 /** Runs a command for the site, and returns what it prints. Rejects if it fails. */
@@ -32,7 +36,8 @@ export async function startLinkedSites(folder: string, link: SlowLink, flags: re
     const [port = 0] = await freePorts(1);
     const addresses = ['--site-listen', `127.0.0.1:${port}`, '--site-address', await link.expose(end, port)];
     const dir = join(folder, name);
-    return { name, dir, dev: started.use(await startDev(dir, ...addresses, ...flags)) };
+    const allFlags = [...addresses, ...flags];
+    return { name, dir, flags: allFlags, dev: started.use(await startDev(dir, ...allFlags)) };
   };
   const [home, replica] = [await start('home', 'near'), await start('replica', 'far')];
   await joinGroup(home, replica);

@@ -19,6 +19,7 @@ import { Collector } from '../../src/store/object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../../src/store/object/content/cached-blocks.ts';
 import { ManifestNodes } from '../../src/store/object/content/manifest.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../../src/store/object/context.ts';
+import { TeamLimiter } from '../../src/store/object/limits/team-limiter.ts';
 import { createObjectStore } from '../../src/store/object/object-store.ts';
 import { ReadAhead, type ReadAheadOptions } from '../../src/store/object/read-ahead/read-ahead.ts';
 import { RunningWrites } from '../../src/store/object/running-writes.ts';
@@ -26,6 +27,7 @@ import type { BucketOptions, ObjectStore } from '../../src/store/object/store.ts
 import type { ReadContext } from '../../src/store/replica/cached-copies.ts';
 import { VerifiedPlaces } from '../../src/store/replica/cached-copies.ts';
 import { changeVolumes } from '../../src/store/replica/change-volumes.ts';
+import { CodingState } from '../../src/store/replica/coded/coding-state.ts';
 import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
 import type { ScrubContext } from '../../src/store/replica/scrub.ts';
@@ -44,6 +46,8 @@ export type MemoryStorageOptions = {
   readonly stragglerMs?: number;
   readonly seed?: number;
   readonly clock?: Clock;
+  /** Replaces `clock` for the limits of teams. */
+  readonly limitClock?: Clock | undefined;
   readonly kv?: Kv;
   readonly cache?: MemoryCache;
   /** Cache tiers on other servers. */
@@ -109,6 +113,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     verified: new VerifiedPlaces({ clock, lifetimeMs: options.verifiedMs ?? 60_000 }),
     resident: new ResidentReader(readMemory),
     checksums: new RecentChecksums(),
+    coding: new CodingState(readMemory),
     onBadCopy: (id, { name, classId }) => {
       const entry = enqueueRepairs(kv, [{ name, classId, volumes: [id] }], clock.wallMs());
       reported.add(entry);
@@ -138,6 +143,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     stamps: new Stamps(clock),
     random,
     memory,
+    teamLimiter: new TeamLimiter(options.limitClock ?? clock),
     turns: newTurns({ ...patientTurns, capacityBytes: options.turnBytes ?? 2 ** 30 }, clock),
     readMemory,
     nodes: new ManifestNodes(),

@@ -6,6 +6,7 @@ import { type S3Options, type S3Server, startS3 } from '../../src/api/s3/server.
 import { systemClock } from '../../src/base/clock.ts';
 import { createLog } from '../../src/base/observe/log.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import type { TeamLimits } from '../../src/base/team.ts';
 import { amzDate } from '../../src/clients/s3/sigv4/canonical.ts';
 import { openHub } from '../../src/server/start-on-store.ts';
 import { startS3Threads } from '../../src/server/threads/s3-threads.ts';
@@ -100,7 +101,12 @@ export class TestS3Api {
   }
 
   /** A new access key with a policy of these statements. */
-  async createKey(name: string, statements: readonly object[], parent?: AccessKey): Promise<AccessKey> {
+  async createKey(
+    name: string,
+    statements: readonly object[],
+    parent?: AccessKey,
+    limits?: TeamLimits,
+  ): Promise<AccessKey> {
     const { context } = this.storage;
     const key = newAccessKey(context.random);
     await addAccessKey(context.kv, {
@@ -114,6 +120,7 @@ export class TestS3Api {
       ),
       policy: JSON.stringify({ Version: '2012-10-17', Statement: statements }),
       parent: parent?.accessKeyId,
+      limits,
     });
     return key;
   }
@@ -139,6 +146,7 @@ export type TestS3ApiOptions = Pick<
   'limits' | 'domains' | 'accessOf' | 'corsOf' | 'httpServer' | 'signatureV2' | 'tls' | 'trustedProxies' | 'hubBuckets'
 > & {
   readonly port?: number;
+  readonly limitClock?: MemoryStorageOptions['limitClock'];
   readonly kv?: Kv;
   /** Whether `kv` is a copy of the catalog of a new `startMemoryStorage` with four volumes. */
   readonly isFormatted?: boolean;
@@ -155,8 +163,14 @@ export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;
 
 /** Starts an S3 API with an empty bucket named `bucket`. */
 export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<TestS3Api> {
-  const { port = 0, kv, isFormatted = false, memory = {}, ...rest } = options;
-  const storage = await startMemoryStorage({ volumes: 4, isFormatted, ...memory, ...(kv === undefined ? {} : { kv }) });
+  const { port = 0, kv, isFormatted = false, memory = {}, limitClock, ...rest } = options;
+  const storage = await startMemoryStorage({
+    volumes: 4,
+    isFormatted,
+    limitClock,
+    ...memory,
+    ...(kv === undefined ? {} : { kv }),
+  });
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];
   const parts = {

@@ -6,6 +6,9 @@ export function seedsToRun(first: number, count: number): number[] {
   return only === undefined ? Array.from({ length: count }, (_, index) => first + index) : [Number(only)];
 }
 
+/** In the simulations of one machine and of several nodes, the seeds from this one on have coded buckets. */
+export const firstCodedSeed = 1_000_000;
+
 export function isReplay(): boolean {
   return process.env.COPYSET_SEED !== undefined;
 }

@@ -14,6 +14,7 @@ import { Section } from '../../ui/page.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';
 import { PolicyLink, StateBadge } from './cells.tsx';
 import { CreateDialog, DeleteDialog, PolicyDialog, SwitchDialog } from './key-dialogs.tsx';
+import { Limits, limitAction } from './limits.tsx';
 
 const maxShown = 100;
 
@@ -79,6 +80,7 @@ function KeyTable({ keys, isAtHome }: ListProps) {
       head: 'Permissions',
       cell: ({ accessKeyId, name, policy }) => <PolicyLink id={accessKeyId} name={name} policy={policy} />,
     },
+    { head: 'Limits', cell: (key) => key.parent === undefined && <Limits limits={key.limits} /> },
     { head: 'State', cell: (key) => <StateBadge {...key} /> },
     { head: 'Created', cell: ({ createdAtMs }) => <Ago ms={createdAtMs} /> },
     { head: 'Actions', isHeadHidden: true, right: true, cell: menu },
@@ -134,6 +136,7 @@ function actionsOn(key: AccessKeyStatus, isAtHome: boolean, below: () => readonl
         dialog: (onClose) => <SwitchDialog accessKey={key} enabled={enabled} onClose={onClose} />,
       }),
     ),
+    limitAction(key, { id: `limit-key:${id}`, applies: isAtHome && key.parent === undefined }),
     {
       id: `delete-key:${id}`,
       label: 'Delete',

@@ -1,4 +1,4 @@
-/** This page manages the access keys, and the roles for single sign-on. */
+/** This page shows the usage by team, and manages the access keys and the roles for single sign-on. */
 import { useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { Notice } from '../../ui/notice.tsx';
@@ -6,14 +6,16 @@ import { Page } from '../../ui/page.tsx';
 import { Results } from '../../ui/result.tsx';
 import { Keys } from './keys.tsx';
 import { Roles } from './roles.tsx';
+import { Teams } from './teams.tsx';
 
 export function AccessPage() {
   const group = useStatus().data?.group;
   const isAtHome = group?.self === group?.home;
   const maySeeRoles = useCan('admin:listRoles');
+  const maySeeUsage = useCan('admin:status');
   return (
     <Results>
-      <Page title="Access" description="Who may use the store, and for what.">
+      <Page title="Access" description="Who may use the store, for what, and how much.">
         {!isAtHome && (
           <Notice>
             Access is managed at the group’s home, site {group?.home}. A key or role that you disable here is disabled
@@ -22,6 +24,8 @@ export function AccessPage() {
         )}
         <Keys isAtHome={isAtHome} />
         {maySeeRoles && <Roles isAtHome={isAtHome} />}
+        {/* This table comes last, because its changing height would move the menus of the others. */}
+        {maySeeUsage && <Teams isAtHome={isAtHome} />}
       </Page>
     </Results>
   );

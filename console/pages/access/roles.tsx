@@ -13,6 +13,7 @@ import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { PolicyLink, StateBadge } from './cells.tsx';
+import { Limits, limitAction } from './limits.tsx';
 import { RoleDialog } from './role-dialog.tsx';
 
 export function Roles({ isAtHome }: { readonly isAtHome: boolean }) {
@@ -28,6 +29,7 @@ export function Roles({ isAtHome }: { readonly isAtHome: boolean }) {
       ),
     },
     { head: 'Permissions', cell: ({ name, policy }) => <PolicyLink id={`role:${name}`} name={name} policy={policy} /> },
+    { head: 'Limits', cell: ({ limits }) => <Limits limits={limits} /> },
     { head: 'State', cell: (role) => <StateBadge {...role} /> },
     {
       head: 'Actions',
@@ -111,6 +113,7 @@ function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
       applies: isAtHome,
       dialog: (onClose) => <RoleDialog before={role} onClose={onClose} />,
     },
+    limitAction(role, { id: `limit-role:${name}`, applies: isAtHome }),
     ...simple.map(
       ({ applies, text, ...action }): Action => ({
         id: `${action.label.toLowerCase().replace(' ', '-')}-role:${name}`,

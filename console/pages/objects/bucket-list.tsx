@@ -1,5 +1,5 @@
 /** The buckets. A user who may not list them sees the places that the policies name, and can type a name. */
-import { Anchor, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
+import { Anchor, Button, Group, Text, TextInput } from '@mantine/core';
 import { Database, Folder, Plus } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import { Link, useLocation } from 'wouter';
@@ -16,6 +16,7 @@ import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Page, Section } from '../../ui/page.tsx';
+import { RedundancySelect, redundancyFlag, redundancyInput } from '../../ui/redundancy.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { hrefOf } from './address.ts';
 import { approximate } from './bucket-size.ts';
@@ -87,7 +88,7 @@ const statusColumns: readonly Column<BucketStatus>[] = [
     ),
     right: true,
   },
-  { head: 'Copies', cell: ({ copies }) => copies, right: true },
+  { head: 'Copies', cell: ({ copies, erasure }) => erasure ?? copies, right: true },
   {
     head: 'Sites',
     cell: ({ sites }) => (
@@ -170,18 +171,20 @@ function Places() {
   );
 }
 
-/** Only the admin API can choose the number of copies. */
+/** Only the admin API can choose the number of copies or an erasure code. */
 function CreateBucket({ isAdmin, onClose }: { readonly isAdmin: boolean; readonly onClose: () => void }) {
   const [, navigate] = useLocation();
   const [bucket, setBucket] = useState('');
-  const [copies, setCopies] = useState('');
+  const [redundancy, setRedundancy] = useState('');
   const run = async () => {
-    if (isAdmin) await callAdmin('createBucket', { bucket, ...(copies && { copies: Number(copies) }) });
+    if (isAdmin) await callAdmin('createBucket', { bucket, ...redundancyInput(redundancy) });
     else await s3('PUT', { bucket });
     navigate(hrefOf(bucket));
   };
   const name = bucket || 'NAME';
-  const command = copies ? sh`copyset bucket create ${name} --copies ${copies}` : sh`copyset mb ${`s3://${name}`}`;
+  const command = redundancy
+    ? sh`copyset bucket create ${name} ` + redundancyFlag(redundancy)
+    : sh`copyset mb ${`s3://${name}`}`;
   return (
     <ActionDialog title="Create a bucket" label="Create" isDisabled={bucket === ''} {...{ command, run, onClose }}>
       <TextInput
@@ -192,15 +195,7 @@ function CreateBucket({ isAdmin, onClose }: { readonly isAdmin: boolean; readonl
         autoComplete="off"
         data-autofocus
       />
-      {isAdmin && (
-        <NativeSelect
-          label="Copies"
-          description="Each copy is in another failure domain. You can change this later."
-          data={[{ value: '', label: 'The default of the store' }, '1', '2', '3', '4', '5']}
-          value={copies}
-          onChange={(event) => setCopies(event.currentTarget.value)}
-        />
-      )}
+      {isAdmin && <RedundancySelect value={redundancy} onChange={setRedundancy} isNew />}
     </ActionDialog>
   );
 }

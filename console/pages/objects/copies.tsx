@@ -1,4 +1,4 @@
-/** Where the copies of an object are: on which volumes and nodes of this site, and in which other sites. */
+/** Where the copies or fragments of an object are: on which volumes and nodes, and in which other sites. */
 import { Button, Group, Stack, Text } from '@mantine/core';
 import { useMutation, useQuery } from '@tanstack/react-query';
 import { ShieldCheck } from 'lucide-react';
@@ -16,23 +16,25 @@ import { type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
+import { describeRedundancy } from '../../ui/redundancy.tsx';
 import { Badge, Meter, type Tone } from '../../ui/state.tsx';
 import { s3Url } from './address.ts';
 import { versionFlag } from './object-actions.tsx';
 
-/** The copies on one volume. `state` is the worst of them. */
-type VolumeCopies = BlockCopy & { readonly bytes: number };
+/** The copies on one volume. `state` is the worst of them. `data` and `parity` count fragments. */
+type VolumeCopies = BlockCopy & { readonly bytes: number; readonly data: number; readonly parity: number };
 
 type Tally = {
   readonly volumes: ReadonlyMap<string, VolumeCopies>;
   readonly bytes: number;
   readonly copies: number;
   readonly badCopies: number;
-  /** The blocks of which no copy could be found or read. */
+  /** After a verification: the blocks of which nothing matches the hash. */
   readonly lostBlocks: number;
+  readonly isCoded: boolean;
 };
 
-const nothing: Tally = { volumes: new Map(), bytes: 0, copies: 0, badCopies: 0, lostBlocks: 0 };
+const nothing: Tally = { volumes: new Map(), bytes: 0, copies: 0, badCopies: 0, lostBlocks: 0, isCoded: false };
 
 /** From the best state to the worst. */
 const states: Readonly<Record<CopyState, { readonly text: string; readonly tone: Tone }>> = {
@@ -43,14 +45,16 @@ const states: Readonly<Record<CopyState, { readonly text: string; readonly tone:
   damaged: { text: 'damaged', tone: 'bad' },
 };
 
-function add(tally: Tally, { bytes, copies }: BlockCopies): Tally {
+function add(tally: Tally, { bytes, copies, placement }: BlockCopies): Tally {
   const rank = (state: CopyState) => Object.keys(states).indexOf(state);
   const volumes = new Map(tally.volumes);
   for (const copy of copies) {
-    const before = volumes.get(copy.volume) ?? { ...copy, bytes: 0 };
+    const before = volumes.get(copy.volume) ?? { ...copy, bytes: 0, data: 0, parity: 0 };
     volumes.set(copy.volume, {
       ...(rank(copy.state) > rank(before.state) ? copy : before),
-      bytes: before.bytes + bytes,
+      bytes: before.bytes + (copy.fragment?.bytes ?? bytes),
+      data: before.data + Number(copy.fragment?.holds === 'data'),
+      parity: before.parity + Number(copy.fragment?.holds === 'parity'),
     });
   }
   const bad = copies.filter(({ state }) => rank(state) > rank('present')).length;
@@ -59,7 +63,8 @@ function add(tally: Tally, { bytes, copies }: BlockCopies): Tally {
     bytes: tally.bytes + bytes,
     copies: tally.copies + copies.length,
     badCopies: tally.badCopies + bad,
-    lostBlocks: tally.lostBlocks + Number(bad === copies.length),
+    lostBlocks: tally.lostBlocks + Number(!copies.some(({ state }) => state === 'good')),
+    isCoded: placement.erasure !== undefined,
   };
 }
 
@@ -97,7 +102,12 @@ export function Copies({ object, head }: { readonly object: ObjectRef; readonly 
     </Button>
   );
   return (
-    <Section title="Copies" description={describeBlocks(located.data)} actions={mayVerify && button} isFlush>
+    <Section
+      title={located.data?.[0]?.placement.erasure ? 'Fragments' : 'Copies'}
+      description={describeBlocks(located.data)}
+      actions={mayVerify && button}
+      isFlush
+    >
       {result !== undefined && <Volumes tally={result} />}
       {result === undefined && mayLocate && (
         <Loaded query={located}>{(blocks) => <Volumes tally={blocks.reduce(add, nothing)} />}</Loaded>
@@ -122,7 +132,9 @@ function describeBlocks(blocks: readonly BlockCopies[] | undefined): string | un
   const count = `${blocks?.length === maxItems ? 'The first ' : ''}${counted(data.length, 'block')}`;
   // By default a volume is its own domain of the level `disk`, even if it shares a device with others.
   const apart = spread === 'disk' ? 'volume' : spread;
-  return copies === 1 ? `${count} with a single copy` : `${count} in ${copies} copies, each on its own ${apart}`;
+  return copies === 1
+    ? `${count} with a single copy`
+    : `${count} in ${describeRedundancy(data[0].placement)}, each on its own ${apart}`;
 }
 
 function Volumes({ tally }: { readonly tally: Tally }) {
@@ -139,35 +151,43 @@ function Volumes({ tally }: { readonly tally: Tally }) {
     head: 'Node',
     cell: ({ node, domain }) => <span title={domain}>{node}</span>,
   };
+  const fragmentColumns: readonly (typeof nodeColumn)[] = [
+    { head: 'Data', cell: ({ data }) => data, right: true },
+    { head: 'Parity', cell: ({ parity }) => parity, right: true },
+  ];
+  const pathRem = 21 - (hasNodes ? 7 : 0) - (tally.isCoded ? 7 : 0);
   const columns: readonly (typeof nodeColumn)[] = [
     ...(hasNodes ? [nodeColumn] : []),
     {
       head: 'Volume',
       cell: ({ name, path }) => (
-        <Text truncate maw={hasNodes ? '14rem' : '21rem'} size="xs" c="dimmed" title={path}>
+        <Text truncate maw={`${pathRem}rem`} size="xs" c="dimmed" title={path}>
           {name && (
             <Text span fw={500} size="sm" c="var(--text)" mr="xs">
               {name}
             </Text>
           )}
-          {path}
+          {path || 'No volume'}
         </Text>
       ),
     },
+    ...(tally.isCoded ? fragmentColumns : []),
     { head: 'Holds', cell: ({ bytes }) => printBytes(bytes), right: true },
     { head: 'State', cell: ({ state }) => <Badge tone={states[state].tone}>{states[state].text}</Badge>, right: true },
   ];
   return <DataTable label="Volumes" columns={columns} rows={rows} keyOf={({ volume }) => volume} />;
 }
 
-function Verdict({ tally: { copies, badCopies, lostBlocks } }: { readonly tally: Tally }) {
-  const repair = 'Damaged and missing copies are repaired from the good ones.';
+function Verdict({ tally: { copies, badCopies, lostBlocks, isCoded } }: { readonly tally: Tally }) {
+  const [one, many] = isCoded ? ['fragment', 'fragments'] : ['copy', 'copies'];
+  const lack = isCoded ? 'Too few good fragments were' : 'No good copy was';
+  const repair = `Damaged and missing ${many} are repaired from the good ones.`;
   const [tone, text]: [Tone, string] =
     lostBlocks > 0
-      ? ['bad', `No good copy was found of ${counted(lostBlocks, 'block')}. \`copyset status\` says what to do.`]
+      ? ['bad', `${lack} found of ${counted(lostBlocks, 'block')}. \`copyset status\` says what to do.`]
       : badCopies > 0
-        ? ['warn', `The object can be read, but ${badCopies} of ${copies} copies failed the check. ${repair}`]
-        : ['good', 'Every copy in this site was read and matches its hash.'];
+        ? ['warn', `The object can be read, but ${badCopies} of ${copies} ${many} failed the check. ${repair}`]
+        : ['good', `Every ${one} in this site was read and matches its hash.`];
   return (
     <div role="status">
       <Notice tone={tone}>{text}</Notice>

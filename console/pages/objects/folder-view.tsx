@@ -16,10 +16,12 @@ import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
+import { describeRedundancy } from '../../ui/redundancy.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';
 import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 import { Breadcrumbs } from './breadcrumbs.tsx';
 import { approximate } from './bucket-size.ts';
+import { Checkpoints } from './checkpoints/section.tsx';
 import { DeleteEffect } from './object-actions.tsx';
 import { ObjectList } from './object-list.tsx';
 import { useSaving } from './saving.ts';
@@ -93,6 +95,7 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     >
       {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFile={upload} />}
       <Uploads bucket={bucket} />
+      <Checkpoints {...{ bucket, folder }} />
       <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload }} />
       {dialog === 'new' && <NewFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
       {dialog === 'delete' && <DeleteFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
@@ -152,11 +155,11 @@ function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: C
 }
 
 function describeBucket(bucket: BucketStatus, hasVersions: boolean): string {
-  const { objects = 0, usedBytes = 0, copies, sites } = bucket;
+  const { objects = 0, usedBytes = 0, sites } = bucket;
   const facts = [
     approximate(bucket, counted(objects, hasVersions ? 'object version' : 'object')),
     approximate(bucket, printBytes(usedBytes)),
-    counted(copies, 'copy', 'copies'),
+    describeRedundancy(bucket),
   ];
   return [...facts, ...(sites === undefined ? [] : [`in the sites ${sites.join(', ')}`])].join(' · ');
 }

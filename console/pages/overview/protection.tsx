@@ -6,6 +6,7 @@ import { Link } from 'wouter';
 import { counted } from '../../../src/base/counted.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { printDuration } from '../../../src/clients/terminal/print.ts';
 import { Ago } from '../../ui/data.tsx';
 import { Badge, type Tone } from '../../ui/state.tsx';
 
@@ -43,21 +44,31 @@ function Card({ title, icon: Icon, href, layer }: CardProps) {
   );
 }
 
-function describeVolumes({ volumes, nodes, copies, underReplicatedBlocks, safety }: StoreStatus): Layer {
+function describeVolumes(status: StoreStatus): Layer {
+  const { volumes, nodes, copies, underReplicatedBlocks, safety } = status;
   const inUse = volumes.filter(({ state }) => state !== 'drained' && state !== 'retired');
   const offline = inUse.filter(({ state }) => state === 'gone' || state === 'suspect').length;
   const down = nodes?.filter(({ state }) => state !== 'up').length ?? 0;
   const upOf = (away: number, all: number, noun: string) =>
     `${away === 0 ? '' : `${all - away} of `}${counted(all, noun)}`;
   const volumesUp = upOf(offline, inUse.length, 'volume');
+  const size = nodes === undefined ? 'One server' : volumesUp;
+  const layout = `${size}. New buckets get ${counted(copies, 'copy', 'copies')}.`;
   const facts = {
     value: nodes === undefined ? volumesUp : `${upOf(down, nodes.length, 'node')} up`,
-    detail: `${nodes === undefined ? 'One server' : volumesUp}. New buckets get ${counted(copies, 'copy', 'copies')}.`,
+    detail: layout + describeCatalogCopies(status),
   };
   if (safety === 'lost') return { ...facts, tone: 'bad', state: 'Data lost' };
   if (offline + down > 0) return { ...facts, tone: 'warn', state: 'Degraded' };
   if (underReplicatedBlocks > 0) return { ...facts, tone: 'warn', state: 'Repairing' };
   return { ...facts, tone: 'good', state: 'Healthy' };
+}
+
+function describeCatalogCopies({ catalogCopies = [] }: StoreStatus): string {
+  if (catalogCopies.length === 0) return '';
+  const agesMs = catalogCopies.filter(({ exists }) => exists).map(({ ageMs }) => ageMs);
+  if (agesMs.length === 0) return ' The catalog has no copy in a volume yet.';
+  return ` The newest copy of the catalog is ${printDuration(Math.min(...agesMs))} old.`;
 }
 
 /** Foreign targets count as other sites. Edges do not, because they only cache. */

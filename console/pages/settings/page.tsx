@@ -13,6 +13,7 @@ import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Breadcrumbs } from '../objects/breadcrumbs.tsx';
 import { Cors, Policy } from './access.tsx';
+import { CheckpointRules } from './checkpoints.tsx';
 import { Lifecycle } from './lifecycle.tsx';
 import { Placement, Quota } from './placement.tsx';
 import { Encryption, ObjectLock, Versioning } from './protection.tsx';
@@ -40,6 +41,7 @@ export function SettingsPage() {
           <div className="card settings">
             <Versioning bucket={bucket} />
             <Lifecycle bucket={bucket} />
+            <CheckpointRules bucket={bucket} />
             <ObjectLock bucket={bucket} />
             <Encryption bucket={bucket} />
           </div>

@@ -1,7 +1,8 @@
-/** How many copies a bucket has, where they are, and how much it may hold. */
+/** Which copies or fragments a bucket has, where they are, and how much it may hold. */
 import { Box, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
+import { parseCode } from '../../../src/base/erasure-code.ts';
 import type { BucketStatus, JobProgress } from '../../../src/clients/admin/contract.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
@@ -10,27 +11,31 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { JobBar } from '../../ui/job-bar.tsx';
 import { Notice } from '../../ui/notice.tsx';
+import { describeRedundancy, RedundancySelect, redundancyFlag, redundancyInput } from '../../ui/redundancy.tsx';
 import { Meter } from '../../ui/state.tsx';
 import { approximate } from '../objects/bucket-size.ts';
 import { type Editor, Setting } from './setting.tsx';
 
 export function Placement({ status }: { readonly status: BucketStatus }) {
-  const { name: bucket, copies, writeQuorum, placement } = status;
+  const { name: bucket, erasure, writeQuorum, placement } = status;
   const job = useJob();
   const running = useStatus().data?.jobs.find((each) => each.kind === 'move' && each.bucket === bucket);
   const mayChange = useCan('admin:placeBucket', { bucket });
   return (
     <Setting
       title="Copies"
-      description="Each copy is on another volume, and on another node or rack if there are enough."
+      description="Each copy or fragment is on another volume, and on another node or rack if there are enough."
       edit={mayChange && ((onClose) => <EditPlacement current={status} {...{ bucket, job, onClose }} />)}
     >
       <div>
         <Text>
-          {counted(copies, 'copy', 'copies')}{' '}
-          {placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}
+          {describeRedundancy(status)} {placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}
         </Text>
-        <Text c="dimmed">A write is acknowledged when {counted(writeQuorum, 'copy is', 'copies are')} durable.</Text>
+        <Text c="dimmed">
+          {erasure === undefined
+            ? `A write is acknowledged when ${counted(writeQuorum, 'copy is', 'copies are')} durable.`
+            : `Any ${parseCode(erasure).data} fragments restore a block. No write is acknowledged without a spare one.`}
+        </Text>
       </div>
       <JobBar progress={job.progress ?? running} error={job.error} />
     </Setting>
@@ -43,32 +48,32 @@ function EditPlacement({
   job,
   onClose,
 }: Editor<BucketStatus> & { readonly job: FollowedJob<JobProgress> }) {
-  const [copies, setCopies] = useState(current.copies);
+  const [redundancy, setRedundancy] = useState(current.erasure ?? String(current.copies));
+  const input = redundancyInput(redundancy);
+  const { copies = current.copies } = input;
+  const ruleForm = input.erasure ? 'one kind of disk' : 'copies by kind of volume, such as “nvme=2,s3=1”';
   const [rule, setRule] = useState(current.placement);
   const kinds = [...new Set(useStatus().data?.volumes.map(({ kind }) => kind))];
   const available = kinds.length > 0 ? ` This store has: ${kinds.join(', ')}.` : '';
   const placement = rule.trim() || 'any';
-  const isFewer = copies < current.copies;
+  // For a conversion, the server names what is lost.
+  const isFewer = current.erasure === undefined && copies < current.copies;
   return (
     <ActionDialog
       title="Change the copies"
       label="Apply"
       confirmName={isFewer ? bucket : undefined}
-      command={sh`copyset bucket placement ${bucket} ${placement} --copies ${copies}`}
-      run={() => job.start((signal) => streamAdmin('placeBucket', { bucket, placement, copies }, signal))}
+      command={sh`copyset bucket placement ${bucket} ${placement} ` + redundancyFlag(redundancy)}
+      run={({ force }) =>
+        job.start((signal) => streamAdmin('placeBucket', { bucket, placement, ...input, force }, signal))
+      }
       onClose={onClose}
     >
       <Text>New objects follow at once. Existing objects are moved while they stay in use.</Text>
-      <NativeSelect
-        label="Copies"
-        data={['1', '2', '3', '4', '5']}
-        value={copies}
-        onChange={(event) => setCopies(Number(event.currentTarget.value))}
-        data-autofocus
-      />
+      <RedundancySelect value={redundancy} onChange={setRedundancy} />
       <TextInput
         label="Placement rule"
-        description={`“any”, or copies by kind of volume, such as “nvme=2,s3=1”.${available}`}
+        description={`“any”, or ${ruleForm}.${available}`}
         value={rule}
         onChange={(event) => setRule(event.currentTarget.value)}
       />

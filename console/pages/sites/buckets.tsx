@@ -5,7 +5,7 @@ import { Link } from 'wouter';
 import type { JobProgress, StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
-import { describeState } from '../../../src/clients/terminal/describe-links.ts';
+import { describeSaved, describeState } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
@@ -118,7 +118,7 @@ function LinkList({ status: { links } }: Row) {
           </Text>
           <Badge tone={toneOf([link])}>{describeState([link])}</Badge>
           <Text size="xs" c="dimmed">
-            {describeWatermark([link])}
+            {[describeWatermark([link]), ...describeSaved([link])].join(' · ')}
           </Text>
         </Group>
       ))}

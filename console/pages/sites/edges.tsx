@@ -1,7 +1,8 @@
 /** The edges of this site. The section is hidden if there are none. */
 import { Text } from '@mantine/core';
 import type { EdgeStatus } from '../../../src/clients/admin/edge-service.ts';
-import { printBytes, printDuration } from '../../../src/clients/terminal/print.ts';
+import { describeSaved } from '../../../src/clients/terminal/describe-links.ts';
+import { printDuration } from '../../../src/clients/terminal/print.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
@@ -10,11 +11,15 @@ import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
+import { Fleet, printPart } from './fleet.tsx';
 
 const tones = { new: 'neutral', connected: 'good', disconnected: 'warn' } as const;
 
 const columns: readonly Column<EdgeStatus>[] = [
-  { head: 'Edge', cell: ({ name, buckets }) => <Named detail={buckets.join(', ')}>{name}</Named> },
+  {
+    head: 'Edge',
+    cell: (edge) => <Named detail={[edge.buckets.join(', '), ...describeSaved([edge])].join(' · ')}>{edge.name}</Named>,
+  },
   { head: 'State', cell: ({ state }) => <Badge tone={tones[state]}>{state}</Badge> },
   { head: 'Last report', cell: ({ lastContactMs: ms }) => ms !== undefined && <Ago ms={ms} /> },
   { head: 'Age of its view', right: true, cell: ({ viewAgeMs: ms }) => ms !== undefined && printDuration(ms) },
@@ -40,16 +45,17 @@ const columns: readonly Column<EdgeStatus>[] = [
   },
 ];
 
-function printPart(bytes: number, totalBytes = 0): string {
-  return totalBytes === 0 ? '' : `${printBytes(bytes)} of ${printBytes(totalBytes)}`;
-}
-
 export function Edges({ edges }: { readonly edges: readonly EdgeStatus[] }) {
   if (edges.length === 0) return null;
   return (
-    <Section title="Edges" description="These machines cache buckets of this site, and cannot change them." isFlush>
-      <DataTable label="Edges" columns={columns} rows={edges} keyOf={({ name }) => name} />
-    </Section>
+    <>
+      <Section title="Edges" description="These machines cache buckets of this site, and cannot change them." isFlush>
+        <DataTable label="Edges" columns={columns} rows={edges} keyOf={({ name }) => name} />
+      </Section>
+      {edges.map((edge) => (
+        <Fleet key={edge.name} edge={edge} />
+      ))}
+    </>
   );
 }
 

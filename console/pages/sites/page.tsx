@@ -17,6 +17,7 @@ import { Buckets } from './buckets.tsx';
 import { Conflicts } from './conflicts.tsx';
 import { InviteButton, JoinButton } from './connect.tsx';
 import { Dropped } from './dropped.tsx';
+import { EdgePins } from './edge-pins.tsx';
 import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
@@ -50,6 +51,7 @@ export function SitesPage() {
             {group && <Members group={group} />}
             <Targets store={store} />
             <Edges edges={store.edges ?? []} />
+            <EdgePins edges={store.edges ?? []} />
           </Results>
         )}
       </Loaded>

@@ -3,6 +3,7 @@
 import { Box, Group, Stack, Text, Title } from '@mantine/core';
 import { Server, ServerOff } from 'lucide-react';
 import { describeMember } from '../../../src/clients/admin/catalog-database.ts';
+import { describeManaged } from '../../../src/clients/admin/managed-members.ts';
 import type { NodeStatus } from '../../../src/clients/admin/site-status.ts';
 import { printDuration } from '../../../src/clients/terminal/print.ts';
 import { ActionMenu, useParameter } from '../../ui/actions.tsx';
@@ -34,6 +35,7 @@ export function Nodes({ store, job }: StorageProps) {
     .toSorted((left, right) => labelOf(left).localeCompare(labelOf(right), 'en', { numeric: true }));
   return (
     <>
+      {store.database?.managed && <Text c="dimmed">{describeManaged(store.database.managed)}</Text>}
       {(nodes.length > 6 || search !== '') && (
         <SearchInput
           aria-label="Find a node, rack or zone"

@@ -13,6 +13,7 @@ import { Loaded } from '../../ui/loaded.tsx';
 import { Page, Section } from '../../ui/page.tsx';
 import { Results } from '../../ui/result.tsx';
 import { AddVolumeDialog } from './add-volume.tsx';
+import { Classes } from './classes.tsx';
 import { Nodes } from './nodes.tsx';
 import { isDiskOf, type StorageProps, Volumes } from './volumes.tsx';
 import './storage.css';
@@ -75,6 +76,7 @@ export function StoragePage() {
             <>
               <Summary store={store} />
               <Jobs own={job} running={store.jobs.filter(({ kind }) => storageJobs.includes(kind))} />
+              <Classes classes={store.classes} />
               {store.nodes && <Nodes store={store} job={job} />}
               <OtherVolumes store={store} job={job} />
             </>

@@ -1,6 +1,13 @@
-# One server with several volumes. For a site that survives the failure of a machine, set `replicaCount: 3` or more,
-# `catalog` and `rootKey`. With `storage.urls`, two pods are enough. See docs/operating/nodes.md.
-replicaCount: 1
+# Without any values, a new release is a site of three pods, and an installed release keeps its mode and its number of
+# pods. See docs/operating/kubernetes.md, above all if your tool runs `helm template`, as Argo CD does.
+
+# Where the metadata is:
+#   managed   in etcd, which the pods run themselves
+#   external  in the database of `catalog.existingSecret`, which selects this mode
+#   single    in one server with several volumes; `replicaCount: 1` selects this mode for a new release
+mode: ""
+# By default 3 for a new managed site, and 1 in the other modes.
+replicaCount: null
 
 image:
   repository: copyset
@@ -18,7 +25,7 @@ storage:
   size: 100Gi
   storageClass: ""
   accessModes: [ReadWriteOnce]
-  # The data directory, with the metadata.
+  # The data directory, with the metadata. etcd needs a fast disk, and 20Gi to use its whole quota.
   data:
     size: 10Gi
     storageClass: ""
@@ -27,15 +34,44 @@ storage:
   #  - s3://copyset/v1?endpoint=https://ceph1:7480&credentials=/etc/copyset/ceph/credentials
 
 catalog:
-  # A Secret with the URL of PostgreSQL or etcd. Without it the metadata is in the data directory and on the volumes.
+  # A Secret with the URL of PostgreSQL or etcd. Without it, the pods keep the metadata themselves.
   existingSecret: ""
   key: url
 
 rootKey:
-  # A Secret with the fields `accessKeyId` and `secretAccessKey`. By default the first start creates a key.
+  # A Secret with the fields `accessKeyId` and `secretAccessKey`. By default a key is generated.
   existingSecret: ""
 
+siteKey:
+  # A Secret with the field `siteKey`, which admits pods to a managed site: `openssl rand -hex 32`. By default the chart
+  # generates this key and the root key, in the Secret NAME-keys.
+  existingSecret: ""
+
+# The chart never generates the next two keys, because you must have a copy outside the cluster.
+masterKey:
+  # A Secret with the file from `copyset encryption create-master-key`. See docs/operating/encryption.md.
+  existingSecret: ""
+  key: key
+backupKey:
+  # A Secret with the file from `copyset backup create-key`, for `config.backup-url`. See docs/operating/back-up.md.
+  existingSecret: ""
+  key: key
+
+# Lets only the site's own pods reach the node port and etcd.
+networkPolicy:
+  # By default true for a managed site.
+  enabled: null
+  # Who may reach the other ports, as `from` of a NetworkPolicy. An empty list allows everybody.
+  s3From: []
+  adminFrom: []
+  sitesFrom: []
+  metricsFrom: []
+
 tls:
+  # Lets a managed site sign the certificates of the S3 API and the console itself.
+  site: false
+  # Further names and addresses for those certificates. The names of the Services are included.
+  names: []
   # A Secret of the type kubernetes.io/tls. With it, the S3 API uses HTTPS.
   existingSecret: ""
 
@@ -70,7 +106,7 @@ siteService:
 # Without it, `kubectl port-forward` reaches the console. See docs/operating/console.md and remote-administration.md.
 adminService:
   enabled: false
-  # A Secret of the type kubernetes.io/tls. By default `tls.existingSecret`.
+  # A Secret of the type kubernetes.io/tls. By default the certificate of `tls`.
   tlsSecret: ""
   type: ClusterIP
   port: 9003
@@ -112,6 +148,27 @@ scheduler:
       cpu: 100m
       memory: 256Mi
 
+# A cache that the GPU machines share, as the DaemonSet and the Service NAME-fleet. See docs/operating/fleets.md.
+fleet:
+  enabled: false
+  # A Secret with the field `token`, which `copyset edge add` prints.
+  existingSecret: ""
+  # The disk space on each machine, such as 500GiB.
+  budget: ""
+  # Each machine keeps its cache in a new directory below this one, which should be on a fast local disk.
+  hostPath: /var/lib/copyset-fleets
+  # A Secret of the type kubernetes.io/tls. With it, the members use HTTPS.
+  tlsSecret: ""
+  # Only pods on the chosen machines can use the Service.
+  nodeSelector: {}
+  tolerations: []
+  resources:
+    requests:
+      cpu: "1"
+      memory: 2Gi
+  # Further options of `copyset edge serve`, such as COPYSET_MEMORY_BYTES.
+  extraEnv: []
+
 # For the Prometheus Operator.
 serviceMonitor:
   enabled: false
@@ -140,6 +197,8 @@ topologySpreadConstraints: []
 priorityClassName: ""
 # At least 10s longer than `drain-timeout` (20s), the time for running requests to finish.
 terminationGracePeriodSeconds: 60
+# Before one of several pods stops, it waits at most this long until the data is safe. This adds to the grace period.
+safeStopSeconds: 3600
 
 podAnnotations: {}
 podLabels: {}

@@ -4,21 +4,28 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { AccessKeyService, AccessKeyStatus } from '../../clients/admin/contract.ts';
+import type { LimitChange } from '../../clients/admin/teams.ts';
 import { SecretBox, userArn } from '../../store/access/credentials.ts';
 import { parseKeyPolicy } from '../../store/access/policy.ts';
 import {
   addAccessKey,
   changeAccessKey,
+  findAccessKey,
   isRefused,
   listAccessKeys,
   removeAccessKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId } from '../../store/catalog/records/access-key.ts';
+import { changeTeamLimits, readTeamLimits } from '../../store/catalog/team-limits.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/storage/directory/root-key.ts';
+import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
+
+type KeyChange = Parameters<AccessKeyService['setKey']>[0];
 
 export function accessKeyService(parts: Parts): AccessKeyService {
   const { storage, account, dataKey, group } = parts;
@@ -26,24 +33,24 @@ export function accessKeyService(parts: Parts): AccessKeyService {
   const kv = group.keyCatalog;
   const replacing = new Semaphore('replacements of the root key', 1, 10);
   const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
-    const { accessKeyId, name, createdAtMs, policy, parent } = record;
+    const { accessKeyId, name, createdAtMs, policy, parent, limits } = record;
     const state = isRefused(record) ? 'disabled' : 'active';
     const isDisabledOnlyHere = (record.isDisabledHere === true && record.isDisabled !== true) || undefined;
     const arn = userArn(account().accountId, name);
-    return { accessKeyId, name, arn, state, isDisabledOnlyHere, createdAtMs, policy, parent };
+    return { accessKeyId, name, arn, state, isDisabledOnlyHere, createdAtMs, policy, parent, limits };
   };
   return {
-    createKey: async ({ name, policy, parent }, options) => {
+    createKey: async ({ name, policy, parent, ...change }, options = {}) => {
       checkName(name);
       refuseRole(parent);
+      refuseLimitsOfChild(parent, change);
       parseKeyPolicy(policy);
       const { accessKeyId, secretAccessKey } = newAccessKey(random);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
       const encryptedSecret = box.encrypt(accessKeyId, secretAccessKey, random);
       const { modifiedAtMs: createdAtMs } = stamps.next();
       const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent };
-      await addAccessKey(kv, record, options);
-      return { ...statusOf(record), secretAccessKey };
+      return { ...statusOf(await addToTeam(kv, record, change, options)), secretAccessKey };
     },
     listKeys: async (_, options) =>
       (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => !isRoleId(accessKeyId)).map(statusOf),
@@ -62,13 +69,31 @@ export function accessKeyService(parts: Parts): AccessKeyService {
   };
 }
 
+/** A key without a parent gets the limits of the other keys of its name. Resolves with the stored record. */
+async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, options: CallOptions) {
+  const { name, parent } = record;
+  const inherited = parent === undefined ? await readTeamLimits(kv, name, options) : undefined;
+  await addAccessKey(kv, { ...record, limits: inherited }, options);
+  if (parent !== undefined) return record;
+  // Even an empty change is applied, because a concurrent one may have missed the new key.
+  return { ...record, limits: await changeTeamLimits(kv, name, (old) => changedLimits(old, change), options) };
+}
+
+async function setLimits(kv: Kv, change: KeyChange, options: CallOptions): Promise<void> {
+  const { name, parent } = (await findAccessKey(kv, change.accessKeyId, options)).record;
+  refuseLimitsOfChild(parent, change);
+  await changeTeamLimits(kv, name, (old) => changedLimits(old, change), options);
+}
+
 /** A site that is not the home of its group can only disable a key for itself, and undo that. */
 export async function setKey(
   { storage, group }: Pick<Parts, 'storage' | 'group'>,
-  { accessKeyId, policy, enabled }: Parameters<AccessKeyService['setKey']>[0],
+  input: KeyChange,
   options: CallOptions,
 ): Promise<AccessKeyRecord> {
+  const { accessKeyId, policy, enabled } = input;
   if (policy !== undefined) parseKeyPolicy(policy);
+  if (changesLimits(input)) await setLimits(group.keyCatalog, input, options);
   const status = await group.status(options);
   if (status !== undefined && status.self !== status.home && policy === undefined && enabled !== undefined) {
     const isDisabledHere = enabled ? undefined : true;

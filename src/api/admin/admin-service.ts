@@ -7,6 +7,7 @@ import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, withIssues } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
+import { busiestTeams } from '../../clients/admin/teams.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -19,6 +20,8 @@ import type { DatabaseMembers } from '../../store/kv/members.ts';
 import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
 import { scrub } from '../../store/maintenance/scrubber.ts';
+import { findIncomplete } from '../../store/replica/stored-slots.ts';
+import type { SurvivalQuestion } from '../../store/replica/survival.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { areOnOneDisk } from '../../store/storage/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
@@ -26,7 +29,11 @@ import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
 import { locateMembers } from './catalog-machines.ts';
 import { withCatalog } from './catalog-survival.ts';
+import { StoredSpace } from './class-space.ts';
+import { classStatuses, withJournalSurvival } from './class-status.ts';
 import { dateService, withClocks } from './clocks.ts';
+import { dependsOnOneNode } from './code-problems.ts';
+import { prepareCodedClass } from './coded-classes.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { encryptionService, keyReport } from './encryption.ts';
@@ -59,10 +66,11 @@ export function createAdminService(parts: ServiceParts) {
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
+  const space = new StoredSpace(storage.repair);
   parts.cluster?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
     status: (_, options = {}) =>
-      withOldCatalog(parts, () => storeStatus(parts, losses, options), options).then((status) =>
+      withOldCatalog(parts, () => storeStatus(parts, { losses, space }, options), options).then((status) =>
         withClocks(status, parts),
       ),
     ...volumeService(parts),
@@ -73,11 +81,15 @@ export function createAdminService(parts: ServiceParts) {
     healVolume: ({ volume }, options) =>
       follow(
         { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },
-        (job) => scrubAndRepair(parts, volume, job),
+        (job) => scrubAndRepair(parts, { volume }, job),
         options,
       ),
-    scrub: (_, options) =>
-      follow({ kind: 'scrub', unit: 'bytes' }, (job) => scrubAndRepair(parts, undefined, job), options),
+    scrub: ({ deep }, options) =>
+      follow(
+        { kind: 'scrub', unit: 'bytes', ...(deep && { isDeep: true }) },
+        (job) => scrubAndRepair(parts, { deep }, job),
+        options,
+      ),
     followJob: ({ job }, options) => (job === 'repair' ? followRepair(parts, options) : jobs.follow(job, options)),
     cachedObject: (input, options) => cachedObject(parts, input, options),
     lostObjects: async function* (_, options) {
@@ -86,7 +98,7 @@ export function createAdminService(parts: ServiceParts) {
     },
     objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
-    ...bucketService(parts),
+    ...bucketService({ ...parts, prepareCode: (wanted, options) => prepareCodedClass(parts, wanted, options) }),
     ...lifecycleService(storage.context),
     ...localityService(parts),
     ...sharingService(parts),
@@ -98,31 +110,39 @@ export function createAdminService(parts: ServiceParts) {
   } satisfies Partial<AdminService>;
 }
 
-async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
+/** These measurements are expensive, so they keep their results from one status to the next. */
+type Surveys = { readonly losses: LossSearch; readonly space: StoredSpace };
+
+async function storeStatus(
+  parts: ServiceParts,
+  { losses, space }: Surveys,
+  options: CallOptions,
+): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
   await parts.cluster?.refresh(options);
   const [byNode, members, volumes] = await Promise.all([
     gatherReports(parts, options),
-    parts.cluster?.surveyDatabase(),
+    parts.voters?.describe(options) ?? parts.cluster?.surveyDatabase(),
     Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
   const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
-  const catalogStatus = await catalog.status();
+  const catalogStatus = withJournalSurvival(await catalog.status(), volumes);
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
-  const site = await siteStatus(parts, { volumes, members, reports: byNode }, options);
+  const restored = reports.flatMap((report) => report.restored);
+  const { site, question } = await siteStatus(parts, { volumes, members, restored, reports: byNode }, options);
+  const measured = { lost, volumes, catalog: catalogStatus, ...site };
+  const classes = await classStatuses(storage, { ...measured, buckets, question, space }, options);
   const features = await joinReports(parts.features, buckets, options);
   const storeIssues = storeProblems({
     storage,
-    lost,
-    volumes,
+    ...measured,
     buckets,
-    restored: reports.flatMap(({ restored }) => restored),
-    catalog: catalogStatus,
+    classes,
+    restored,
     readOnly: catalog.readOnlyIssue(),
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
-    nodes: site?.nodes,
     backupUrl: features.fields.backups?.url,
     topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
   });
@@ -130,17 +150,18 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
   const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
-  const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
+  const facts = { ...measured, underReplicatedBlocks, state, classes };
   const isOneDisk = await sharesOneDisk(storage, volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
-  const copies = possibleCopies(storage, buckets);
+  const copies = possibleCopies(storage, classes);
   const status = {
-    hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1,
+    hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1 || members?.managed?.voters === 1,
     ...judgeSafety({
       ...facts,
       featureDegradation: features.degradation,
       copies,
       sharesOneDisk: isOneDisk,
+      dependsOnOneNode: dependsOnOneNode(storage, classes),
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
@@ -152,6 +173,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     front: parts.front(),
     ...(await uploadsAndLocks(storage, buckets, options)),
     jobs: siteJobs(parts, reports),
+    teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
   };
   const ofServices = [...services.issues, ...(await rootKeyProblems(parts, options))];
   const ofSite = siteIssues(parts, status, byNode);
@@ -184,20 +206,23 @@ async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[],
 }
 
 type SiteFacts = {
+  readonly restored: readonly string[];
   readonly volumes: readonly VolumeStatus[];
   readonly members: DatabaseMembers | undefined;
   readonly reports: Map<string, NodeReport>;
 };
 
+/** Also returns the facts from which survival is calculated. A store on one machine has only those. */
 async function siteStatus(
   parts: ServiceParts,
-  { volumes, members, reports }: SiteFacts,
+  { volumes, members, restored, reports }: SiteFacts,
   options: CallOptions,
-): Promise<SiteStatus | undefined> {
+): Promise<{ readonly site?: SiteStatus; readonly question: SurvivalQuestion }> {
   const { cluster, storage } = parts;
-  if (cluster === undefined) return undefined;
+  const incomplete = await findIncomplete(storage, options);
+  if (cluster === undefined) return { question: { serving: [], restored, incomplete } };
   const nodes = nodeStatuses(cluster, reports, volumes);
-  const serving = servingNodes(nodes, cluster.clocks);
+  const question = { serving: servingNodes(nodes, cluster.clocks), restored, incomplete };
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   const database =
     members &&
@@ -206,8 +231,8 @@ async function siteStatus(
       nodes: cluster.nodes,
       reports: withOwnReport(parts, reports),
     }));
-  const survives = withCatalog(await siteSurvival(storage, { serving }, options), { database, nodes });
-  return { node: cluster.name, nodes, database, survives, isRebalancing };
+  const survives = withCatalog(await siteSurvival(storage, question, options), { database, nodes });
+  return { site: { node: cluster.name, nodes, database, survives, isRebalancing }, question };
 }
 
 function siteIssues(
@@ -233,11 +258,13 @@ async function missedBlocks(storage: Storage, volumes: readonly VolumeStatus[], 
   return isShort(layout) ? 0 : estimateOfflineBlocks(layout, blocksHeld(away, storage.registry.all()));
 }
 
-async function scrubAndRepair(parts: ServiceParts, volume: string | undefined, job: JobControl): Promise<void> {
+type ScrubRequest = { readonly volume?: string | undefined; readonly deep?: boolean | undefined };
+
+async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubRequest, job: JobControl): Promise<void> {
   const only = volume === undefined ? undefined : findRegistered(parts.storage, volume).entry.id;
   const uncounted = { ...job, expect: () => undefined, advance: () => undefined };
   const journals = only === undefined ? parts.scrubJournals(uncounted) : undefined;
-  await Promise.all([journals, scrub(parts.storage, fullSpeed, { ...job, only })]);
+  await Promise.all([journals, scrub(parts.storage, fullSpeed, { ...job, only, deep })]);
   await repairAll(parts.storage, uncounted);
   const lost = await countLost(parts.storage, uncounted);
   if (lost.objects === 0) return;

@@ -5,13 +5,17 @@ import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
+import { changeVolumes } from '../../store/replica/change-volumes.ts';
+import { classWithCode } from '../../store/replica/coded-classes.ts';
 import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
 import { bucketService } from './bucket-service.ts';
+
+const prepareCode = () => expect.unreachable('these buckets have copies');
 
 test('the size of a bucket is counted, or says how it is known', async () => {
   const memory = await startMemoryStorage({ volumes: 3 });
   const storage = { ...memory, layouts: memory.repair.layouts };
-  const service = bucketService({ storage, jobs: new Jobs(systemClock) }, { maxCountedVersions: 2 });
+  const service = bucketService({ storage, prepareCode, jobs: new Jobs(systemClock) }, { maxCountedVersions: 2 });
   const size = async (input = {}) => {
     const [{ objects, usedBytes, sizeIs } = {} as never] = await service.listBuckets(input);
     return [sizeIs, objects, usedBytes];
@@ -35,7 +39,11 @@ test('a large bucket is counted in the background, and again only when that coun
   const clock = time.clock();
   const work = async () => {
     const memory = await startMemoryStorage({ volumes: 3, clock });
-    const service = bucketService({ storage: { ...memory, layouts: memory.repair.layouts }, jobs: new Jobs(clock) });
+    const service = bucketService({
+      storage: { ...memory, layouts: memory.repair.layouts },
+      prepareCode,
+      jobs: new Jobs(clock),
+    });
     const sizeAfter = async (ms: number) => {
       await clock.sleep(ms);
       const [bucket] = await service.listBuckets({ countAtMost: 2 });
@@ -61,7 +69,7 @@ test('a move to full volumes ends after a while and names them; the same command
   const work = async () => {
     const memory = await startMemoryStorage({ volumes: 3, clock });
     const storage = { ...memory, layouts: memory.repair.layouts };
-    const service = bucketService({ storage, jobs: new Jobs(clock) });
+    const service = bucketService({ storage, prepareCode, jobs: new Jobs(clock) });
     const volumes = storage.registry.all().map(({ volume }) => volume as MemoryVolume);
     const place = async () =>
       (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2 }))).at(-1);
@@ -78,4 +86,19 @@ test('a move to full volumes ends after a while and names them; the same command
     expect(await place()).toMatchObject({ state: 'done', done: 7 });
   };
   await time.run(work(), 10 * 60_000, 'a move without space');
+});
+
+test('the command of a conversion can be repeated after a disk was lost', async () => {
+  const memory = await startMemoryStorage({ volumes: 4 });
+  const service = bucketService({
+    storage: { ...memory, layouts: memory.repair.layouts },
+    prepareCode: async (wanted) => ({ classId: await classWithCode(memory.kv, wanted), usableBytes: 0 }),
+    jobs: new Jobs(systemClock),
+  });
+  const convert = (bucket: string) => Array.fromAsync(service.placeBucket({ bucket, erasure: '2+2' }));
+  for (const bucket of ['models', 'other']) await memory.store.createBucket(bucket);
+  await convert('models');
+  await changeVolumes(memory.kv, (volumes) => volumes.slice(0, 1).map((entry) => ({ ...entry, state: 'lost' })));
+  expect((await convert('models')).at(-1)).toMatchObject({ state: 'done' });
+  await expect(convert('other')).rejects.toThrow('needs 4 disks');
 });

@@ -1,22 +1,19 @@
 /** Bucket settings that the S3 API does not have: copies, placement, write quorum, block size, ETags and quota. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { Jobs } from '../../base/jobs/jobs.ts';
-import type { BucketService, BucketStatus, JobProgress } from '../../clients/admin/contract.ts';
+import type { BucketService, BucketStatus } from '../../clients/admin/contract.ts';
 import { type Declaration, noOwners } from '../../clients/hub/format/owners.ts';
-import { findBucket, listBuckets, placeBucket } from '../../store/catalog/buckets.ts';
+import { findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
-import { kindOf, type VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
-import { type PlacementRule, parseRule, printRule } from '../../store/layout/layout.ts';
-import { startMove } from '../../store/maintenance/move-buckets.ts';
-import { changeBucket, createBucket, defaultQuorum } from '../../store/object/buckets.ts';
+import { changeBucket, createBucket } from '../../store/object/buckets.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
-import { classWithRule } from '../../store/replica/change-volumes.ts';
 import type { Storage } from '../../store/storage/storage.ts';
+import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
 import { BucketSizes } from './bucket-sizes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -25,29 +22,32 @@ import type { ServiceParts } from './service-parts.ts';
  * takes a fraction of a second.
  */
 export function bucketService(
-  { storage, jobs, mirroredBucket }: Pick<ServiceParts, 'storage' | 'jobs' | 'mirroredBucket'>,
+  parts: PlacementParts & Pick<ServiceParts, 'mirroredBucket'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
+  const { storage, mirroredBucket } = parts;
   const store = createObjectStore(storage.context);
   const { kv, stamps } = storage.context;
   const sizes = new BucketSizes(storage);
   const statusOf = async (bucket: BucketRecord, maxCounted: number, options?: CallOptions): Promise<BucketStatus> => {
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
     const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes };
-    const { rule } = await storage.layouts.current(classOf(bucket), options);
+    const placement = printPlacement(await storage.layouts.current(classOf(bucket), options));
+    const code = codeOfClass(classOf(bucket));
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
-    const settings = { copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule) };
+    const settings = { erasure: code && printCode(code), copies, writeQuorum, blockBytes, md5Etags, placement };
     const protection = { objectLock: bucket.objectLock, encryption: bucket.encryption?.kind };
     return { name, createdAtMs, ...settings, ...size, sites, ...protection };
   };
   const read = async (name: string, options?: CallOptions) =>
     statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
   return {
-    createBucket: async ({ bucket, expireDays, ...set }, options) => {
-      checkPlacement(storage, { copies: set.copies ?? 1, rule: [] });
+    createBucket: async (request, options) => {
+      const { bucket, expireDays, erasure: _, ...set } = request;
+      const { classId, usableBytes } = await prepareNewBucket(parts, request, options);
       const lifecycle = expireDays === undefined ? undefined : expiringAfter(expireDays);
-      await createBucket(storage.context, bucket, { ...options, lifecycle, set: withoutUndefined(set) });
-      return read(bucket, options);
+      await createBucket(storage.context, bucket, { ...options, lifecycle, classId, set: withoutUndefined(set) });
+      return { ...(await read(bucket, options)), usableBytes };
     },
     listBuckets: async ({ withoutCounting, countAtMost = maxCountedVersions }, options) => {
       const buckets = await listBuckets(kv, options);
@@ -58,7 +58,7 @@ export function bucketService(
       await changeBucket(storage.context, bucket, { ...options, change: { options: withoutUndefined(set) } });
       return read(bucket, options);
     },
-    placeBucket: (input, options = {}) => changePlacement({ storage, jobs }, input, options),
+    placeBucket: (input, options = {}) => changePlacement(parts, input, options),
     setQuota: async ({ bucket, bytes }, options) => {
       if (bytes !== undefined && !(Number.isSafeInteger(bytes) && bytes >= 0))
         throw new CopysetError('request.invalid', `A quota is a whole number of bytes, not ${bytes}`);
@@ -81,62 +81,6 @@ export function bucketService(
 /** Removes undefined values. */
 function withoutUndefined<T extends object>(set: T): T {
   return Object.fromEntries(Object.entries(set).filter(([, value]) => value !== undefined)) as T;
-}
-
-/** A request to change which kinds of volumes store a bucket's copies. */
-type NewPlacement = { readonly bucket: string; readonly placement: string; readonly copies?: number };
-
-/**
- * Changes the placement of a bucket and reports the progress of the move. If the placement is unchanged, this only
- * reports on the objects that are still being moved.
- */
-async function* changePlacement(
-  { storage, jobs }: { readonly storage: Storage; readonly jobs: Jobs },
-  { bucket, placement, copies: wanted }: NewPlacement,
-  options: CallOptions,
-): AsyncGenerator<JobProgress> {
-  const { kv, stamps } = storage.context;
-  const { record } = await findBucket(kv, bucket, options);
-  const copies = wanted ?? record.copies;
-  const rule = parseRule(placement);
-  checkPlacement(storage, { copies, rule });
-  const classId = await classWithRule(kv, { copies, rule }, options);
-  await storage.layouts.refresh(classId, options);
-  if (classId !== classOf(record)) {
-    const writeQuorum = copies === record.copies ? record.writeQuorum : defaultQuorum(copies);
-    const { stamp: mark } = stamps.next();
-    await placeBucket(kv, bucket, { placement: { classId, copies, writeQuorum }, mark }, options);
-  }
-  yield* jobs.follow(startMove(storage, jobs, bucket), options);
-}
-
-type PlacementRequest = { readonly copies: number; readonly rule: PlacementRule };
-
-/** Rejects a placement that needs more failure domains than are available, because the bucket would not be writable. */
-function checkPlacement({ registry }: Storage, { copies, rule }: PlacementRequest): void {
-  const active = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
-  const inRule = rule.reduce((sum, term) => sum + term.copies, 0);
-  if (inRule > copies)
-    throw new CopysetError(
-      'request.invalid',
-      `${printRule(rule)} places ${inRule} copies, but the bucket has ${copies}; add --copies ${inRule}`,
-    );
-  const isOther = (entry: VolumeEntry) => rule.every(({ kind }) => kind !== kindOf(entry));
-  const needs = [
-    ...rule.map((term) => ({ ...term, volumes: active.filter((entry) => kindOf(entry) === term.kind) })),
-    { kind: rule.length === 0 ? 'any' : 'another', copies: copies - inRule, volumes: active.filter(isOther) },
-  ];
-  for (const need of needs) {
-    const domains = new Set(need.volumes.map(({ id }) => registry.domainOf(id))).size;
-    if (need.copies <= domains) continue;
-    const kinds = [...Map.groupBy(active, kindOf)].map(([kind, { length }]) => `${length} ${kind}`).join(', ');
-    throw new CopysetError(
-      'precondition_failed',
-      `${need.copies} of the copies need ${need.copies} failure domains of ${need.kind} kind, ` +
-        `but there are only ${domains} (volumes: ${kinds}). ` +
-        'Add such a volume in another failure domain with `copyset volume add`, or choose fewer copies.',
-    );
-  }
 }
 
 /** In a bucket that neither mirrors nor restricts its users, local owners would only seem to be protected. */

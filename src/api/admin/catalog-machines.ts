@@ -35,7 +35,9 @@ export async function locateMembers(
     return { ...member, nodes, isMachineUnknown: sharing === undefined && nodes.length === 0 && !isOneMachine };
   };
   const located = await Promise.all(members.map(locate));
-  const running = [...site.reports].filter(([, { isStarting }]) => isStarting !== true);
+  const running = [...site.reports].filter(
+    ([, { isStarting }]) => isStarting !== true && database.managed === undefined,
+  );
   const ownAddresses = site.reports.get(site.name)?.catalogAddresses ?? [];
   const urls = await Promise.all(
     running.map(async ([node, { catalogAddresses }]) => ({

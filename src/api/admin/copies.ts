@@ -1,9 +1,11 @@
-/** Finds and verifies the copies of an object, for `object locations` and `object verify`. */
+/** Finds and verifies the copies or fragments of an object, for `object locations` and `object verify`. */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { type BlockName, digestOf, knownNameHash, partitionOf } from '../../base/block-name.ts';
+import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import type { VersionPath } from '../../clients/admin/contract.ts';
 import type { BlockCopies, BlockCopy, BlockPlacement, CopyState } from '../../clients/admin/object-data.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
@@ -14,9 +16,14 @@ import { type ClassLayout, copysetOf, domainLevels, holdersOf, printRule } from 
 import { widestLevelOf } from '../../store/layout/spread-tree.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
 import { findObject } from '../../store/object/objects.ts';
+import { rebuildFragments } from '../../store/replica/coded/check-block.ts';
+import { codeOf, fragmentBytes } from '../../store/replica/coded/fragments.ts';
+import { wanted } from '../../store/replica/core/wanted.ts';
 import { type RegisteredVolume, withVolumeTimeout } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { readWholeBlock } from '../../store/volume/read-block.ts';
+import type { SealedBlock } from '../../store/volume/stored-form.ts';
+import { printPlacement } from './bucket-placement.ts';
 
 export type CopyQuery = CallOptions & {
   /** Whether to read and verify every copy, and to add bad copies to the repair queue. */
@@ -29,6 +36,8 @@ type ObjectBlock = {
   readonly fromByte: number;
   readonly bytes: number;
 };
+
+type SizedBlock = Pick<BlockAddress, 'name' | 'classId'> & { readonly bytes: number };
 
 /** Yields manifests first, then the data in order. Throws `not_found` if the object does not exist. */
 export async function* objectCopies(
@@ -47,10 +56,10 @@ export async function* objectCopies(
     data.push({ name: ref.name, holds: 'data', fromByte: at, bytes: ref.bytes });
   }
   for (const { name, ...content } of [...manifests, ...data]) {
-    const address = { name, classId: version.classId, fragment: 0 };
-    const copies = await copiesOf(storage, address, query);
+    const block = { name, classId: version.classId, bytes: content.bytes };
+    const copies = await copiesOf(storage, block, query);
     const placement = {
-      ...(await placementOf(storage, address, query)),
+      ...(await placementOf(storage, block, query)),
       ...(movesTo === undefined ? {} : { movesTo }),
     };
     yield { block: name, digest: digestIn(name), ...content, placement, copies };
@@ -65,17 +74,20 @@ async function nextRule(
   options: CallOptions,
 ): Promise<string | undefined> {
   if (classId === classOf(bucket)) return undefined;
-  const { rule, copies } = await layouts.current(classOf(bucket), options);
-  return `${printRule(rule)}, ${copies} copies`;
+  const layout = await layouts.current(classOf(bucket), options);
+  const code = codeOfClass(layout.classId);
+  return `${printPlacement(layout)}, ${code === undefined ? `${layout.copies} copies` : `code ${printCode(code)}`}`;
 }
 
-async function placementOf(storage: Storage, address: BlockAddress, options: CallOptions): Promise<BlockPlacement> {
+async function placementOf(storage: Storage, address: SizedBlock, options: CallOptions): Promise<BlockPlacement> {
   const layout = await storage.layouts.current(address.classId, options);
   const copyset = copysetOf(layout, address.name);
   const volumes = copyset.flatMap((id) => storage.registry.get(id)?.entry ?? []);
   const repair = await findRepair(storage.repair.kv, address, options);
+  const code = codeOfClass(address.classId);
   return {
-    rule: printRule(layout.rule),
+    rule: printPlacement(layout),
+    erasure: code && printCode(code),
     copies: layout.copies,
     partition: partitionOf(address.name),
     spread: domainLevels[widestLevelOf(volumes, copyset.length)] ?? 'volume',
@@ -87,25 +99,63 @@ function digestIn(name: BlockName): BlockCopies['digest'] {
   return { hash: knownNameHash(name), hex: digestOf(name) };
 }
 
-async function copiesOf(storage: Storage, address: BlockAddress, query: CopyQuery): Promise<BlockCopy[]> {
-  const layout = await storage.layouts.refresh(address.classId, query);
-  const copies = await Promise.all(
-    holdersOf(layout, address.name).map(async (id) => {
+async function copiesOf(storage: Storage, block: SizedBlock, query: CopyQuery): Promise<BlockCopy[]> {
+  const layout = await storage.layouts.refresh(block.classId, query);
+  const copies = await (layout.coded === undefined ? wholeCopiesOf : fragmentsOf)(storage, layout, block, query);
+  const bad = copies.filter(({ state }) => state === 'damaged' || (state === 'missing' && layout.moving.size === 0));
+  const volumes = bad.flatMap(({ volume }) => (volume === '' ? [] : (volume as VolumeId)));
+  const { kv, clock } = storage.repair;
+  if (query.read && volumes.length > 0) await enqueueRepairs(kv, [{ ...block, volumes }], clock.wallMs(), query);
+  return copies;
+}
+
+const duringMove = 'previous copyset, in use until the data has moved';
+
+function wholeCopiesOf(storage: Storage, layout: ClassLayout, { name, classId }: SizedBlock, query: CopyQuery) {
+  const address = { name, classId, fragment: 0 };
+  return Promise.all(
+    holdersOf(layout, name).map(async (id): Promise<BlockCopy> => {
       const registered = storage.registry.get(id);
-      const state = await stateOf(storage, { registered, address }, query);
-      const kind = registered === undefined ? '' : kindOf(registered.entry);
-      const domain = registered?.entry.domain.join('/') ?? '';
-      const reason = copysetOf(layout, address.name).includes(id)
-        ? reasonFor(kind, layout)
-        : 'previous copyset, in use until the data has moved';
-      return { volume: id, path: registered?.entry.path ?? '', state, kind, domain, reason };
+      const state = await stateOf(storage, { registered, address, expected: undefined }, query);
+      const place = placeOf(registered);
+      const reason = copysetOf(layout, name).includes(id) ? reasonFor(place.kind, layout) : duringMove;
+      return { volume: id, ...place, state, reason };
     }),
   );
-  const bad = copies.filter(({ state }) => state === 'damaged' || (state === 'missing' && layout.moving.size === 0));
-  const { kv, clock } = storage.repair;
-  if (query.read && bad.length > 0)
-    await enqueueRepairs(kv, [{ ...address, volumes: bad.map(({ volume }) => volume) }], clock.wallMs(), query);
-  return copies;
+}
+
+/** Checksums do not prove that a fragment is right. It is compared with one that is made from the verified block. */
+async function fragmentsOf(storage: Storage, layout: ClassLayout, block: SizedBlock, query: CopyQuery) {
+  const code = codeOf(block.classId);
+  const ifUnavailable = (error: unknown) => (isCopysetError(error, 'block.unavailable') ? [] : Promise.reject(error));
+  const right = query.read ? await rebuildFragments(storage.repair, block, query).catch(ifUnavailable) : [];
+  const found = wanted(layout, block.name).flatMap(({ address, volume, holders }, index) => {
+    const holds = index < code.data ? 'data' : 'parity';
+    const fragment = { index, holds, bytes: fragmentBytes(code, block.bytes, index) } as const;
+    return (holders.length === 0 ? [undefined] : holders).map(async (id): Promise<BlockCopy> => {
+      if (id === undefined)
+        return { fragment, volume: '', ...placeOf(id), state: 'missing', reason: 'too few volumes' };
+      const registered = storage.registry.get(id);
+      const seen = await stateOf(storage, { registered, address, expected: right[index] }, query);
+      // If the block cannot be decoded, nothing shows which of its fragments are right.
+      const state = seen === 'good' && right.length === 0 ? 'present' : seen;
+      const place = placeOf(registered);
+      return {
+        fragment,
+        volume: id,
+        ...place,
+        state,
+        reason: id === volume ? reasonFor(place.kind, layout) : duringMove,
+      };
+    });
+  });
+  return Promise.all(found);
+}
+
+function placeOf(registered: RegisteredVolume | undefined): Pick<BlockCopy, 'path' | 'kind' | 'domain'> {
+  if (registered === undefined) return { path: '', kind: '', domain: '' };
+  const { entry } = registered;
+  return { path: entry.path, kind: kindOf(entry), domain: entry.domain.join('/') };
 }
 
 function reasonFor(kind: string, { rule = [] }: ClassLayout): string {
@@ -114,15 +164,23 @@ function reasonFor(kind: string, { rule = [] }: ClassLayout): string {
   return rule.length === 0 ? 'copyset of the partition' : 'copyset of the partition; the rule does not cover this copy';
 }
 
-type Copy = { readonly registered: RegisteredVolume | undefined; readonly address: BlockAddress };
+type Copy = {
+  readonly registered: RegisteredVolume | undefined;
+  readonly address: BlockAddress;
+  readonly expected: SealedBlock | undefined;
+};
 
-async function stateOf(storage: Storage, { registered, address }: Copy, query: CopyQuery): Promise<CopyState> {
+async function stateOf(
+  storage: Storage,
+  { registered, address, expected }: Copy,
+  query: CopyQuery,
+): Promise<CopyState> {
   if (registered?.volume === undefined || registered.isOffline) return 'unreachable';
   const { volume } = registered;
   const ask = async (call: CallOptions): Promise<CopyState> => {
     if (!query.read) return (await volume.stat(address, call)) === undefined ? 'missing' : 'present';
-    await readWholeBlock(volume, address, call);
-    return 'good';
+    const payload = await readWholeBlock(volume, address, call);
+    return expected === undefined || Buffer.concat(expected.payload).equals(payload) ? 'good' : 'damaged';
   };
   try {
     return await withVolumeTimeout(storage.repair.clock, query, ask);

@@ -4,7 +4,9 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { codeOfClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import {
   type LocalityService,
@@ -14,14 +16,18 @@ import {
   type ServingNode,
 } from '../../clients/admin/locality-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
+import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { allEdges, edgeCodec } from '../../store/catalog/records/edge.ts';
 import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
-import { type Scanned, scanRecords } from '../../store/catalog/stored.ts';
+import { collectRecords, type Scanned, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
 import { bucketSitesInfo, replicationOf } from '../../store/object/replication-info.ts';
+import { fragmentBytes } from '../../store/replica/coded/fragments.ts';
+import { wanted } from '../../store/replica/core/wanted.ts';
 import { namedLevel } from '../../store/storage/failure-domain.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -53,9 +59,18 @@ export function localityService(parts: ServiceParts): LocalityService {
         const batch = versions.slice(objects.length, objects.length + manifestsAtOnce);
         objects.push(...(await mapBounded(batch, manifestsAtOnce, locate)));
       }
-      return { objects, next: objects.length < versions.length ? objects.at(-1)?.key : next, nodes, sites };
+      const warmed = await readWarmed(kv, bucket, objects, options);
+      return { objects, next: objects.length < versions.length ? objects.at(-1)?.key : next, nodes, sites, warmed };
     },
   };
+}
+
+/** Only the operator's pins count. If reports did, a stolen machine could attract pods and their credentials. */
+async function readWarmed(kv: Kv, bucket: BucketRecord, objects: readonly LocatedObject[], options: CallOptions) {
+  return (await collectRecords(kv, edgeCodec, allEdges, options))
+    .flatMap(({ pins, removedAtMs }) => (removedAtMs === undefined ? (pins?.list ?? []) : []))
+    .filter((pin) => pin.bucket === bucket.name && objects.some(({ key }) => key.startsWith(pin.prefix)))
+    .map(({ prefix, machines }) => ({ prefix, machines }));
 }
 
 async function readSites(kv: Kv, bucket: BucketRecord, options: CallOptions) {
@@ -127,10 +142,10 @@ class Holders {
     const [nodes, zones] = [new Map<string, number>(), new Map<string, number>()];
     let [blocks, countedBytes] = [0, 0];
     for await (const { ref } of walkContent(this.#storage.context.blocks, version, options)) {
-      const partition = partitionOf(ref.name);
-      const names = getOrCreate(this.#names, `${classId} ${partition}`, () => this.#namesOf(layout, partition));
-      for (const node of names.nodes) nodes.set(node, (nodes.get(node) ?? 0) + ref.bytes);
-      for (const zone of names.zones) zones.set(zone, (zones.get(zone) ?? 0) + ref.bytes);
+      for (const { names, bytes } of this.#partsOf(layout, ref)) {
+        for (const node of names.nodes) nodes.set(node, (nodes.get(node) ?? 0) + bytes);
+        for (const zone of names.zones) zones.set(zone, (zones.get(zone) ?? 0) + bytes);
+      }
       countedBytes += ref.bytes;
       if (++blocks === maxObjectBlocks) break;
     }
@@ -142,13 +157,30 @@ class Holders {
     return { nodes: scaled(nodes), zones: scaled(zones) };
   }
 
-  /** While a partition is moved, only the volumes that are in both of its copysets are sure to have its blocks. */
-  #namesOf(layout: ClassLayout, partition: number): Names {
-    const { registry } = this.#storage;
-    const nodes = copysetOfPartition(layout, partition).flatMap((id) => {
-      const volume = registry.get(id);
-      const isArriving = layout.moving.get(partition)?.includes(id) === false;
-      if (volume === undefined || volume.isOffline || isArriving || isUrl(volume.entry.path)) return [];
+  /**
+   * Returns who holds how many bytes of a block. Parity does not count, because a healthy read does not use it. During
+   * a move, only the volumes that keep their place are sure to have the block.
+   */
+  #partsOf(layout: ClassLayout, ref: BlockRef): { readonly names: Names; readonly bytes: number }[] {
+    const code = codeOfClass(layout.classId);
+    if (code === undefined) {
+      const partition = partitionOf(ref.name);
+      const stays = (id: VolumeId) => layout.moving.get(partition)?.includes(id) !== false;
+      const find = () => this.#namesOf(copysetOfPartition(layout, partition).filter(stays));
+      return [{ names: getOrCreate(this.#names, `${layout.classId} ${partition}`, find), bytes: ref.bytes }];
+    }
+    const dataSlots = wanted(layout, ref.name).slice(0, code.data);
+    return dataSlots.flatMap(({ volume, earlier }, index) => {
+      const bytes = fragmentBytes(code, ref.bytes, index);
+      if (volume === undefined || earlier.length > 0 || bytes === 0) return [];
+      return { names: getOrCreate(this.#names, volume, () => this.#namesOf([volume])), bytes };
+    });
+  }
+
+  #namesOf(volumes: readonly VolumeId[]): Names {
+    const nodes = volumes.flatMap((id) => {
+      const volume = this.#storage.registry.get(id);
+      if (volume === undefined || volume.isOffline || isUrl(volume.entry.path)) return [];
       return this.#nodes.get(volume.node ?? onlyNode) ?? [];
     });
     return { nodes: new Set(nodes.map(({ name }) => name)), zones: new Set(nodes.flatMap(({ zone }) => zone ?? [])) };

@@ -10,8 +10,10 @@ import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { ClassLayout } from '../../store/layout/layout.ts';
+import { mostCopies } from '../../store/layout/layout.ts';
 import { findLostObjects } from '../../store/maintenance/loss-search.ts';
 import { classesInUse, planRemoval, type RemovalPlan } from '../../store/maintenance/removal-plan.ts';
+import { codeObstacle } from '../../store/replica/core/code-fit.ts';
 import { haveLastCopies } from '../../store/replica/core/last-copies.ts';
 import { volumeFacts } from '../../store/replica/readability.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
@@ -56,7 +58,8 @@ export function clusterOf({ cluster }: ServiceParts): Cluster {
 export function findNode(parts: ServiceParts, name: string): FoundNode {
   const { nodes } = clusterOf(parts);
   const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(parts.storage.registry).get(name)];
-  if (record !== undefined || disks !== undefined) return { name, record, disks: disks ?? [] };
+  const isAdmitted = parts.admittedNodes?.().some((node) => node.name === name) === true;
+  if (record !== undefined || disks !== undefined || isAdmitted) return { name, record, disks: disks ?? [] };
   const known = nodes.map((node) => node.name).join(', ');
   throw new CopysetError('not_found', `There is no node ${name}. The nodes of this site are ${known}.`);
 }
@@ -68,7 +71,8 @@ export function hasDisksUp(parts: ServiceParts, node: string): boolean {
 
 export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
   const cluster = clusterOf(parts);
-  const [members, reports] = await Promise.all([cluster.surveyDatabase(), gatherReports(parts, call)]);
+  const surveying = parts.voters?.describe(call) ?? cluster.surveyDatabase();
+  const [members, reports] = await Promise.all([surveying, gatherReports(parts, call)]);
   return (
     members &&
     locateMembers(members, { name: cluster.name, nodes: cluster.nodes, reports: withOwnReport(parts, reports) })
@@ -85,6 +89,11 @@ export function whyCatalogNeeds(
   const hasMember = database?.members.some((member) => member.state === 'up' && mayBeThere(member)) === true;
   const reason = hasMember ? whyCatalogStops(database, without) : undefined;
   if (reason === undefined) return undefined;
+  if (database?.managed !== undefined)
+    return (
+      `Node ${node} must keep running. ${reason} Wait until \`copyset status\` shows at least three members of etcd, ` +
+      'all up and none in maintenance. To stop the site anyway, add --force.'
+    );
   return (
     `The machine of node ${node} must keep running. ${reason} Bring back or add other servers of the database, and ` +
     'name them in the option catalog of every node. If you stop only Copyset there, or know that the database ' +
@@ -95,6 +104,11 @@ export function whyCatalogNeeds(
 /** A node is drained or replaced so that its machine can be switched off. */
 async function refuseIfCatalogNeeds(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
   if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return;
+  if (parts.voters !== undefined) {
+    const need = await parts.voters.whyNeeded(node, call);
+    if (need !== undefined) throw refusal(`${need} To continue anyway, add --force.`);
+    return;
+  }
   const inMaintenance = clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
   const reason = whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
   if (reason !== undefined) throw refusal(reason);
@@ -114,16 +128,14 @@ export async function checkNodeChange(
   const ids = disks.map(({ entry }) => entry.id);
   const classes = await classesInUse(storage, call);
   const volumes = storage.registry.all().map(({ entry }) => entry);
-  refuseLastCopies(
-    storage,
-    { node: found.name, ids, classes },
-    { volumes, layouts: await storage.layouts.loadAll(call) },
-  );
+  const placed = { volumes, layouts: await storage.layouts.loadAll(call) };
+  refuseLastCopies(storage, { node: found.name, ids, classes }, placed);
   if (disks.some(({ entry }) => !storage.registry.isAvailable(entry.id))) await refuseWhileDataIsMissing(parts, call);
   const plan = await planRemoval(storage, ids, { ...call, returns: change.undo });
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active')) {
+    refuseTooFewForCodes(storage, { ...change, ids, classes }, placed);
     // A placement rule can leave a bucket with fewer nodes than the site has, so each layout is checked by itself.
-    for (const { copies, copysets } of plan.layouts) {
+    for (const { copies, copysets } of plan.layouts.filter(({ coded }) => coded === undefined)) {
       const usable = copysets.flat().filter((id) => storage.registry.isAvailable(id));
       refuseTooFew(storage, change, { copies, ids: usable });
     }
@@ -134,7 +146,7 @@ export async function checkNodeChange(
           `${found.name}. Add a node or delete data first.`,
       );
   }
-  const copies = Math.max(...plan.layouts.map((layout) => layout.copies));
+  const copies = mostCopies(plan.layouts);
   return { ...found, disks, classes, copies, incoming: plan.incoming };
 }
 
@@ -224,5 +236,22 @@ export function refuseTooFew(
   throw refusal(
     `Without node ${node}, ${counted(left, 'node')} would be left for ${copies} copies. ` +
       `Start another node, and run \`copyset node replace ${node} NEW\`.`,
+  );
+}
+
+/** Refuses to leave a coded class with a hole, or to drain so many fragments onto one node that it must never fail. */
+export function refuseTooFewForCodes(
+  { registry }: Storage,
+  { node, by, ids, classes }: Leaving & Pick<NodeChange, 'by'>,
+  { volumes, layouts }: Placed,
+): void {
+  const inUse = layouts.filter(({ classId }) => classes.has(classId));
+  const after = volumes.filter(({ id }) => !ids.includes(id));
+  const crowding = ids.some((id) => registry.isAvailable(id)) ? 'survivable' : 'any';
+  const obstacle = codeObstacle(inUse, { before: volumes, after, crowding });
+  if (obstacle === undefined || by === node) return;
+  throw refusal(
+    `Without node ${node}, ${obstacle}. Start another node with as many disks, ` +
+      `and run \`copyset node replace ${node} NEW\`.`,
   );
 }

@@ -18,6 +18,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     missing: positions.missing,
     restored: positions.restored,
     observed: observations(),
+    teams: parts.teamUsage(),
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
     garbageObstacle: cluster?.coordinator === cluster?.name ? garbageObstacle() : undefined,

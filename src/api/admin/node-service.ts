@@ -17,9 +17,11 @@ import {
   supportedFormatLevel,
 } from '../../store/catalog/format-level.ts';
 import { removeNode, setMaintenance } from '../../store/catalog/nodes.ts';
+import { endAdmission } from '../../store/catalog/records/site.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { asLost } from '../../store/maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../../store/replica/change-volumes.ts';
+import { findIncomplete } from '../../store/replica/stored-slots.ts';
 import { withCatalog } from './catalog-survival.ts';
 import { giveUpOwnDisks } from './gone-disks.ts';
 import { useNewDisks } from './new-disks.ts';
@@ -32,8 +34,10 @@ import {
   type NodeChange,
   refuseLastCopies,
   refuseTooFew,
+  refuseTooFewForCodes,
   whyCatalogNeeds,
 } from './node-checks.ts';
+import { ownReport } from './node-reports.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -80,6 +84,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   const { disks, classes, copies, record } = await checkNodeChange(parts, change, job);
   const ids = disks.map(({ entry }) => entry.id);
   if (change.by === change.node) await createVolumes(parts, change, ids, job);
+  const leaving = record === undefined ? [...new Set([...ids, ...disksLostInRecovery(parts)])] : ids;
   const update = (entry: VolumeEntry): VolumeEntry => {
     const { id, state } = entry;
     if (change.undo === true) return state === 'draining' ? { ...entry, state: 'active', reason: undefined } : entry;
@@ -91,19 +96,25 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   await changeManyVolumes(
     storage.repair.kv,
     (volumes, layouts) => {
-      refuseLastCopies(storage, { node: change.node, ids, classes }, { volumes, layouts });
-      const changing = volumes.filter((entry) => ids.includes(entry.id) && update(entry) !== entry);
+      refuseLastCopies(storage, { node: change.node, ids: leaving, classes }, { volumes, layouts });
+      const changing = volumes.filter((entry) => leaving.includes(entry.id) && update(entry) !== entry);
       // Another node may have been drained since the first check.
-      const staying = volumes.flatMap(({ id, state }) => (state === 'active' && !ids.includes(id) ? id : []));
-      if (changing.some(({ state }) => state === 'active')) refuseTooFew(storage, change, { copies, ids: staying });
+      const staying = volumes.flatMap(({ id, state }) => (state === 'active' && !leaving.includes(id) ? id : []));
+      if (changing.some(({ state }) => state === 'active')) {
+        refuseTooFew(storage, change, { copies, ids: staying });
+        refuseTooFewForCodes(storage, { ...change, ids, classes }, { volumes, layouts });
+      }
       return changing.map(update);
     },
     job,
   );
+  const voters = change.undo === true || change.by === change.node ? undefined : parts.voters;
+  await voters?.markLeaving(change.node, job);
   const isRestoring = change.change === 'replace' && ids.some((id) => !storage.registry.isAvailable(id));
   await (change.undo === true
     ? waitForAllMoves(parts, job)
     : (isRestoring ? waitUntilRestored : waitUntilEmpty)(parts, ids, job));
+  if (record?.isLive === true) await voters?.waitUntilLeft(change.node, job);
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active'))
     throw new CopysetError(
       'conflict',
@@ -113,8 +124,20 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   const remedy = 'start the node again with its disks';
   if (ids.length > 0) await refuseOnlyCopies(storage, { volumes: disks, subject: `node ${change.node}`, remedy }, job);
   for (const disk of disks) await parts.remove(disk, job);
+  if (record?.isLive !== true) await endAdmission(storage.repair.kv, change.node, job);
   if (record?.isLive === false) await removeNode(storage.repair.kv, record, job);
   await parts.cluster?.refresh(job);
+}
+
+/**
+ * The disks of the nodes that a recovery of the catalog has left out. They are given up together, because the repair of
+ * one such node would wait for the others, which cannot return without an invitation.
+ */
+function disksLostInRecovery(parts: ServiceParts): VolumeId[] {
+  return (parts.admittedNodes?.() ?? [])
+    .map(({ name }) => findNode(parts, name))
+    .flatMap(({ record, disks }) => (record === undefined ? disks.map(({ entry }) => entry.id) : []))
+    .filter((id) => !parts.storage.registry.isAvailable(id));
 }
 
 /** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
@@ -167,14 +190,18 @@ async function changeMaintenance(
     await cluster.refresh(options);
   };
   await checkFreeSpace(storage, options);
-  const [database, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
+  const [surveyed, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
   // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
   await mark(isOn);
+  // The site may have decided to remove or defragment a voter before it saw the mark.
+  const database = parts.voters === undefined ? surveyed : await findDatabase(parts, options);
   const without = cluster.nodes.flatMap(({ name, isInMaintenance }) =>
     isInMaintenance && node !== undefined ? name : [],
   );
   const serving = servingNodes(nodeStatuses(cluster, reports, []), cluster.clocks);
-  const survival = await siteSurvival(storage, { serving, without }, options);
+  const restored = [ownReport(parts), ...reports.values()].flatMap((report) => report.restored);
+  const incomplete = await findIncomplete(storage, options);
+  const survival = await siteSurvival(storage, { serving, without, restored, incomplete }, options);
   const refusal =
     isOn && node !== undefined
       ? ((before?.isLive === true ? whyDataNeeds(node, survival) : undefined) ??

@@ -28,6 +28,7 @@ const listings: readonly OperationName[] = [
   'explainLifecycle',
   'undoDeletes',
   'forgetDeleted',
+  'warmEdgeFromSite',
 ];
 const lookups: readonly OperationName[] = ['objectLocations', 'verifyObject', 'cachedObject'];
 

@@ -3,6 +3,7 @@
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
 import { shellWord } from '../../base/shell-word.ts';
+import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { LostData } from '../../clients/admin/object-data.ts';
@@ -13,6 +14,7 @@ import { kindOf } from '../../store/catalog/records/volume-entry.ts';
 import { printRule } from '../../store/layout/layout.ts';
 import { spaceProblem } from '../../store/storage/catalog/shared-catalog.ts';
 import type { Storage } from '../../store/storage/storage.ts';
+import { codeProblems } from './code-problems.ts';
 import { nodeProblems, offlineWithNode } from './site-status.ts';
 
 export type ProblemSources = {
@@ -21,6 +23,7 @@ export type ProblemSources = {
   readonly lost: LostData | undefined;
   readonly volumes: readonly VolumeStatus[];
   readonly buckets: readonly BucketRecord[];
+  readonly classes?: readonly ClassStatus[];
   /** Volumes that were restored from an old copy and whose missing blocks are not known yet. */
   readonly restored: readonly string[];
   readonly catalog: CatalogStatus;
@@ -39,6 +42,7 @@ export function storeProblems({
   lost,
   volumes,
   buckets,
+  classes = [],
   restored,
   catalog,
   readOnly,
@@ -55,6 +59,7 @@ export function storeProblems({
     ...nodeProblems(nodes, volumes),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
+    ...codeProblems(storage, classes, catalog),
     ...buckets.flatMap((bucket) => unmetRule(storage, bucket)),
     ...volumes
       .filter((volume) => !explained.includes(volume))
@@ -160,7 +165,7 @@ function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): Issue
   const byClass = Map.groupBy(buckets, classOf);
   return [...new Set([usual, ...byClass.keys()])].flatMap((classId) => {
     const layout = storage.layouts.known(classId);
-    if (layout === undefined) return [];
+    if (layout === undefined || layout.coded !== undefined) return [];
     const { copies } = layout;
     const domains = new Set(layout.copysets[0]?.map((id) => storage.registry.domainOf(id))).size;
     if (domains >= copies) return [];
@@ -199,13 +204,12 @@ function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[
 }
 
 /**
- * The number of copies that a block of each bucket gets, or of a new bucket if there is none. It is below the bucket's
- * setting while there are too few volumes.
+ * The number of copies that a block gets in each class of copies, or in a new bucket if there are no buckets. It is
+ * below the setting while there are too few volumes.
  */
-export function possibleCopies({ layouts, context }: Storage, buckets: readonly BucketRecord[]): number[] {
+export function possibleCopies({ layouts, context }: Storage, classes: readonly ClassStatus[]): number[] {
   const { copies: usual } = context.bucketDefaults;
-  const wanted = buckets.map((bucket) => ({ classId: classOf(bucket), copies: bucket.copies }));
-  return (wanted.length > 0 ? wanted : [{ classId: usual, copies: usual }]).map(
-    ({ classId, copies }) => layouts.known(classId)?.copysets[0]?.length ?? copies,
+  return (classes.length > 0 ? classes : [{ classId: usual, copies: usual }]).flatMap(({ classId, copies }) =>
+    copies === undefined ? [] : (layouts.known(classId)?.copysets[0]?.length ?? copies),
   );
 }

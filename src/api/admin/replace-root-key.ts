@@ -18,7 +18,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/storage/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
 type Input = Parameters<AccessKeyService['replaceRootKey']>[0];
 
 const maxExamples = 5;
@@ -29,7 +29,9 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
   const { secretAccessKey, keepAdminKeys: keepsAdminKeys = false } = input;
   const { kv, random } = storage.context;
   const group = await parts.group.status(options);
-  checkSecret(secretAccessKey, { isInGroup: group !== undefined, isConfigured: saveRootKey === undefined });
+  const nodes = saveRootKey === undefined ? [] : (parts.admittedNodes?.() ?? []).map(({ name }) => name);
+  const hasNodes = nodes.length > 1;
+  checkSecret(secretAccessKey, { hasNodes, isInGroup: group !== undefined, isConfigured: saveRootKey === undefined });
   const running = account().key;
   const key = secretAccessKey === undefined ? newAccessKey(random) : { ...running, secretAccessKey };
   const secrets = { runningSecret: running.secretAccessKey, rootSecret: key.secretAccessKey };
@@ -51,6 +53,7 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
     needsRestart,
     isWithdrawn: wasPending && !needsRestart,
     isSaved: saveRootKey !== undefined,
+    ...(hasNodes && { nodes }),
     adminKeys: adminKeys.map(({ accessKeyId, name }) => ({ accessKeyId, name })),
     otherSites: group?.sites.map(({ name }) => name).filter((name) => name !== group.self) ?? [],
   };
@@ -58,17 +61,18 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
 
 function checkSecret(
   secret: string | undefined,
-  site: { readonly isInGroup: boolean; readonly isConfigured: boolean },
+  site: { readonly hasNodes: boolean; readonly isInGroup: boolean; readonly isConfigured: boolean },
 ) {
   // The catalog stores the data key encrypted with this secret, even if no server can ever be started with it.
   if (secret !== undefined && secretKey.read(secret) === undefined)
     throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKey.form}, without spaces and "`, {
       details: { field: 'secretAccessKey' },
     });
-  if (secret !== undefined || !(site.isInGroup || site.isConfigured)) return;
-  const reason = site.isInGroup
-    ? 'All sites of a group must have the same root key'
-    : 'The root key is in the configuration';
+  if (secret !== undefined || !(site.isInGroup || site.isConfigured || site.hasNodes)) return;
+  const reason =
+    site.isInGroup || site.hasNodes
+      ? `All ${site.isInGroup ? 'sites of a group' : 'nodes'} must have the same root key`
+      : 'The root key is in the configuration';
   throw new CopysetError(
     'request.invalid',
     `${reason}: write a new secret to a file, and give it with --root-secret-key-file`,

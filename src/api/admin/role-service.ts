@@ -1,8 +1,10 @@
 /** The admin operations on roles, which are stored as access keys (see catalog/records/access-key.ts). */
+
 import * as v from 'valibot';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { RoleService, RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
+import type { LimitChange } from '../../clients/admin/teams.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import { roleArn, SecretBox } from '../../store/access/credentials.ts';
 import { parseKeyPolicy } from '../../store/access/policy.ts';
@@ -17,6 +19,7 @@ import {
 import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/catalog/records/access-key.ts';
 import { newAccessKey } from '../../store/storage/directory/root-key.ts';
 import { checkName, setKey } from './access-key-service.ts';
+import { changedLimits } from './limit-changes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn'>;
@@ -41,11 +44,12 @@ export function roleService(parts: Parts): RoleService {
   };
   const statusOf = (record: AccessKeyRecord): RoleStatus => {
     const { unknownFields: _, ...trust } = { unknownFields: [], ...nobody, ...record.trust };
-    const { createdAtMs, policy, isDisabled, isDisabledHere } = record;
+    const { createdAtMs, policy, limits, isDisabled, isDisabledHere } = record;
     const name = roleName(record.accessKeyId);
     const state = isRefused(record) ? 'disabled' : 'active';
     const isDisabledOnlyHere = (isDisabledHere === true && isDisabled !== true) || undefined;
-    return { name, arn: roleArn(account().accountId, name), state, isDisabledOnlyHere, createdAtMs, policy, ...trust };
+    const arn = roleArn(account().accountId, name);
+    return { name, arn, state, isDisabledOnlyHere, createdAtMs, policy, limits, ...trust };
   };
   return {
     createRole: async ({ name, policy, ...given }, options = {}) => {
@@ -54,7 +58,8 @@ export function roleService(parts: Parts): RoleService {
       await checkKeys(parts, given, options);
       const [id, trust] = [roleId(name), changedTrust(parts, nobody, given)];
       const { modifiedAtMs: createdAtMs } = stamps.next();
-      const record = { accessKeyId: id, name: id, createdAtMs, encryptedSecret: newSecret(id), policy, trust };
+      const limits = changedLimits(undefined, given);
+      const record = { accessKeyId: id, name: id, createdAtMs, encryptedSecret: newSecret(id), policy, trust, limits };
       await addAccessKey(kv, record, options);
       return statusOf(record);
     },
@@ -66,8 +71,9 @@ export function roleService(parts: Parts): RoleService {
         return statusOf(await setKey(parts, { accessKeyId, ...(enabled !== undefined && { enabled }) }, options));
       if (policy !== undefined) parseKeyPolicy(policy);
       await checkKeys(parts, given, options);
-      const change = ({ trust = nobody }: AccessKeyRecord) => ({
+      const change = ({ trust = nobody, limits }: AccessKeyRecord) => ({
         trust: changedTrust(parts, trust, given),
+        limits: changedLimits(limits, given),
         ...(policy !== undefined && { policy }),
         ...(enabled !== undefined && { isDisabled: !enabled, isDisabledHere: undefined }),
         ...(endSessions && { encryptedSecret: newSecret(accessKeyId) }),
@@ -89,7 +95,8 @@ async function checkKeys({ storage }: Parts, { accessKeys = [] }: Partial<RoleTr
   }
 }
 
-function changedTrust({ signOn }: Parts, old: RoleTrust, given: Partial<RoleTrust>): RoleTrust {
+function changedTrust({ signOn }: Parts, old: RoleTrust, input: Partial<RoleTrust> & LimitChange): RoleTrust {
+  const { maxRequests: _requests, maxReadBytes: _read, maxWriteBytes: _write, ...given } = input;
   // The keys of a former issuer must not be able to sign for the new one.
   const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
   const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };

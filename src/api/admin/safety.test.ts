@@ -14,6 +14,18 @@ const healthy: SafetyFacts = {
 };
 const lost = { blocks: 1, objects: 2, examples: [] };
 const oneOffline = [volume('a'), { ...volume('b'), state: 'gone' } as const];
+const coded = (volumes: number) => ({
+  classId: 0x8420,
+  name: '4+2',
+  erasure: '4+2',
+  placement: 'any',
+  buckets: ['models'],
+  spaceFactor: 1.5,
+  usableBytes: 0,
+  survives: { volumes },
+  incompleteBlocks: 0,
+  summary: '',
+});
 
 test.each<[Partial<SafetyFacts>, string, string]>([
   [{}, 'safe', 'Your data is safe: every block has 3 copies.'],
@@ -24,6 +36,9 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ underReplicatedBlocks: 1200 }, 'degraded', 'not fully protected: 1,200 blocks wait for repair.'],
   [{ volumes: oneOffline }, 'degraded', 'volume b is offline.'],
   [{ catalog: { ...status.catalog, journals: [{ ...journal, state: 'failed' }] } }, 'degraded', 'the metadata'],
+  [{ classes: [coded(2)] }, 'safe', 'every block has 3 copies or the code 4+2.'],
+  [{ classes: [coded(1)], copies: [] }, 'degraded', 'blocks with the code 4+2 may lack fragments.'],
+  [{ classes: [coded(-1)], lost, volumes: oneOffline }, 'lost', 'Data is unreadable, and lost unless volume b comes'],
   [{ lost: undefined }, 'unknown', 'may be lost'],
   [{ lost }, 'lost', 'Data is lost: 1 block has no intact copy, which affects 2 objects.'],
   [{ lost, volumes: oneOffline }, 'lost', 'Data is lost unless volume b comes back: 2 objects have no other copy.'],

@@ -1,18 +1,22 @@
 /** Says in one sentence whether the data is safe. The list of problems has the details and the next steps. */
 
 import { counted } from '../../base/counted.ts';
+import { codeOfClass } from '../../base/erasure-code.ts';
+import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { Safety, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { describeLoss } from './problems.ts';
 import { offlineWithNode } from './site-status.ts';
 
 export type SafetyFacts = Pick<
   StoreStatus,
-  'lost' | 'underReplicatedBlocks' | 'volumes' | 'catalog' | 'state' | 'nodes' | 'database'
+  'lost' | 'underReplicatedBlocks' | 'volumes' | 'catalog' | 'state' | 'nodes' | 'database' | 'classes'
 > & {
-  /** The number of copies that blocks get in each bucket, or in a new bucket if there are no buckets. */
+  /** The number of copies that blocks get in each bucket with copies, or in a new bucket if there are no buckets. */
   readonly copies: readonly number[];
   /** Whether all volumes are on one file system. */
   readonly sharesOneDisk: boolean;
+  /** Whether some coded blocks cannot be read without one of several nodes. */
+  readonly dependsOnOneNode?: boolean;
   /** The degradation that a feature reports, as the end of a sentence. */
   readonly featureDegradation?: string | undefined;
 };
@@ -24,10 +28,11 @@ export function judgeSafety(facts: SafetyFacts): { readonly summary: string; rea
     return { safety: 'unknown', summary: 'Some of your data may be lost; the search for affected objects is running.' };
   if (lost.objects > 0) {
     const objects = counted(lost.objects, 'object has', 'objects have');
-    const summary =
-      offline.length === 0
-        ? `Data is lost: ${describeLoss(lost)}.`
-        : `Data is lost unless ${volumesComePhrase(offline)} back: ${objects} no other copy.`;
+    const lostUnless = `lost unless ${volumesComePhrase(offline)} back`;
+    const whileOffline = codedClasses(facts).some(({ survives }) => survives.volumes < 0)
+      ? `Data is unreadable, and ${lostUnless}: ${objects} too few fragments or copies.`
+      : `Data is ${lostUnless}: ${objects} no other copy.`;
+    const summary = offline.length === 0 ? `Data is lost: ${describeLoss(lost)}.` : whileOffline;
     return { safety: 'lost', summary };
   }
   const degradation = describeDegradation(facts, offline) ?? facts.featureDegradation;
@@ -53,20 +58,43 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
   if (database?.members.some(({ state, counts }) => counts && state !== 'up'))
     return "a server of the catalog's database does not work";
   const isBroken = catalog.journals.some(({ state, damage }) => state !== 'ok' || damage !== undefined);
-  return isBroken ? 'a copy of the metadata waits for repair' : undefined;
+  if (isBroken) return 'a copy of the metadata waits for repair';
+  const short = codedClasses(facts).find(
+    ({ classId, survives }) =>
+      survives.volumes < Math.min(codeOfClass(classId)?.parity ?? 0, catalog.survivesVolumes ?? Infinity),
+  );
+  return short && `blocks with the code ${short.name} may lack fragments`;
 }
 
-function describeSafe({ copies, volumes, catalog, sharesOneDisk, state, nodes, database }: SafetyFacts): string {
+function codedClasses({ classes = [] }: SafetyFacts): ClassStatus[] {
+  return classes.filter(({ erasure }) => erasure !== undefined);
+}
+
+/** Returns what every block has, such as `3 copies or the code 4+2`. */
+function describeRedundancy(facts: SafetyFacts): string {
+  const { copies } = facts;
+  const fewest = Math.min(...copies);
+  const amount = copies.every((each) => each === fewest) ? fewest : `at least ${fewest}`;
+  const codes = new Set(codedClasses(facts).map(({ erasure }) => `the code ${erasure}`));
+  return [...(copies.length > 0 ? [`${amount} copies`] : []), ...codes].join(' or ');
+}
+
+function describeSafe(facts: SafetyFacts): string {
+  const { copies, volumes, catalog, sharesOneDisk, state, nodes, database } = facts;
   const fewest = Math.min(...copies);
   if (fewest === 0) return 'The store has no volumes for data yet.';
   if (fewest === 1) {
-    const which = copies.every((each) => each === 1) ? 'it has' : 'some buckets have';
+    const which =
+      copies.every((each) => each === 1) && codedClasses(facts).length === 0 ? 'it has' : 'some buckets have';
     return `Your data is intact, but not safe from a disk failure: ${which} only one copy.`;
   }
   if (catalog.journals.length === 1)
     return 'Your data is intact, but not safe from a disk failure: the metadata has only one copy.';
-  const amount = copies.every((each) => each === fewest) ? fewest : `at least ${fewest}`;
-  const start = `Your data is safe: every block has ${amount} copies`;
+  if (database?.managed?.voters === 1)
+    return 'Your data is intact, but not safe from a disk failure: the latest metadata has only one copy.';
+  if (facts.dependsOnOneNode === true)
+    return 'Your data is intact, but not safe from a node failure: one node has too many fragments.';
+  const start = `Your data is safe: every block has ${describeRedundancy(facts)}`;
   if (state === 'read-only') return `${start}, but writes are rejected.`;
   if (nodes?.some(({ disks }) => disks === 'lost')) return `${start}, but a lost node should be replaced.`;
   if (volumes.some(({ isLost }) => isLost)) return `${start}, but a lost volume should be replaced.`;

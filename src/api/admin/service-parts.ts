@@ -8,6 +8,7 @@ import type { CatalogStatus, ServingState, StoreStatus } from '../../clients/adm
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import type { Issue } from '../../clients/admin/issues.ts';
+import type { TeamUsage } from '../../clients/admin/teams.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
@@ -17,11 +18,14 @@ import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts'
 import type { StoreDate } from '../../store/maintenance/store-date.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
+import type { SiteVoters } from '../../store/managed/members/site-voters.ts';
 import type { StoreDirectory } from '../../store/storage/directory/store-directory.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import type { Feature } from './feature.ts';
 
 export type ServiceParts = {
+  /** In a site with managed etcd, all nodes that have joined, including those that have never started. */
+  readonly admittedNodes?: () => readonly { readonly name: string }[];
   readonly storage: Storage;
   readonly directory: Pick<StoreDirectory, 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
   /** Cache tiers on other servers. */
@@ -40,11 +44,14 @@ export type ServiceParts = {
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;
+  /** What each team has asked of this node in the last minute. */
+  readonly teamUsage: () => readonly TeamUsage[];
   /** Opens the volume in a directory. Creates the volume, unless the directory already has a volume of this store. */
   readonly adopt: BackgroundJobs['adopt'];
   /** Removes a volume that is no longer needed from the store. */
   readonly remove: BackgroundJobs['remove'];
   readonly compareVolumes: BackgroundJobs['compareVolumes'];
+  readonly maintainJournals: BackgroundJobs['maintainJournals'];
   readonly wakeRepair: () => void;
   /** The most bytes per second that a repair writes to one volume, if there is a limit. */
   readonly repairRate?: number | undefined;
@@ -58,6 +65,8 @@ export type ServiceParts = {
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
   readonly cluster?: Cluster | undefined;
+  /** Only in a site that runs its own etcd. */
+  readonly voters?: SiteVoters | undefined;
   readonly console: ConsoleService;
   readonly group: KeyGroup;
   /** The bucket that mirrors another hub, if there is one. */

@@ -27,7 +27,7 @@ async function survivalWith({ cuts = [], wrongClocks = [], states = {}, without 
     cannotReach: names.filter((other) => cuts.includes(name + other) || cuts.includes(other + name)),
   }));
   const serving = servingNodes(nodes, { isWrong: (name) => wrongClocks.includes(name) });
-  return siteSurvival({ ...storage, layouts: storage.repair.layouts }, { serving, without }, {});
+  return siteSurvival({ ...storage, layouts: storage.repair.layouts }, { serving, without, incomplete: new Map() }, {});
 }
 
 test.each<[Trouble, number, number]>([

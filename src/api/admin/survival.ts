@@ -5,6 +5,7 @@ import { counted } from '../../base/counted.ts';
 import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
+import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { type ServingNode, type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/storage/failure-domain.ts';
 import type { Storage } from '../../store/storage/storage.ts';
@@ -28,7 +29,10 @@ export async function siteSurvival(storage: Storage, question: SurvivalQuestion,
   const buckets = await listBuckets(storage.context.kv, call);
   const { copies, writeQuorum } = storage.context.bucketDefaults;
   const used = buckets.map((bucket) => ({ classId: classOf(bucket), writeQuorum: bucket.writeQuorum }));
-  const classes = used.length > 0 ? used : [{ classId: copies, writeQuorum }];
+  const withData = [...(await bucketsByClass(storage.context.kv, buckets, call)).keys()].map((classId) => ({
+    classId,
+  }));
+  const classes = used.length > 0 ? [...used, ...withData] : [{ classId: copies, writeQuorum }];
   const spare = await survivalOf(storage, { ...question, classes }, call);
   const hasRacks = storage.registry.holding().some(({ entry }) => namedLevel(entry.domain, 'rack') !== undefined);
   const numbers = { ...spare, racksForReads: hasRacks ? spare.racksForReads : undefined };
@@ -45,7 +49,7 @@ export function describeSurvival(survival: Omit<Survival, 'summary'>): string {
       : nodesForWrites === 0
         ? 'Writes can stop if a node fails.'
         : 'Writes fail now, at least in part.';
-  if (nodesForReads < 0) return `${writes} Some data may have no copy on the available volumes.`;
+  if (nodesForReads < 0) return `${writes} Some data may be unreadable with the available volumes.`;
   const readable = (count: number | undefined, noun: string) => {
     if (count === undefined) return [];
     return count > 0

@@ -25,6 +25,7 @@ function serviceOf(memory: MemoryStorage) {
     directory: { knownAtStart: [], opening: [] },
     garbageObstacle: () => undefined,
     observations: () => undefined,
+    teamUsage: () => [],
   };
   return volumeService(parts as unknown as ServiceParts);
 }

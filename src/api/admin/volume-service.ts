@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
@@ -14,9 +15,19 @@ import type {
   VolumeStatus,
 } from '../../clients/admin/volume-service.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
+import { classOf } from '../../store/catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';
+import type { ClassLayout } from '../../store/layout/layout.ts';
+import { classesInUse } from '../../store/maintenance/removal-plan.ts';
 import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';
-import { changeVolumes, type NewMember, registerVolume, setVolumeState } from '../../store/replica/change-volumes.ts';
+import {
+  changeVolumes,
+  type NewMember,
+  registerVolume,
+  setVolumeState,
+  type VolumeChange,
+} from '../../store/replica/change-volumes.ts';
+import { codeObstacle, type Shrinking } from '../../store/replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
@@ -83,14 +94,50 @@ async function setVolume(
   const registered = findRegistered(parts.storage, volume);
   const { id } = registered.entry;
   const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
-  await changeVolumes(
-    parts.storage.repair.kv,
-    (volumes) => volumes.filter((entry) => entry.id === id).map((entry) => ({ ...entry, ...to })),
-    options,
-  );
+  await changeVolume(parts.storage, id, to, options);
   registered.entry = { ...registered.entry, ...to };
   await refreshLayouts(parts, options);
   return volumeStatus(parts.storage, parts.volumeMonitor, registered);
+}
+
+/**
+ * Changes the entry of a volume, unless that takes a working disk from an erasure code that needs it. The check is part
+ * of the commit, so that two drains cannot both take the last spare disk.
+ */
+async function changeVolume(
+  storage: Storage,
+  id: VolumeId,
+  to: Partial<VolumeEntry>,
+  options: CallOptions,
+): Promise<void> {
+  const classes = await classesInUse(storage, options);
+  const change: VolumeChange = (before, layouts) => {
+    const after = before.map((entry) => (entry.id === id ? { ...entry, ...to } : entry));
+    const isGivenUp = (to.state === 'retired' || to.state === 'lost') && !storage.registry.isAvailable(id);
+    const inUse = layouts.filter(({ classId }) => classes.has(classId));
+    if (!isGivenUp) refuseIfCodeNeeds(id, inUse, { before, after });
+    const changed = after.filter((entry) => entry.id === id);
+    if (changed.length === 0) throw new CopysetError('not_found', `there is no volume ${id}`);
+    return changed;
+  };
+  await changeVolumes(storage.repair.kv, change, options);
+}
+
+function refuseIfCodeNeeds(id: VolumeId, inUse: readonly ClassLayout[], volumes: Omit<Shrinking, 'crowding'>): void {
+  const obstacle = codeObstacle(inUse, { ...volumes, crowding: 'survivable' });
+  if (obstacle === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Without volume ${id}, ${obstacle}. Replace it by a disk with \`copyset volume replace\`, or add a disk first.`,
+  );
+}
+
+/** A storage engine takes no fragments, so to an erasure code, replacing a disk by one is a drain. */
+async function refuseEngineForDisk(storage: Storage, id: VolumeId, options: CallOptions): Promise<void> {
+  const classes = await classesInUse(storage, options);
+  const inUse = (await storage.layouts.loadAll(options)).filter(({ classId }) => classes.has(classId));
+  const before = activeEntries(storage);
+  refuseIfCodeNeeds(id, inUse, { before, after: before.filter((entry) => entry.id !== id) });
 }
 
 async function reweightVolumes(parts: ServiceParts, volume: string | undefined, options: CallOptions) {
@@ -122,7 +169,7 @@ async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest,
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
     await refuseIfTooFew(storage, registered, job);
     const to = { state: state === 'retired' ? retiredState(parts, registered) : state, reason: operatorReason };
-    await setVolumeState(storage.repair.kv, registered.entry.id, to, job);
+    await changeVolume(storage, registered.entry.id, to, job);
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
@@ -142,10 +189,14 @@ function waitsForLastCopies({ volumeMonitor }: ServiceParts, { entry }: Register
 
 /**
  * Chooses the state for a volume that an operator retires. A volume that may have last copies is marked lost instead of
- * retired, because only a lost volume can be added again with its data.
+ * retired, because only a lost volume can be added again with its data. With an erasure code, that applies to every
+ * offline volume, because its fragments are needed as soon as enough others are missing too.
  */
 function retiredState(parts: ServiceParts, registered: RegisteredVolume): 'retired' | 'lost' {
-  return waitsForLastCopies(parts, registered) ? 'lost' : 'retired';
+  const { layouts, registry } = parts.storage;
+  const hasCodes = layouts.allCached().some(({ classId }) => isCodedClass(classId));
+  const mayBeNeeded = hasCodes && !registry.isAvailable(registered.entry.id);
+  return mayBeNeeded || waitsForLastCopies(parts, registered) ? 'lost' : 'retired';
 }
 
 /**
@@ -162,7 +213,9 @@ async function refuseIfTooFew(storage: Storage, leaving: RegisteredVolume, optio
       ? 'Replace it with `copyset volume replace`, or add another volume first.'
       : 'Replace the other lost volumes, or add one. Then run this command again.';
   if (domains < copies) throw new CopysetError('precondition_failed', `${without} for ${copies} copies. ${next}`);
-  const wide = (await listBuckets(storage.repair.kv, options)).find((bucket) => bucket.copies > domains);
+  const wide = (await listBuckets(storage.repair.kv, options)).find(
+    (bucket) => !isCodedClass(classOf(bucket)) && bucket.copies > domains,
+  );
   if (wide === undefined) return;
   throw new CopysetError(
     'precondition_failed',
@@ -187,6 +240,7 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
   const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
   const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));
   if (!isDone || old.entry.state === 'active') {
+    if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
     const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
     const replaced = { ...old.entry, ...(await stateAfter(parts, old, job)), reason: `replaced by ${entry.id}` };
     await register(parts, { entry, volume: opened, replaced }, job);

@@ -8,7 +8,14 @@ import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { JobProgress } from '../../clients/admin/contract.ts';
-import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.ts';
+import {
+  type ClassLayout,
+  copysetOfPartition,
+  printClass,
+  type Slot,
+  slotsOfPartition,
+} from '../../store/layout/layout.ts';
+import { slotsNeeded } from '../../store/replica/core/spare.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import { giveUpGoneDisks } from './gone-disks.ts';
 import { combineRepairs, gatherReports, ownReport } from './node-reports.ts';
@@ -16,6 +23,9 @@ import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 const pollMs = 200;
+
+/** Selects moving partitions by their previous volumes and their slots. */
+type MoveFilter = (previous: readonly VolumeId[], slots: readonly Slot[]) => boolean;
 
 /** Waits until no partition moves away from these volumes any more. */
 export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
@@ -26,10 +36,11 @@ export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], jo
 /**
  * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
  * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
- * now.
+ * now. It also waits for the holes of coded classes to be filled, because a hole no longer moves from its lost volume.
  */
 export function waitUntilRestored(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
-  const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
+  const isAffected: MoveFilter = (previous, slots) =>
+    previous.some((id) => ids.includes(id)) || slots.some(({ earlier }) => earlier.includes(undefined));
   return waitForMoves(parts, isAffected, job, new Set(offlineVolumes(parts).map(({ entry }) => entry.id)));
 }
 
@@ -45,7 +56,7 @@ export function followRepair(parts: ServiceParts, options?: CallOptions): AsyncI
 
 async function waitForMoves(
   parts: ServiceParts,
-  isAffected: (previous: readonly VolumeId[]) => boolean,
+  isAffected: MoveFilter,
   job: JobControl,
   mayGiveUp: ReadonlySet<VolumeId> = new Set(),
 ): Promise<void> {
@@ -76,6 +87,10 @@ async function waitForMoves(
         problem: 'is offline. Some copies wait until it returns or is given up; see `copyset status`.',
       });
     }
+    for (const where of new Set(classesWithoutSpare(all, isAffected)).difference(reported)) {
+      reported.add(where);
+      job.find({ where, problem: 'has too few volumes left. A drain of its fragments waits until you add one.' });
+    }
     const { done = 0, total } = combineRepairs([...reports.values()].flatMap(({ jobs }) => jobs)) ?? {};
     if (total !== undefined) job.expect(total - done);
     else refuseIfBlocked(parts, holders, kept);
@@ -84,10 +99,23 @@ async function waitForMoves(
 }
 
 /** The old and new volumes of each affected move. */
-function holdersOfMoves(layout: ClassLayout, isAffected: (previous: readonly VolumeId[]) => boolean): VolumeId[][] {
+function holdersOfMoves(layout: ClassLayout, isAffected: MoveFilter): VolumeId[][] {
   return [...layout.moving]
-    .filter(([, previous]) => isAffected(previous))
+    .filter(([partition, previous]) => isAffected(previous, slotsOfPartition(layout, partition)))
     .map(([partition, previous]) => [...previous, ...copysetOfPartition(layout, partition)]);
+}
+
+/** The coded classes with an affected move to at most k volumes. */
+function classesWithoutSpare(layouts: readonly ClassLayout[], isAffected: MoveFilter): string[] {
+  const lacksSpare = (layout: ClassLayout) =>
+    [...layout.moving].some(
+      ([partition, previous]) =>
+        isAffected(previous, slotsOfPartition(layout, partition)) &&
+        copysetOfPartition(layout, partition).length <= slotsNeeded(layout.classId),
+    );
+  return layouts
+    .filter((layout) => layout.coded && lacksSpare(layout))
+    .map((layout) => `The code ${printClass(layout)}`);
 }
 
 function offlineVolumes({ storage: { registry } }: ServiceParts): RegisteredVolume[] {

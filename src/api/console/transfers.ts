@@ -12,9 +12,9 @@ import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
 import { ownerOf } from '../admin/authorize.ts';
 import { takeSlot } from '../admin/http/handle.ts';
 import { allowSlowBody } from '../admin/http/listener.ts';
+import { newQueues } from '../s3/http/admission.ts';
 import { Exchange, type ExchangeContext } from '../s3/http/exchange.ts';
 import { HttpDate } from '../s3/http/http-date.ts';
-import { LoadLimiter } from '../s3/http/load-limiter.ts';
 import { PortableTransport } from '../s3/http/portable-transport.ts';
 import type { ReplyHead } from '../s3/http/transport.ts';
 import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
@@ -63,7 +63,7 @@ export class Transfers {
       isDraining: () => false,
       newRequestId: () => hex(random.bytes(idBytes)).toUpperCase() as RequestId,
       date: new HttpDate(clock),
-      work: new LoadLimiter(limits),
+      queues: newQueues({ ...s3, clock, limits }),
     };
   }
 

@@ -11,7 +11,6 @@ import {
   bucketGrants,
   decide,
   decideForSome,
-  isPublicAcl,
   joinPolicies,
   objectGrants,
   publicAcls,
@@ -19,6 +18,7 @@ import {
 import type { Policy } from '../../store/access/policy.ts';
 import { StepBudget } from '../../store/access/step-budget.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
+import { refuseUnlessPublic } from './anonymous-requests.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { limitToEdge, needsOwnCopy } from './edge-requests.ts';
 import { accessDenied, lacking, s3Error } from './errors.ts';
@@ -96,8 +96,8 @@ export type AdmitOptions = CallOptions & {
   readonly client: Client;
   readonly needsHome?: boolean;
   readonly form?: Form | undefined;
-  /** Gets the sender's verified name, so that the audit log has it even if the request is then refused. */
-  readonly sender?: { accessKeyId?: string | undefined };
+  /** Is called when the sender is verified, before any policy is read. It may delay or refuse the request. */
+  readonly admit?: (identity: Authenticated['identity'], isUrgent: boolean) => Promise<void> | undefined;
 };
 
 export class Authorizer {
@@ -135,7 +135,8 @@ export class Authorizer {
       ? this.#authenticator.authenticate({ head, query }, options)
       : this.#authenticateForm({ head, query }, form, options));
     const { identity } = request;
-    if (options.sender && identity.kind !== 'anonymous') options.sender.accessKeyId = identity.accessKeyId;
+    const turn = options.admit?.(identity, this.#isUrgent(request, target));
+    if (turn !== undefined) await turn;
     const { headers } = request.head;
     const isEdgesOwn = limitToEdge(head, target, identity);
     const policies = new Policies(this.#accessOf);
@@ -215,6 +216,11 @@ export class Authorizer {
     return { ...authenticated, head: putHead(request.head, form) };
   }
 
+  #isUrgent({ identity, head, query }: Authenticated, target: Target): boolean {
+    const isOnLock = identity.kind !== 'anonymous' && query.has('copyset-lock');
+    return isOnLock && this.#routes.match(head, { target, query }).isUrgent === true;
+  }
+
   #checkExpectedOwner(headers: HeaderFields): void {
     if (!headers.hasAny(ownerHeaders)) return;
     for (const name of ownerHeaders) {
@@ -262,30 +268,6 @@ function bucketsOf({ bucket = '', key }: Resource, permissions: readonly Permiss
 function withoutSignature(request: SignedRequest): SignedRequest {
   if (isPresigned(request.query)) return withLiftedHeaders(request.head, request.query);
   return isPresignedV2(request.query) ? withoutSignatureV2(request) : request;
-}
-
-type AnonymousRequest = {
-  readonly request: Authenticated;
-  readonly target: Target;
-  readonly policies: Policies;
-};
-
-/**
- * Refuses an anonymous request unless something in the bucket can be public. The error is always the same, so it does
- * not even reveal which operations are supported.
- */
-async function refuseUnlessPublic(
-  { request: { head, query }, target, policies }: AnonymousRequest,
-  options: CallOptions,
-): Promise<void> {
-  const creates = target.level === 'bucket' && head.method === 'PUT' && query.size === 0;
-  if (creates) throw s3Error('AccessDenied', 'Anonymous requests cannot create buckets');
-  const { bucket } = resourceOf(target);
-  if (bucket !== undefined) await policies.read(bucket, options);
-  const { policy, acl, hasObjectAcls } = policies.get(bucket);
-  const readsObject = target.level === 'object' && ['GET', 'HEAD'].includes(head.method);
-  if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && readsObject)) return;
-  throw s3Error('AccessDenied', 'Anonymous requests are not allowed');
 }
 
 /** The permissions that can be checked before the body is read. */

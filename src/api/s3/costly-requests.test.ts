@@ -158,7 +158,8 @@ test('the reply to a write counts against the memory of a client that does not r
 });
 
 test('without a key, the addresses of one IPv6 network count as one client', () => {
-  const shares = (...addresses: string[]) => new Set(addresses.map((address) => shareOf({ key: '', address }))).size;
+  const shares = (...addresses: string[]) =>
+    new Set(addresses.map((address) => shareOf({ team: 'anonymous', address }))).size;
   expect(shares('2001:db8::1', '2001:db8:0:0:1:2:3:4', '2001:DB8::ffff:0:0:1')).toBe(1);
   expect(shares('2001:db8::1', '2001:db8:0:1::1', '192.0.2.1', '::ffff:192.0.2.1', '::ffff:192.0.2.2')).toBe(4);
 });

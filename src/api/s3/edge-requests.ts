@@ -4,13 +4,17 @@
  */
 
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { KiB } from '../../base/units.ts';
 import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { edgeOfKey } from '../../store/access/edge-keys.ts';
 import type { ForwardedRequest } from '../../store/object/forwarded-request.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
+import type { ObjectInfo, ObjectStore } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
-import type { Destination } from './forwarding.ts';
+import type { Destination, OpenPlan } from './forwarding.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
+import type { ReplyBody } from './operation.ts';
 import { parseHead, type RequestHead, type Target } from './request.ts';
 import { claimedAccessKeyId } from './signature/authenticate.ts';
 
@@ -20,6 +24,7 @@ export type EdgeView = {
   readonly accessKeyId: string;
   /** Returns how old the edge's list of the bucket is, or undefined if the edge does not serve the bucket. */
   ageMsOf(bucket: string): number | undefined;
+  readonly openPlan: OpenPlan;
 };
 
 export type EdgeRoute = {
@@ -98,6 +103,42 @@ export function limitToEdge(head: RequestHead, target: Target, identity: Identit
     'AccessDenied',
     "Without a key of the upstream, a request through an edge can only read the edge's buckets",
   );
+}
+
+/**
+ * Runs at the upstream, and returns the store for a request. Every machine of an edge has the edge's key, so that key
+ * must not make the site decrypt anything. SSE-C is the exception, because its client supplies the secret.
+ */
+export function storeFor(store: ObjectStore, { forwarded }: RequestHead, identity: Identity): ObjectStore {
+  if (forwarded?.edge === undefined) return store;
+  if (identity.kind === 'anonymous' || identity.accessKeyId !== forwarded.edge.accessKeyId) return store;
+  return {
+    ...store,
+    head: async (...query) => unlessEncrypted(await store.head(...query)),
+    get: async (...query) => {
+      // A reader holds nothing until it is read.
+      const reader = await store.get(...query);
+      unlessEncrypted(reader.info);
+      return reader;
+    },
+  };
+}
+
+function unlessEncrypted(info: ObjectInfo): ObjectInfo {
+  if (info.encryption === undefined || info.encryption.kind === 'sse-c') return info;
+  const advice = 'Use an access key of the site, which `copyset key create` makes';
+  throw s3Error('AccessDenied', `The key of an edge cannot read encrypted objects. ${advice}`);
+}
+
+/** Sending an object of this size costs less than the further call with which the edge would fetch it. */
+const maxStreamedBytes = 64 * KiB;
+
+/** Runs at the upstream, after a request was authorized. Returns undefined if the body itself must be sent. */
+export function planInsteadOf(body: ReplyBody, { forwarded }: RequestHead): ReadPlan | undefined {
+  if (forwarded?.acceptsPlan !== true || body.kind !== 'buffers') return undefined;
+  const plan = body.reader.plan?.();
+  if (plan === undefined || forwarded.edge?.buckets.includes(plan.bucketName) !== true) return undefined;
+  return plan.version.bytes > maxStreamedBytes && plan.version.encryption?.kind !== 'sse-c' ? plan : undefined;
 }
 
 /** The error for a read with an edge's key that only the bucket's home could serve. The home does not know that key. */

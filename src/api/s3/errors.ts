@@ -207,6 +207,7 @@ const subjects: Readonly<Record<string, S3Code>> = {
   'not_found delete_marker': 'MethodNotAllowed',
   'request.invalid part': 'InvalidPartNumber',
   'request.invalid part_order': 'InvalidPartOrder',
+  'request.invalid checkpoint_rule': 'InvalidRequest',
   'request.invalid checksum': 'InvalidRequest',
   'request.invalid customer-key': 'InvalidRequest',
   'request.invalid key-name': 'KMS.NotFoundException',

@@ -175,3 +175,13 @@ test('after the home has moved, an open upload fails clearly, and its parts are 
   await a.storage.collector.collect();
   expect(await parts()).toEqual([]);
 });
+
+test("the record of a forwarded request tells the home's SlowDown from its other failures", async () => {
+  const { a, b } = await start({});
+  for (const code of ['busy', 'not_serving'] as const) {
+    a.hooks.beforeWrite = () => Promise.reject(new CopysetError(code, 'not now'));
+    expect((await b.put('/bucket/key', 'data')).status).toBe(503);
+  }
+  await b.recorded(2);
+  expect(b.records.map(({ isRefusedThere }) => isRefusedThere)).toEqual([true, false]);
+});

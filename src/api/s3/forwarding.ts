@@ -12,17 +12,19 @@
 
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
+import { anonymousTeam } from '../../base/team.ts';
 import { KiB } from '../../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { BodySource, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { BodySource, GetOptions, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
 import { parseUploadId } from './fields/values.ts';
 import { hasFormBody } from './form/form.ts';
 import { maxFieldBytes } from './form/form-reader.ts';
-import type { AnyOperation, Reply } from './operation.ts';
+import type { AnyOperation, BuffersBody, Reply } from './operation.ts';
 import type { HeaderFields, RequestHead } from './request.ts';
 import { joinTinyPieces } from './tiny-pieces.ts';
 
@@ -177,10 +179,18 @@ export function requireCompleteSources({ sources, policies }: Request): void {
   }
 }
 
+/** Opens the body that a read plan describes. */
+export type OpenPlan = (
+  plan: ReadPlan,
+  options: Pick<GetOptions, 'requester' | 'signal'>,
+) => Promise<BuffersBody['reader']>;
+
 export type Sending = Destination &
-  Pick<ForwardOptions, 'key' | 'signal'> &
+  Pick<ForwardOptions, 'team' | 'signal'> &
   Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure' | 'tlsVersion'> & {
     readonly source: BodySource;
+    /** Only an edge has this function. */
+    readonly openPlan?: OpenPlan | undefined;
   };
 
 /** Sending a body of this size in vain costs less than the round trip in which the other site would ask for it. */
@@ -188,19 +198,27 @@ const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
 export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
-  const { isHome, isUpstream, changes, changedKey, key, signal, source, ...origin } = sending;
-  const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw() };
+  const { isHome, isUpstream, changes, changedKey, team, signal, source, openPlan, ...origin } = sending;
+  const acceptsPlan = (openPlan !== undefined && head.method === 'GET') || undefined;
+  const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw(), acceptsPlan };
   try {
     if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
     const when = whenToSend(head.headers);
     // A stranger's request must not occupy the link while the other site waits for what its decision needs.
-    const readsAhead = !key && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
+    const readsAhead = team === undefined && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
     const sent = readsAhead ? await readAhead(source, maxFieldBytes) : source;
-    const options = { changes, changedKey, key, signal, body: when };
-    const { status, headers, body } = await store.forward(request, sent, options);
+    const options = { changes, changedKey, team, signal, body: when };
+    const { status, headers, body, plan } = await store.forward(request, sent, options);
     // A site that runs version 0.2.0 or older may send metadata whose name is not valid.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
-    return { status, headers: Object.fromEntries(valid), body: { kind: 'stream', buffers: body } };
+    const reply = { status, headers: Object.fromEntries(valid) };
+    if (plan === undefined || openPlan === undefined) return { ...reply, body: { kind: 'stream', buffers: body } };
+    // The body is empty. Reading its end frees the connection for other requests.
+    for await (const piece of body) piece.release();
+    // An edge can verify only its own key.
+    const requester = { key: '', address: origin.clientAddress, team: team ?? anonymousTeam };
+    const reader = await openPlan(plan, { requester, signal });
+    return { ...reply, body: { kind: 'buffers', bytes: plan.to - plan.from, reader } };
   } catch (cause) {
     if (!isCopysetError(cause, 'site.unreachable', 'site.refused', 'not_serving')) throw cause;
     const problem = cause.code === 'site.refused' ? 'refuses this site' : 'cannot be reached';

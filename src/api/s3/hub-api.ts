@@ -5,6 +5,7 @@
 import type { Requester } from '../../base/async/fair-shares.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import type { Identity } from '../../store/access/credentials.ts';
 import type { BodySource } from '../../store/object/store.ts';
 import type { S3Failure } from './errors.ts';
 import type { Outcome } from './http/request-record.ts';
@@ -24,9 +25,9 @@ export type SideCall = {
   readonly signal: AbortSignal;
   /** Gets what the logs and metrics need, as soon as it is known. */
   readonly outcome: Outcome;
-  /** Charges the request to the fair share of its sender. */
-  chargeTo(requester: Requester): void;
-  /** Call this before waiting for another server. That wait would otherwise make this server refuse requests. */
+  /** Waits for the turn of the verified sender, or rejects with `busy`. Charge the request's memory to the result. */
+  admit(identity: Identity): Promise<Requester>;
+  /** Call this before waiting for another server. That wait would otherwise make this server delay requests. */
   readonly stopCountingAsLoad: () => void;
 };
 

@@ -7,11 +7,17 @@ export type S3Limits = {
    */
   readonly maxConnections: number;
   /**
-   * This many requests may always run at the same time. Additional requests are accepted as long as requests take less
+   * This many requests may always run at the same time. Additional requests start at once as long as requests take less
    * than `maxProcessingMs`.
    */
   readonly minConcurrentRequests: number;
   readonly maxProcessingMs: number;
+  /** How long a request may wait in total before it starts. A document or chunk may wait as long for its memory. */
+  readonly maxWaitMs: number;
+  /** How many requests of one team may wait to start. */
+  readonly maxWaitersOfTeam: number;
+  /** How many renewals and releases of locks may run at once for one team. */
+  readonly maxUrgentOfTeam: number;
   /** How long the server stops reading from a connection after it has refused a request because of overload. */
   readonly overloadPauseMs: number;
   /** Maximum size of the request line and all headers. */
@@ -41,8 +47,6 @@ export type S3Limits = {
   readonly heldChunkBytes: number;
   /** Memory for the XML documents of running requests. */
   readonly heldDocumentBytes: number;
-  /** How long a request may wait for memory from `heldChunkBytes` or `heldDocumentBytes`. */
-  readonly maxHoldWaitMs: number;
   /** How long a large listing may wait for its client to receive earlier ones. */
   readonly maxResponseWaitMs: number;
   /** The maximum total size of the unused receive buffers that are pooled for later bodies. */
@@ -55,6 +59,9 @@ export const defaultS3Limits: S3Limits = {
   maxConnections: 4096,
   minConcurrentRequests: 128,
   maxProcessingMs: 250,
+  maxWaitMs: 20_000,
+  maxWaitersOfTeam: 1024,
+  maxUrgentOfTeam: 16,
   overloadPauseMs: 1_000,
   maxHeadBytes: 32 * 1024,
   maxHeaders: 128,
@@ -69,7 +76,6 @@ export const defaultS3Limits: S3Limits = {
   maxChunkBytes: 16 * MiB,
   heldChunkBytes: 64 * MiB,
   heldDocumentBytes: 16 * MiB,
-  maxHoldWaitMs: 20_000,
   maxResponseWaitMs: 5_000,
   keptBufferBytes: 32 * MiB,
   maxPlainHubFileBytes: 50e9,

@@ -94,6 +94,8 @@ export type Operation<T extends Target> = {
    * that input to satisfy a condition.
    */
   readonly conditionValues?: (request: RequestInput<T>) => Awaitable<ConditionValues>;
+  /** Set if a delay could cost the sender a lock. Such a request skips the queues and limits of its team. */
+  readonly isUrgent?: true;
   /** Other query parameters that the operation reads. */
   readonly query?: readonly string[];
   /** The `x-amz-*` and `If-*` headers that the operation reads. A name that ends in `-` is a prefix. */
@@ -136,7 +138,7 @@ export type LateBody = { readonly kind: 'late'; readonly reply: Promise<Reply>; 
 /** A body of exactly `bytes` bytes. If it cannot be sent completely, the connection is closed. */
 export type BuffersBody = {
   readonly bytes: number;
-  readonly reader: Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>;
+  readonly reader: Pick<ObjectReader, 'buffers' | 'pieces' | 'whole' | 'plan'>;
 };
 
 export type Reply = {
@@ -181,6 +183,11 @@ export function xmlReply(
 /** A reply that returns a stored document unchanged. */
 export function textReply(contentType: string, text: string): Reply {
   return documentReply(200, text, { 'content-type': contentType });
+}
+
+/** A reply of one of Copyset's own operations. */
+export function jsonReply(value: object): Reply {
+  return textReply('application/json', JSON.stringify(value));
 }
 
 /** A reply for an operation that may run longer than the client's timeout. It must propose its headers early. */

@@ -22,6 +22,7 @@ export type RequestHead = {
     /** That site's domains for virtual-hosted requests. */
     readonly domains: readonly string[];
     readonly edge?: ForwardingEdge | undefined;
+    readonly acceptsPlan?: boolean | undefined;
   };
 };
 

@@ -81,6 +81,10 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   RenewCopysetLock: ['PutObject'],
   ReleaseCopysetLock: ['PutObject'],
   ListCopysetLocks: ['ListBucket'],
+  ListCopysetCheckpoints: ['ListBucket'],
+  GetCopysetCheckpointRules: ['GetLifecycleConfiguration'],
+  PutCopysetCheckpointRule: ['PutLifecycleConfiguration'],
+  DeleteCopysetCheckpointRule: ['PutLifecycleConfiguration'],
 };
 
 type Policy = { readonly statements: readonly object[]; readonly allows: (action: string) => boolean };

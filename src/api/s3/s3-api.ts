@@ -6,11 +6,13 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
 import { canonicalPath, splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
+import type { LimitCalls } from '../../store/object/limits/contract.ts';
 import type { BodySource, ObjectStore, WriteOptions } from '../../store/object/store.ts';
 import { type AclLimits, type AuthorizedRequest, Authorizer, type AuthorizerOptions, unlimited } from './authorizer.ts';
 import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
-import { type EdgeRoute, type EdgeView, routeAtEdge } from './edge-requests.ts';
+import { type EdgeRoute, type EdgeView, routeAtEdge, storeFor } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
@@ -77,11 +79,15 @@ export class S3Api {
     this.authorizer = new Authorizer(options, operations);
     this.crossOrigin = new CrossOrigin(options);
     this.proxies = new TrustedProxies(options.trustedProxies ?? []);
-    const shared = { clock: options.clock, maxWaitMs: limits.maxHoldWaitMs };
+    const shared = { clock: options.clock, maxWaitMs: limits.maxWaitMs };
     const memory = (capacityBytes: number, largestBytes: number) =>
       new TransferMemory({ ...shared, capacityBytes, largestBytes });
     this.#chunks = memory(limits.heldChunkBytes, limits.maxChunkBytes);
     this.#documents = memory(limits.heldDocumentBytes, limits.maxDocumentBytes);
+  }
+
+  get limitCalls(): LimitCalls {
+    return this.#store;
   }
 
   /** Runs the operation of an authorized request. No part of the body is read before this call. */
@@ -90,7 +96,7 @@ export class S3Api {
     const { requester, signal } = incoming;
     refuseExposedKey(head.headers, authorized.client);
     const { body, hold } = this.#openBody(authorized, incoming);
-    const [store, region] = [limitedStore(this.#store, limits), this.#region];
+    const store = chargingKeys(limitedStore(storeFor(this.#store, head, identity), limits), requester);
     const url = () => urlOf(authorized);
     const { headers } = head;
     const now = () => this.#clock.wallMs();
@@ -105,7 +111,7 @@ export class S3Api {
       identity,
       headers,
       store,
-      region,
+      region: this.#region,
       ownSite,
       requester,
       origin,
@@ -125,7 +131,7 @@ export class S3Api {
     return await (await this.#tokenService).serve(call);
   }
 
-  /** Returns the unverified access key id of a request. Under overload, it decides whose requests are refused. */
+  /** Returns the unverified access key id of a request, for the audit log. */
   claimedKey(head: RequestHead): string | undefined {
     return this.isForHub(head) ? this.#loadedHub?.claimedKey(head) : claimedAccessKeyId(head);
   }
@@ -156,8 +162,8 @@ export class S3Api {
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */
-  forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
-    return forward(this.#store, head, { ...sending, domains: this.#domains });
+  forward(head: RequestHead, sending: Omit<Sending, 'domains' | 'openPlan'>): Promise<Reply> {
+    return forward(this.#store, head, { ...sending, domains: this.#domains, openPlan: this.#options.edge?.openPlan });
   }
 
   /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */

@@ -49,9 +49,10 @@ export async function startS3(options: S3Options): Promise<S3Server> {
   const s3Api = new S3Api({ ...options, limits });
   const newRequestId = requestIds(random);
   const serverOptions = { ...options, limits, s3Api, waiting, sharesBodies, newRequestId };
-  if (options.tls !== undefined) return await startWithTls(httpServer, serverOptions);
   const parser = httpServer === 'portable' ? undefined : loadParser();
-  const status = chooseHttpServer(httpServer, parser instanceof Llhttp ? undefined : parser, libc !== undefined);
+  // TLS cannot use `sendfile`, so it loses nothing if the system call is not available.
+  const lacksSendfile = libc === undefined && options.tls === undefined;
+  const status = chooseHttpServer(httpServer, parser instanceof Llhttp ? undefined : parser, !lacksSendfile);
   const server =
     parser instanceof Llhttp
       ? await startFastHttpServer(parser, serverOptions)
@@ -90,13 +91,6 @@ function requestIds(random: Random): () => RequestId {
     digits = digits.slice(2 * idBytes) || hex(random.bytes(256 * idBytes)).toUpperCase();
     return digits.slice(0, 2 * idBytes) as RequestId;
   };
-}
-
-async function startWithTls(choice: HttpServerChoice, options: HttpServerOptions): Promise<S3Server> {
-  if (choice === 'fast')
-    throw new CopysetError('unsupported', 'The fast HTTP server does not support TLS; use --s3-front auto or portable');
-  const status = { kind: 'portable', reason: 'it supports TLS' } as const;
-  return Object.assign(await startPortableHttpServer(options), { status });
 }
 
 const withoutFiles =

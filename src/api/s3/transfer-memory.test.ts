@@ -12,7 +12,7 @@ function transferOf(
   interrupt = (): void => undefined,
 ): Transfer {
   return {
-    requester: { key, address: '192.0.2.1' },
+    requester: { key, team: key, address: '192.0.2.1' },
     signal: new AbortController().signal,
     link: { clientWait, interrupt },
   };

@@ -6,6 +6,7 @@
  * 2. If the sender's share of that memory is used up, the transfer waits for its whole size in a second pool. It then
  *    needs nothing more, so half-received bodies cannot wait for each other forever.
  * 3. A transfer that is slow while it holds such a reservation is ended as soon as another client has waited for it.
+ *    If only the limits of its team slow it, it hurries instead.
  */
 import { type Requester, shareOf } from '../../base/async/fair-shares.ts';
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
@@ -21,6 +22,8 @@ type Link = {
   readonly clientWait: { readonly isWaiting: boolean; readonly totalMs: number };
   /** Ends the wait for the client. The client gets this error, unless the response has begun. */
   interrupt(reason: CopysetError): void;
+  /** While a transfer is hurried, the limits of its team do not delay it. */
+  setHurried?(isHurried: boolean): void;
 };
 
 export type Transfer = { readonly requester: Requester; readonly signal: AbortSignal; readonly link: Link };
@@ -53,6 +56,7 @@ type Reserved = { readonly transfer: Transfer; readonly isSlow: () => boolean };
 
 export class TransferMemory {
   readonly #clock: Clock;
+  readonly #maxWaitMs: number;
   readonly #arrived: MemoryBudget;
   readonly #whole: MemoryBudget;
   readonly #reserved = new Set<Reserved>();
@@ -63,6 +67,7 @@ export class TransferMemory {
     const shared = { clock, maxWaitMs, reservedForLargeBytes: 0 };
     const oneKind = { smallBytes: 0, reservedForSmallBytes: 0 };
     this.#clock = clock;
+    this.#maxWaitMs = maxWaitMs;
     this.#arrived = new MemoryBudget({ ...shared, ...oneKind, capacityBytes: capacityBytes - wholeBytes });
     this.#whole = new MemoryBudget({
       ...shared,
@@ -73,7 +78,7 @@ export class TransferMemory {
   }
 
   /** Charges nothing yet. `maxBytes` is the most that the caller will keep. */
-  hold(transfer: Transfer, maxBytes: number, maxWaitMs?: number): Hold {
+  hold(transfer: Transfer, maxBytes: number, maxWaitMs = this.#maxWaitMs): Hold {
     const permits: Permit[] = [];
     let [arrivedBytes, chargedBytes] = [0, 0];
     const release = () => {
@@ -87,7 +92,10 @@ export class TransferMemory {
       const reserved = { transfer, isSlow: () => clientWait.isWaiting && clientWait.totalMs - sinceMs > allowedMs() };
       this.#reserved.add(reserved);
       release();
-      const forget = () => void this.#reserved.delete(reserved);
+      const forget = () => {
+        this.#reserved.delete(reserved);
+        transfer.link.setHurried?.(false);
+      };
       permits.push(reservation, { release: forget, [Symbol.dispose]: forget });
       chargedBytes = maxBytes;
     };
@@ -104,18 +112,21 @@ export class TransferMemory {
     return { cover, release, [Symbol.dispose]: release };
   }
 
-  async #reserve({ requester, signal }: Transfer, bytes: number, maxWaitMs: number | undefined): Promise<Permit> {
+  async #reserve({ requester, signal }: Transfer, bytes: number, maxWaitMs: number): Promise<Permit> {
     const budget = this.#whole.forRequester(requester);
     const wanted = Math.min(bytes, budget.maxBytes);
     const granted = budget.tryAcquire(wanted);
     if (granted !== undefined) return granted;
     const cutSlow = () => {
-      for (const { transfer, isSlow } of this.#reserved)
-        if (isSlow() && shareOf(transfer.requester) !== shareOf(requester)) transfer.link.interrupt(displaced());
+      for (const { transfer, isSlow } of this.#reserved) {
+        if (shareOf(transfer.requester) === shareOf(requester)) continue;
+        if (isSlow()) transfer.link.interrupt(displaced());
+        else transfer.link.setHurried?.(true);
+      }
       cancel = this.#clock.timer(slow.afterMs / 2, cutSlow);
     };
     let cancel = this.#clock.timer(slow.afterMs / 2, cutSlow);
-    return await budget.acquire(wanted, { signal, ...(maxWaitMs && { maxWaitMs }) }).finally(() => cancel());
+    return await budget.acquire(wanted, { signal, maxWaitMs }).finally(() => cancel());
   }
 }
 

@@ -9,6 +9,7 @@ import type { Clock } from '../../base/clock.ts';
 const turnMs = 20;
 /** The size of the token bucket. It makes up for timers that fire late. */
 const burstMs = 100;
+const none = Number.POSITIVE_INFINITY;
 
 export class Bandwidth {
   /** The limit that the peer's latest request carried, in bytes per second. */
@@ -24,11 +25,15 @@ export class Bandwidth {
     this.#ownLimit = ownLimit;
   }
 
+  /** The lower of the two limits, in bytes per second. It is infinite if neither is set. */
+  get limit(): number {
+    return Math.min(this.requested ?? none, this.#ownLimit() ?? none);
+  }
+
   /** Waits until some of the wanted bytes may be sent, and returns how many. The result is at least 1. */
   async take(wantedBytes: number, options: CallOptions): Promise<number> {
     using _turn = await this.#turns.acquire(1, options);
-    const none = Number.POSITIVE_INFINITY;
-    const bytesPerMs = Math.max(1, Math.min(this.requested ?? none, this.#ownLimit() ?? none)) / 1000;
+    const bytesPerMs = Math.max(1, this.limit) / 1000;
     if (bytesPerMs === none) return wantedBytes;
     const bytes = Math.min(wantedBytes, Math.ceil(bytesPerMs * turnMs));
     const nowMs = this.#clock.monotonicMs();

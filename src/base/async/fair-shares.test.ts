@@ -36,7 +36,7 @@ test('requests of one kind keep their order; a cancelled one lets the next proce
 function takeAll(shares: FairShares, key: string, address: string): ShareRequest[] {
   const held: ShareRequest[] = [];
   for (;;) {
-    const { share, isGranted } = request(shares, 10, { key, address });
+    const { share, isGranted } = request(shares, 10, { key, team: key, address });
     if (!isGranted) return held;
     held.push(share);
   }
@@ -55,7 +55,8 @@ test('one machine gets half, and one key three quarters however many machines us
 test('the shares of two busy requesters become equal', () => {
   const shares = new FairShares(roomy);
   const held = [...takeAll(shares, 'early', 'a'), ...takeAll(shares, 'late', 'a')];
-  for (const key of ['early', 'late']) for (let at = 0; at < 500; at++) request(shares, 10, { key, address: 'a' });
+  for (const key of ['early', 'late'])
+    for (let at = 0; at < 500; at++) request(shares, 10, { key, team: key, address: 'a' });
   for (let step = 0; step < 500; step++) held.push(...shares.release(held.shift() as ShareRequest));
   const early = held.filter(({ requester }) => requester?.key === 'early').length;
   expect(Math.abs(early - held.length / 2)).toBeLessThanOrEqual(2);
@@ -65,9 +66,14 @@ test('any order of calls keeps the limits, and every request is granted in the e
   const step = fc.record({
     bytes: fc.integer({ min: 1, max: 80 }),
     next: fc.constantFrom('keep', 'release', 'cancel'),
-    requester: fc.option(fc.record({ key: fc.constantFrom('', 'a'), address: fc.constantFrom('1', '2') }), {
-      nil: undefined,
-    }),
+    requester: fc.option(
+      fc
+        .record({ key: fc.constantFrom('', 'a'), address: fc.constantFrom('1', '2') })
+        .map((each) => ({ ...each, team: each.key || 'anonymous' })),
+      {
+        nil: undefined,
+      },
+    ),
   });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
@@ -99,4 +105,18 @@ test('any order of calls keeps the limits, and every request is granted in the e
       expect([waiting.size, shares.waiting, shares.usedBytes]).toEqual([0, 0, 0]);
     }),
   );
+});
+
+test('a team gains no memory from more keys', () => {
+  const shares = new FairShares(roomy);
+  for (let key = 0; key < 100; key++) request(shares, 10, { key: `child${key}`, team: 'greedy', address: 'a' });
+  expect(shares.usedBytes).toBe(400);
+});
+
+test('teams are served in rotation, however many machines they have', () => {
+  const shares = new FairShares(roomy);
+  const all = request(shares, 800);
+  for (const address of ['1', '2', '3']) request(shares, 10, { key: 'a', team: 'a', address });
+  for (const address of ['1', '1']) request(shares, 10, { key: 'b', team: 'b', address });
+  expect(shares.release(all.share).map(({ requester }) => requester?.team)).toEqual(['a', 'b', 'a', 'b', 'a']);
 });

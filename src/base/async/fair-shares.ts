@@ -2,27 +2,35 @@
  * Divides a limited number of bytes among clients, so that no client can starve the others.
  *
  * - Small and large requests are accounted separately. Each kind has a reserve that the other kind cannot use.
- * - A requester may hold at most as many bytes as remain free. All requesters with the same access key may together
- *   hold three times as many. So a single machine can get half of the capacity and a single key three quarters, and
+ * - A team may hold at most as many bytes as remain free from each address, whichever of its keys it uses, and three
+ *   times as many in total. So a single machine can get half of the capacity and a single team three quarters, and
  *   these limits shrink as other clients arrive. These are the dynamic thresholds of Choudhury and Hahne, "Dynamic
  *   Queue Length Thresholds for Shared-Memory Packet Switches", 1998.
- * - Each requester's requests are served in order of arrival, and the requesters are served round-robin.
+ * - The teams are served round-robin, and so are the addresses of a team. Those keep the order of their requests.
  *
  * This file only does the accounting. The caller must wake up the granted requests that a method returns.
  */
+
 import { assert } from '../assert.ts';
 import { networkOf } from '../ip-range.ts';
 import { getOrCreate } from '../memoize.ts';
+import { anonymousTeam, type Membership } from '../team.ts';
 
-/** One access key used from one network address. Anonymous requests have an empty key. */
-export type Requester = { readonly key: string; readonly address: string };
+/** One access key used from one network address, with its team. Anonymous requests have an empty key. */
+export type Requester = Membership & {
+  readonly key: string;
+  readonly address: string;
+  /** How long the request has waited to start. Its wait for memory may take that much less. */
+  readonly waitedMs?: number;
+};
 
 /**
- * Names the party that a limit per client applies to: the verified key, or else the address. One machine usually has a
+ * Names the party that a limit per client applies to: the verified team, or else the address. One machine usually has a
  * whole IPv6 network of 64 bits, so that counts as one address.
  */
-export function shareOf({ key, address }: Requester): string {
-  return key === '' ? `at ${networkOf(address)}` : key;
+export function shareOf(client: { readonly team: string | undefined; readonly address: string }): string {
+  const { team = anonymousTeam, address } = client;
+  return team === anonymousTeam ? `at ${networkOf(address)}` : team;
 }
 
 export type ShareOptions = {
@@ -41,10 +49,10 @@ export type ShareOptions = {
  */
 export type ShareRequest = { readonly bytes: number; readonly requester?: Requester | undefined };
 
-/** The bytes that one requester holds and waits for. Small and large requests have separate accounts. */
+/** The bytes that a team holds and waits for at one address. Small and large requests have separate accounts. */
 type Account = {
   readonly id: string;
-  readonly key: string | undefined;
+  readonly team: string | undefined;
   readonly queue: ShareRequest[];
   usedBytes: number;
   waitingBytes: number;
@@ -57,13 +65,13 @@ type Kind = {
   usedBytes: number;
   /** An account exists only while it holds or waits for something. */
   readonly accounts: Map<string, Account>;
-  readonly usedByKey: Map<string, number>;
-  /** The accounts that have queued requests, in round-robin order. */
-  readonly waiting: Set<Account>;
+  readonly usedByTeam: Map<string, number>;
+  /** The accounts that have queued requests, by team. Both levels are in round-robin order. */
+  readonly waiting: Map<Account['team'], Set<Account>>;
 };
 
 /** How many bytes may be held for each byte that remains free. */
-const heldPerFreeByte = { requester: 1, key: 3 };
+const heldPerFreeByte = { requester: 1, team: 3 };
 
 export class FairShares {
   readonly #options: ShareOptions;
@@ -98,6 +106,12 @@ export class FairShares {
     return this.#kindOf(request.bytes).accounts.get(idOf(request));
   }
 
+  /** The number of queued requests that have the same team and kind as this one. */
+  waitingOfTeam({ bytes, requester }: ShareRequest): number {
+    const accounts = this.#kindOf(bytes).waiting.get(requester?.team);
+    return accounts?.values().reduce((sum, { queue }) => sum + queue.length, 0) ?? 0;
+  }
+
   /** Takes the bytes if the request can have them now; otherwise changes nothing and returns false. */
   tryTake(request: ShareRequest): boolean {
     const kind = this.#kindOf(request.bytes);
@@ -116,7 +130,7 @@ export class FairShares {
     const account = this.#open(kind, request);
     account.queue.push(request);
     account.waitingBytes += request.bytes;
-    kind.waiting.add(account);
+    getOrCreate(kind.waiting, account.team, () => new Set()).add(account);
     this.#waiting += 1;
     return false;
   }
@@ -150,7 +164,7 @@ export class FairShares {
       if (request.bytes > this.#freeBytes(kind)) break;
       this.#dequeue(kind, account, request);
       charge(kind, account, request.bytes);
-      if (kind.waiting.delete(account)) kind.waiting.add(account);
+      moveToEnd(kind, account);
       served.push(request);
     }
     return served;
@@ -161,16 +175,17 @@ export class FairShares {
     if (kind.waiting.size === 0) return undefined;
     return kind.waiting
       .values()
+      .flatMap((accounts) => accounts.values())
       .find((account) => this.#isWithinShare(kind, account, account.queue[0] as ShareRequest));
   }
 
-  /** A requester or key that holds nothing is always allowed one request, however large. */
-  #isWithinShare(kind: Kind, { key, usedBytes }: Account, { bytes }: ShareRequest): boolean {
-    if (key === undefined) return true;
+  /** A requester or team that holds nothing is always allowed one request, however large. */
+  #isWithinShare(kind: Kind, { team, usedBytes }: Account, { bytes }: ShareRequest): boolean {
+    if (team === undefined) return true;
     const leftBytes = this.#freeBytes(kind) - bytes;
-    const keyBytes = kind.usedByKey.get(key) ?? 0;
+    const teamBytes = kind.usedByTeam.get(team) ?? 0;
     if (usedBytes > 0 && usedBytes + bytes > heldPerFreeByte.requester * leftBytes) return false;
-    return keyBytes === 0 || keyBytes + bytes <= heldPerFreeByte.key * leftBytes;
+    return teamBytes === 0 || teamBytes + bytes <= heldPerFreeByte.team * leftBytes;
   }
 
   #freeBytes({ usedBytes, maxBytes }: Kind): number {
@@ -183,13 +198,15 @@ export class FairShares {
     account.queue.splice(at, 1);
     account.waitingBytes -= request.bytes;
     this.#waiting -= 1;
-    if (account.queue.length === 0) kind.waiting.delete(account);
+    const accounts = kind.waiting.get(account.team);
+    if (account.queue.length === 0) accounts?.delete(account);
+    if (accounts?.size === 0) kind.waiting.delete(account.team);
   }
 
   #open(kind: Kind, request: ShareRequest): Account {
     const id = idOf(request);
-    const key = request.requester?.key;
-    return getOrCreate(kind.accounts, id, () => ({ id, key, queue: [], usedBytes: 0, waitingBytes: 0, msPerByte: 0 }));
+    const team = request.requester?.team;
+    return getOrCreate(kind.accounts, id, () => ({ id, team, queue: [], usedBytes: 0, waitingBytes: 0, msPerByte: 0 }));
   }
 
   #kindOf(bytes: number): Kind {
@@ -198,11 +215,20 @@ export class FairShares {
 }
 
 function newKind(maxBytes: number): Kind {
-  return { maxBytes, usedBytes: 0, accounts: new Map(), usedByKey: new Map(), waiting: new Set() };
+  return { maxBytes, usedBytes: 0, accounts: new Map(), usedByTeam: new Map(), waiting: new Map() };
+}
+
+/** Lets all other teams, and the other addresses of this team, go before an account that has just been served. */
+function moveToEnd({ waiting }: Kind, account: Account): void {
+  const accounts = waiting.get(account.team);
+  if (accounts === undefined) return;
+  if (accounts.delete(account)) accounts.add(account);
+  waiting.delete(account.team);
+  waiting.set(account.team, accounts);
 }
 
 function idOf({ requester }: ShareRequest): string {
-  return requester === undefined ? '' : `${requester.address} ${requester.key}`;
+  return requester === undefined ? '' : `${requester.address} ${requester.team}`;
 }
 
 /** Adds bytes to an account, or subtracts them, and closes the account if it is idle afterwards. */
@@ -210,8 +236,8 @@ function charge(kind: Kind, account: Account, bytes: number): void {
   kind.usedBytes += bytes;
   account.usedBytes += bytes;
   if (account.usedBytes === 0 && account.queue.length === 0) kind.accounts.delete(account.id);
-  if (account.key === undefined) return;
-  const keyBytes = (kind.usedByKey.get(account.key) ?? 0) + bytes;
-  if (keyBytes === 0) kind.usedByKey.delete(account.key);
-  else kind.usedByKey.set(account.key, keyBytes);
+  if (account.team === undefined) return;
+  const teamBytes = (kind.usedByTeam.get(account.team) ?? 0) + bytes;
+  if (teamBytes === 0) kind.usedByTeam.delete(account.team);
+  else kind.usedByTeam.set(account.team, teamBytes);
 }

@@ -126,3 +126,21 @@ test('tryAcquire succeeds at once or not at all, and never overtakes a waiting r
   (await waiting).release();
   expect([memory.inUse, memory.waiting]).toEqual([0, 0]);
 });
+
+test('the time that a request has waited to start counts against its wait for memory', async () => {
+  const memory = budget({ clock: systemClock });
+  using _ = await memory.acquire(90);
+  const late = memory.forRequester({ key: 'a', team: 'a', address: '::1', waitedMs: 999 });
+  await expect(late.acquire(90)).rejects.toThrow('within 1 ms');
+});
+
+test('with a limit on the waiters of a team, a burst is refused only beyond that limit', async () => {
+  const memory = budget({ maxWaitersOfTeam: 20 });
+  const first = await memory.acquire(90);
+  const use = async (team: string, address = '::1') =>
+    (await memory.forRequester({ key: team, team, address }).acquire(90)).release();
+  const waiting = [...Array.from({ length: 20 }, () => use('busy')), use('other')];
+  await expect(use('busy', '::2')).rejects.toMatchObject({ code: 'busy' });
+  first.release();
+  await Promise.all(waiting);
+});

@@ -22,6 +22,8 @@ type AcquireOptions = CallOptions & {
 
 /** One requester's view of the budget. `capacity`, `inUse` and `waiting` describe the whole budget. */
 export type BodyMemory = {
+  /** Undefined for the server's own work. */
+  readonly team: string | undefined;
   readonly capacity: number;
   readonly inUse: number;
   readonly waiting: number;
@@ -49,8 +51,13 @@ export function fitsNow(memory: BodyMemory, sizes: readonly number[]): boolean {
 
 export type MemoryBudgetOptions = ShareOptions & {
   readonly clock: Clock;
-  /** The maximum time that a new request waits for memory. */
+  /** The maximum time that a new request waits for memory, including the `waitedMs` of its requester. */
   readonly maxWaitMs: number;
+  /**
+   * Set this if waiting requests hold nothing. This many of a team may then wait, and none is rejected on an estimate,
+   * which can be wrong at the start of a burst.
+   */
+  readonly maxWaitersOfTeam?: number;
 };
 
 type QueuedRequest = ShareRequest & {
@@ -80,6 +87,10 @@ export class MemoryBudget implements BodyMemory {
     return new MemoryBudget(this.#options, this.#shares, requester);
   }
 
+  get team(): string | undefined {
+    return this.#requester?.team;
+  }
+
   get capacity(): number {
     return this.#options.capacityBytes;
   }
@@ -97,9 +108,10 @@ export class MemoryBudget implements BodyMemory {
   }
 
   async acquire(bytes: number, options: AcquireOptions = {}): Promise<Reservation> {
-    const { signal, maxWaitMs = this.#options.maxWaitMs } = options;
+    const leftMs = Math.max(0, this.#options.maxWaitMs - Math.round(this.#requester?.waitedMs ?? 0));
+    const { signal, maxWaitMs = leftMs } = options;
     throwIfAborted(signal);
-    if (this.#expectedWaitMs(bytes) > maxWaitMs) throw this.#busy(maxWaitMs);
+    if (this.#isQueueFull(bytes, maxWaitMs)) throw this.#busy(maxWaitMs);
     using timeout = new LinkedAbort(signal);
     const wanted = this.#request(bytes, timeout.signal);
     if ('release' in wanted) return wanted;
@@ -115,6 +127,12 @@ export class MemoryBudget implements BodyMemory {
   tryAcquire(bytes: number): Reservation | undefined {
     const request = { bytes, requester: this.#requester };
     return this.#shares.tryTake(request) ? this.#reservation(request) : undefined;
+  }
+
+  #isQueueFull(bytes: number, maxWaitMs: number): boolean {
+    const { maxWaitersOfTeam } = this.#options;
+    if (maxWaitersOfTeam === undefined) return this.#expectedWaitMs(bytes) > maxWaitMs;
+    return this.#shares.waitingOfTeam({ bytes, requester: this.#requester }) >= maxWaitersOfTeam;
   }
 
   /**

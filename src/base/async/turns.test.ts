@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../clock.ts';
 import type { CallOptions } from './abort.ts';
-import { newTurns } from './turns.ts';
+import { MemoryBudget } from './memory-budget.ts';
+import { acquireMemory, newTurns } from './turns.ts';
 
 const limits = { capacityBytes: 100, minBytes: 10, timeoutMs: { client: 1000, disks: 9000, network: 10 } };
 
@@ -18,7 +19,7 @@ function setUp() {
   const turns = newTurns(limits, { ...systemClock, timer });
   const take = (bytes: number, options?: CallOptions) =>
     turns.take(bytes, { signal: options?.signal, waitsFor: 'client' });
-  return { take, timers };
+  return { take, timers, turns };
 }
 
 async function isSettled(promise: Promise<unknown>): Promise<boolean> {
@@ -87,4 +88,53 @@ test('an aborted waiter is skipped', async () => {
   await expect(rejected).rejects.toMatchObject({ code: 'request.aborted' });
   first.release();
   expect(await isSettled(next)).toBe(true);
+});
+
+test('a team with few transfers does not wait behind the queue of another team', async () => {
+  const clock = { ...systemClock, timer: () => () => undefined };
+  const shares = { capacityBytes: 10_000, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
+  const [budget, turns] = [new MemoryBudget({ ...shares, clock, maxWaitMs: 0 }), newTurns(limits, clock)];
+  const take = (team: string, key: string) => {
+    const memory = budget.forRequester({ team, key, address: '::1' });
+    return acquireMemory({ memory, turns }, 50, { waitsFor: 'client', isFirst: true });
+  };
+  const first = await take('busy', 'a');
+  await take('busy', 'b');
+  const [third, other] = [take('busy', 'c'), take('other', 'd')];
+  first.release();
+  expect([await isSettled(third), await isSettled(other)]).toEqual([false, true]);
+});
+
+test('while teams compete, one late timer does not end a turn, and a lost turn counts again at the disks', async () => {
+  const { turns, timers } = setUp();
+  const take = (team: string, bytes = 100) => turns.take(bytes, { team, waitsFor: 'client' });
+  (await take('other')).release();
+  const slow = await take('busy');
+  const next = take('busy');
+  timers.at(-1)?.act();
+  expect(await isSettled(next)).toBe(false);
+  while (!(await isSettled(next))) timers.at(-1)?.act();
+  (await next).release();
+  slow.waitFor('disks');
+  const last = take('busy');
+  (await take('other', 50)).release();
+  expect(await isSettled(last)).toBe(false);
+  slow.release();
+  expect(await isSettled(last)).toBe(true);
+});
+
+test('a team gets half of the capacity after another one has had a turn, and all of it later', async () => {
+  const { turns } = setUp();
+  const take = (team: string) => turns.take(50, { team, waitsFor: 'disks' });
+  const runsTwo = async () => {
+    const first = await take('busy');
+    const second = take('busy');
+    const isRunning = await isSettled(second);
+    first.release();
+    (await second).release();
+    return isRunning;
+  };
+  (await take('other')).release();
+  for (let round = 0; round < 8; round++) expect(await runsTwo()).toBe(false);
+  expect(await runsTwo()).toBe(true);
 });

@@ -2,11 +2,16 @@
  * Limits how many bytes of large blocks are transferred at once. Transfers compete for the same processor and disks, so
  * running more of them would only use more memory. Each transfer therefore needs a permit, which is called a turn. A
  * stalled transfer continues but loses its turn, so that a slow client or a hung disk does not hold up the others.
+ *
+ * On a saturated server every client looks stalled, and if all lost their turns, shares would follow connections. So
+ * while several teams take turns, time in which the server is too busy to read does not count against a client, and a
+ * transfer that has lost its turn counts again once it uses the disks.
  */
 import type { Clock } from '../clock.ts';
 import type { CallOptions } from './abort.ts';
 import type { BodyMemory, Reservation } from './memory-budget.ts';
-import { noPermit, type Permit, Semaphore } from './semaphore.ts';
+import { noPermit, type Permit } from './semaphore.ts';
+import { TeamQueue } from './team-queue.ts';
 
 /** What a transfer is waiting for. `network` means a volume in a storage engine, such as S3. */
 export type WaitReason = 'client' | 'disks' | 'network';
@@ -19,11 +24,13 @@ export type Turn = Permit & {
 export type Turns = {
   /** Whether a transfer of this size is large enough to need a turn. */
   isNeededFor(bytes: number): boolean;
-  /** Waits for a turn. Turns are granted in order of arrival. */
+  /** Waits for a turn. The team whose turns have the fewest bytes goes next. */
   take(bytes: number, options: TurnRequest): Promise<Turn>;
 };
 
 type TurnRequest = CallOptions & {
+  /** Undefined for the server's own work, which counts as one more team. */
+  readonly team?: string | undefined;
   /** What the transfer waits for first. */
   readonly waitsFor: WaitReason;
   /**
@@ -47,34 +54,69 @@ const noTurn: Turn = { ...noPermit, waitFor: () => undefined };
 /** Imposes no limit. It is meant for callers that have reserved all their memory in advance. */
 export const unlimitedTurns: Turns = { isNeededFor: () => false, take: async () => noTurn };
 
+/** Teams compete until one of them has had this many turns in a row. */
+const contestTurns = 16;
+/** While teams compete, a client's timeout is this many timers in a row. Each runs late if the server is busy. */
+const clientChecks = 25;
+
 export function newTurns({ capacityBytes, minBytes, timeoutMs }: TurnLimits, clock: Clock): Turns {
-  const semaphore = new Semaphore('turns of large blocks', capacityBytes, Number.POSITIVE_INFINITY);
+  let latestTeam: string | undefined;
+  let turnsInRow = contestTurns;
+  const isContested = () => turnsInRow < contestTurns;
+  const queue: TeamQueue = new TeamQueue((team, bytes) => {
+    const ownBytes = queue.heldBy(team);
+    // A team with few connections pauses between its requests, and a busy one must not fill each of those gaps.
+    if (isContested() && ownBytes > 0 && ownBytes + bytes > capacityBytes / 2) return false;
+    // A team below its share starts at once, because the transfers of the others may be stalled.
+    const teams = queue.holders + (ownBytes === 0 ? 1 : 0);
+    return queue.held + bytes <= capacityBytes || ownBytes + bytes <= capacityBytes / teams;
+  });
   const isNeededFor = (bytes: number) => bytes >= minBytes;
   return {
     isNeededFor,
-    take: async (bytes, { waitsFor, volumes, signal }) => {
+    take: async (bytes, { team, waitsFor, volumes, signal }) => {
       if (volumes === undefined && !isNeededFor(bytes)) return noTurn;
-      const weight = Math.ceil(Math.max(bytes, minBytes) / (volumes ?? 1));
-      const permit = await semaphore.acquire(Math.min(weight, capacityBytes), { signal });
-      return turnOf(permit, waitsFor, (reason) => clock.timer(timeoutMs[reason], () => permit.release()));
+      const weight = Math.min(Math.ceil(Math.max(bytes, minBytes) / (volumes ?? 1)), capacityBytes);
+      await queue.take(team ?? '', weight, { signal });
+      turnsInRow = team !== undefined && team !== (latestTeam ?? team) ? 0 : turnsInRow + 1;
+      latestTeam = team ?? latestTeam;
+      const turn = turnOf({ queue, team: team ?? '', weight, isContested: isContested(), timeoutMs, clock });
+      turn.waitFor(waitsFor);
+      return turn;
     },
   };
 }
 
-/**
- * Wraps a permit in a turn. `startTimer` starts the timer that releases the permit, and returns a function that cancels
- * the timer.
- */
-function turnOf(permit: Permit, first: WaitReason, startTimer: (reason: WaitReason) => () => void): Turn {
-  let cancel = startTimer(first);
+/** A weight that a team has taken from the queue. */
+type Taken = Pick<TurnLimits, 'timeoutMs'> & {
+  readonly queue: TeamQueue;
+  readonly team: string;
+  readonly weight: number;
+  readonly isContested: boolean;
+  readonly clock: Clock;
+};
+
+function turnOf({ queue, team, weight, isContested, timeoutMs, clock }: Taken): Turn {
+  let state: 'held' | 'lost' | 'ended' = 'held';
+  let cancel: (() => void) | undefined;
+  const giveBack = (next: 'lost' | 'ended') => {
+    cancel?.();
+    if (state === 'held') queue.release(team, weight);
+    state = next;
+  };
+  const loseAfter = (checks: number, everyMs: number) => {
+    cancel = clock.timer(everyMs, () => (checks > 1 ? loseAfter(checks - 1, everyMs) : giveBack('lost')));
+  };
   const waitFor = (reason: WaitReason) => {
-    cancel();
-    cancel = startTimer(reason);
+    cancel?.();
+    if (state === 'lost' && isContested && reason === 'disks') {
+      queue.add(team, weight);
+      state = 'held';
+    }
+    const checks = isContested && reason === 'client' ? clientChecks : 1;
+    if (state === 'held') loseAfter(checks, timeoutMs[reason] / checks);
   };
-  const release = () => {
-    cancel();
-    permit.release();
-  };
+  const release = () => giveBack('ended');
   return { waitFor, release, [Symbol.dispose]: release };
 }
 
@@ -98,7 +140,7 @@ export async function acquireMemory(
     (await (isFirst ? memory.acquire(wanted, { signal }) : memory.acquireMore(wanted, { signal })));
   if (volumes === undefined && !turns.isNeededFor(wanted)) return { ...held, waitFor: () => undefined };
   try {
-    return combinePermits(held, await turns.take(wanted, { waitsFor, volumes, signal }));
+    return combinePermits(held, await turns.take(wanted, { team: memory.team, waitsFor, volumes, signal }));
   } catch (error) {
     held.release();
     throw error;

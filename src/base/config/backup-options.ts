@@ -36,7 +36,7 @@ const location: ValueType<string> = {
 export const backupOptions = {
   catalogCopyPeriodMs: optional(
     duration(0, day),
-    'how often the catalog is copied to volumes in S3 or HDFS; by default every minute, and never with 0s',
+    'how often the catalog is copied to S3, HDFS or, with managed etcd, disks; by default every minute, never with 0s',
   ),
   otherSiteIsGone: option(switchValue, false, 'confirm that the site which last used the volumes will not run again'),
   backupUrl: optional(location, 'where backups are stored: a directory, or a URL of S3 or HDFS'),

@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for the settings of a bucket. */
 import { optional } from './option.ts';
-import { duration, integer, oneOf } from './value.ts';
+import { anyText, duration, integer, oneOf } from './value.ts';
 
 const day = 86_400_000;
 
@@ -9,6 +9,7 @@ export const bucketOptions = {
     integer(1, 5),
     'copies of every block (M); by default as in the store, or for `plan` as many as are safe',
   ),
+  erasure: optional(anyText('K+M'), 'erasure code instead of copies: K data and M parity fragments, such as `4+2`'),
   writeQuorum: optional(integer(1, 5), 'durable copies that a write waits for (W); by default a majority'),
   md5Etags: optional(
     oneOf('on', 'off'),

@@ -1,6 +1,19 @@
 /** The part of the table of options (options.ts) for the root key and other access keys. */
+import { lowestBandwidth } from '../team.ts';
 import { option, optional } from './option.ts';
-import { accessKeyId, oneOf, path, secretKey, switchValue } from './value.ts';
+import { accessKeyId, bytes, integer, oneOf, path, secretKey, switchValue, type ValueType } from './value.ts';
+
+/** A rate, or `off`, which is read as 0. */
+function orOff(rate: ValueType<number>): ValueType<number> {
+  return {
+    ...rate,
+    form: `off|${rate.form}`,
+    read: (text) => (text === 'off' ? 0 : rate.read(text)),
+    print: (value) => (value === 0 ? 'off' : rate.print(value)),
+  };
+}
+
+const bandwidth = orOff(bytes(lowestBandwidth, 2 ** 40));
 
 export const keyOptions = {
   rootAccessKeyId: optional(
@@ -11,6 +24,9 @@ export const keyOptions = {
   rootSecretKeyFile: optional(path, 'file with the secret key of the root user'),
   policy: optional(path, 'file with the policy of the access key: an IAM policy document in JSON'),
   parent: optional(accessKeyId, 'access key that limits the new one: a request needs the permission of both'),
+  maxRequests: optional(orOff(integer(1, 1_000_000)), 'most requests of the team per second, on each node'),
+  maxRead: optional(bandwidth, 'most bytes that the team reads per second, on each node'),
+  maxWrite: optional(bandwidth, 'most bytes that the team writes per second, on each node'),
   keepAdminKeys: option(switchValue, false, 'leave the full administrators enabled when the root key is replaced'),
   adminAccess: {
     ...optional(oneOf('read-only', 'full'), 'a ready-made policy for the admin API, instead of --policy'),

@@ -1,6 +1,19 @@
 /** The part of the table of options (options.ts) for the nodes of a site and their catalog. */
+import { MiB } from '../units.ts';
 import { option, optional } from './option.ts';
-import { address, catalogUrl, duration, integer, nodeName, oneOf, switchValue } from './value.ts';
+import {
+  accessKeyId,
+  address,
+  bytes,
+  catalogUrl,
+  duration,
+  integer,
+  list,
+  nodeName,
+  oneOf,
+  secretKey,
+  switchValue,
+} from './value.ts';
 
 const day = 86_400_000;
 
@@ -10,6 +23,14 @@ export const nodeOptions = {
     'database for the metadata, which the nodes of a site share; by default SQLite in the data directory',
   ),
   nodes: optional(integer(1, 16), 'run a site of this many nodes on this machine, by default with two volumes each'),
+  edges: optional(
+    integer(0, 16),
+    'also run a fleet of this many edges, which share a cache; by default as many as before',
+  ),
+  edgeBudget: optional(
+    bytes(8 * MiB, 2 ** 50),
+    'with --edges, the disk space for the cache of each member; by default 10GiB',
+  ),
   restartAfterMs: option(
     duration(1_000, day),
     8_000,
@@ -23,10 +44,26 @@ export const nodeOptions = {
     'address that other nodes call; by default a free port on the network that leads to the catalog',
   ),
   nodeAddress: optional(address, 'address at which other nodes reach this one, if it differs because of NAT'),
+  nodePeers: option(
+    list(address),
+    [],
+    'the `node-address` of every node, for containers that form a site with its own etcd without `node init`',
+  ),
+  siteKey: optional(
+    { ...secretKey, form: '32..128 characters' },
+    'secret with which `node-peers` admit each other; it is used only until this node has joined',
+  ),
+  firstRootAccessKeyId: optional(
+    accessKeyId,
+    'access key id of the root user, used only when `node-peers` found a site',
+  ),
+  firstRootSecretKey: optional(secretKey, 'secret key for `first-root-access-key-id`'),
   encryptBlocks: option(
     oneOf('auto', 'on'),
     'auto',
-    'encrypt large blocks between nodes; `auto` does so if the S3 API uses TLS. All else is always encrypted',
+    'encrypt large blocks between nodes or members; `auto` does so if the S3 API uses TLS. All else always is',
   ),
+  noStart: option(switchValue, false, 'do not start the service; `copyset serve --dir` runs the node'),
+  lost: optional(list(nodeName), 'the nodes that do not answer; confirms that they are switched off'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
 };

@@ -8,6 +8,7 @@ import { backupOptions } from './backup-options.ts';
 import { balancerOptions } from './balancer-options.ts';
 import { bucketOptions } from './bucket-options.ts';
 import { cacheOptions } from './cache-options.ts';
+import { checkpointOptions } from './checkpoint-options.ts';
 import { consoleOptions } from './console-options.ts';
 import { edgeOptions } from './edge-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
@@ -47,6 +48,7 @@ export const options = {
   ...inTopic('Backup and recovery', backupOptions),
   ...inTopic('Metrics and logs', monitoringOptions),
   ...inTopic('Events', eventOptions),
+  ...inTopic('Machine learning', checkpointOptions),
   ...inTopic('Machine learning', hubOptions),
   ...inTopic('Machine learning', hubCommandOptions),
   ...inTopic('Machine learning', schedulingOptions),

@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for verification, repair and garbage collection. */
 import { option, optional } from './option.ts';
-import { bytes, duration, oneOf } from './value.ts';
+import { bytes, duration, oneOf, switchValue } from './value.ts';
 
 const day = 86_400_000;
 
@@ -43,4 +43,5 @@ export const repairOptions = {
     bytes(1024, 2 ** 40),
     'most bytes per second that repairs and drains write to one volume; by default they only yield to clients',
   ),
+  deep: option(switchValue, false, 'also decode every coded block, to find wrong fragments whose checksums are valid'),
 };

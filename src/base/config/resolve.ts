@@ -14,7 +14,12 @@ export type Given = Readonly<Record<string, string | boolean | undefined>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Sources with lower priority than flags and environment. `defaults` replace the defaults in options.ts. */
-export type FurtherSources = { readonly file?: ConfigFile | undefined; readonly defaults?: Defaults | undefined };
+export type FurtherSources = {
+  readonly file?: ConfigFile | undefined;
+  /** The file in the data directory, which counts where `file` is silent. */
+  readonly nodeFile?: ConfigFile | undefined;
+  readonly defaults?: Defaults | undefined;
+};
 export type Defaults = Partial<Values<OptionName>>;
 
 /** The source of each value, such as `--listen`, `COPYSET_LISTEN`, `copyset.yaml:3` or `default`. */
@@ -70,9 +75,10 @@ function resolve(
   name: OptionName,
   flag: string | boolean | undefined,
   variable: string | undefined,
-  { file, defaults }: FurtherSources,
+  { file: mainFile, nodeFile, defaults }: FurtherSources,
 ): ResolvedValue {
   const { type, default: tableDefault }: Option = options[name];
+  const file = mainFile?.entries.has(name) ? mainFile : nodeFile;
   const fromFile = file?.entries.get(name);
   if (typeof flag === 'boolean') return { value: flag, origin: flagOf(name) };
   if (flag !== undefined) return { value: readValue(type, flag, flagOf(name)), origin: flagOf(name) };

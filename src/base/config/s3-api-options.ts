@@ -19,6 +19,11 @@ export const s3ApiOptions = {
     'on',
     'accept presigned URLs in Signature Version 2, which boto3 and the AWS CLI create by default',
   ),
+  tls: optional(
+    oneOf('site'),
+    "use HTTPS for the S3 API and the console, with certificates from the site's own authority",
+  ),
+  tlsNames: option(list(hostName), [], 'further host names and IPv4 addresses for the certificate of `tls: site`'),
   tlsCert: optional(path, 'certificate of the S3 API with its chain (PEM); with it, the S3 API uses HTTPS'),
   tlsKey: optional(path, 'private key of the certificate (PEM)'),
   tlsClientCa: optional(path, 'authorities (PEM) that sign client certificates; with it, every client needs one'),

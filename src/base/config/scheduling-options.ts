@@ -3,7 +3,10 @@ import { option, optional } from './option.ts';
 import { address, anyText, path } from './value.ts';
 
 export const schedulingOptions = {
-  machine: optional(anyText('NAME'), "name under which schedulers know this node's machine; by default the node name"),
+  machine: optional(
+    anyText('NAME'),
+    'name under which schedulers know this machine; by default the node name, or for an edge the host name',
+  ),
   workers: optional(
     anyText('COUNT|FILE'),
     'number of workers, or a YAML or JSON file that lists each with its name, weight, machine and zone',

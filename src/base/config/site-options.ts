@@ -32,8 +32,16 @@ export const siteOptions = {
     duration(0, 365 * day),
     'how long a replicated bucket remembers deletes that all its replicas have; by default a day',
   ),
+  differences: option(
+    oneOf('auto', 'always', 'off'),
+    'auto',
+    'send sites and edges only the difference from a similar file; `auto` does so on links below 200 MB/s',
+  ),
   siteCount: {
-    ...optional(integer(1, 8), 'number of sites that must have the object; by default all sites of its bucket'),
+    ...optional(
+      integer(1, 8),
+      'number of sites that must have the object; by default all, or for a folder as in its rule',
+    ),
     flag: 'sites',
   },
   ...undoOptions,

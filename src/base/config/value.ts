@@ -128,10 +128,13 @@ const databaseUrl = new RegExp(
  * user name and password are never printed.
  */
 export const catalogUrl: ValueType<string> = {
-  form: 'postgres://…|etcd://…|postgres',
-  read: (text) => (text === 'postgres' || databaseUrl.test(text) ? text : undefined),
+  form: 'postgres://…|etcd://…|postgres|managed',
+  read: (text) => (text === 'postgres' || text === managedCatalog || databaseUrl.test(text) ? text : undefined),
   print: (url) => url.replace(/:\/\/[^/]*@/, '://'),
 };
+
+/** The value of the option `catalog` for the etcd that the nodes run themselves. */
+export const managedCatalog = 'managed';
 
 export const arbiterUrl: ValueType<string> = {
   ...catalogUrl,

@@ -47,6 +47,8 @@ export type JobProgress = {
   readonly startedAtMs: number;
   /** Estimated remaining time; undefined while unknown. */
   readonly etaMs?: number | undefined;
+  /** What keeps a running job from going on, such as a volume that is offline. */
+  readonly waitsFor?: string | undefined;
   /** Problems found since the previous report. */
   readonly findings?: readonly Finding[];
   /** Why the job failed. */

@@ -17,6 +17,8 @@ export type JobControl = {
   expect(left: number): void;
   advance(units: number): void;
   find(finding: Finding): void;
+  /** Says what the job is waiting for, or with undefined that it goes on. */
+  waitFor(obstacle: string | undefined): void;
 };
 
 export type JobRequest = {
@@ -27,6 +29,8 @@ export type JobRequest = {
   readonly unit: JobProgress['unit'];
   /** Whether this is a slow, scheduled job. An operator's request for the same work starts a separate job. */
   readonly inBackground?: boolean;
+  /** Whether the job checks more than usual, so that a running job of its kind cannot stand in for it. */
+  readonly isDeep?: boolean;
 };
 
 type Job = {
@@ -70,7 +74,7 @@ export class Jobs {
       (job) => job.progress.state === 'running' && isSame(job.request, request),
     );
     if (same !== undefined) return same.progress.id;
-    const { inBackground: _, ...shown } = request;
+    const { inBackground: _, isDeep: _isDeep, ...shown } = request;
     this.#started += 1;
     const id = `${request.kind}-${this.#started}`;
     const job: Job = {
@@ -98,6 +102,7 @@ export class Jobs {
         if (units > 0) job.first ??= { atMs: this.#clock.monotonicMs(), done: units };
       },
       find: (finding) => this.#job(id).findings.push(finding),
+      waitFor: (waitsFor) => update({ waitsFor }),
     };
     try {
       await work(control);
@@ -160,5 +165,6 @@ export class Jobs {
 
 function isSame(left: JobRequest, right: JobRequest): boolean {
   const isSameSubject = left.volume === right.volume && left.ofNode === right.ofNode && left.bucket === right.bucket;
-  return left.kind === right.kind && isSameSubject && left.inBackground === right.inBackground;
+  const isSameManner = left.inBackground === right.inBackground && left.isDeep === right.isDeep;
+  return left.kind === right.kind && isSameSubject && isSameManner;
 }

@@ -1,7 +1,7 @@
 import { bytes, readValue } from '../../base/config/value.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { BucketSettings, BucketStatus } from '../../clients/admin/contract.ts';
+import type { BucketSettings, BucketStatus, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
 import { type Call, type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../clients/terminal/print.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
@@ -19,9 +19,9 @@ const explanations = {
 
 const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'BUCKET', cell: ({ name }) => name },
-  { head: 'COPIES', cell: ({ copies }) => String(copies), right: true },
+  { head: 'COPIES', cell: ({ copies, erasure }) => erasure ?? String(copies), right: true },
   { head: 'PLACEMENT', cell: ({ placement }) => placement },
-  { head: 'WRITE QUORUM', cell: ({ writeQuorum }) => String(writeQuorum), right: true },
+  { head: 'WRITE QUORUM', cell: ({ writeQuorum, erasure }) => (erasure ? '-' : String(writeQuorum)), right: true },
   { head: 'BLOCK', cell: ({ blockBytes }) => printBytes(blockBytes), right: true },
   { head: 'MD5 ETAGS', cell: ({ md5Etags }) => (md5Etags ? 'on' : 'off') },
   { head: 'OBJECTS', cell: ({ objects = 0, sizeIs }) => marks[sizeIs] + printCount(objects), right: true },
@@ -53,6 +53,21 @@ function printBuckets(output: Output, buckets: readonly BucketStatus[]): void {
     if (kind !== 'exact') output.note(explanations[kind]);
 }
 
+function noteUsableSpace(output: Output, { usableBytes }: UsableSpace): void {
+  if (usableBytes === undefined || output.lines) return;
+  output.note(`With this code, the disks have room for about ${printBytes(usableBytes)} of data.`);
+}
+
+async function* withNotes(job: AsyncIterable<PlacementProgress>, output: Output): AsyncGenerator<PlacementProgress> {
+  let isFirst = true;
+  for await (const progress of job) {
+    if (isFirst) noteUsableSpace(output, progress);
+    if (isFirst && progress.warning !== undefined && !output.lines) output.note(progress.warning);
+    isFirst = false;
+    yield progress;
+  }
+}
+
 const bucketLs = defineCommand({
   name: 'bucket ls',
   text: 'list the buckets with their settings, size and quota',
@@ -68,16 +83,19 @@ const bucketCreate = defineCommand({
   name: 'bucket create',
   text: 'create a bucket',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['copies', 'writeQuorum', 'blockBytes', 'md5Etags', 'expireDays', 'dir', 'json'],
+  options: ['copies', 'erasure', 'writeQuorum', 'blockBytes', 'md5Etags', 'expireDays', 'dir', 'json'],
   run: async (call, { connect, output }) => {
-    const { dir, expireDays, copies } = call.options;
+    const { dir, expireDays, copies, erasure } = call.options;
     const input = {
       bucket: parseBucket(call.args[0] ?? ''),
       ...(copies && { copies }),
+      erasure,
       expireDays,
       ...settingsOf(call),
     };
-    printBuckets(output, [await connect(dir).createBucket(input)]);
+    const created = await connect(dir).createBucket(input);
+    printBuckets(output, [created]);
+    noteUsableSpace(output, created);
     return exitCodes.ok;
   },
 });
@@ -100,26 +118,29 @@ const bucketSet = defineCommand({
 
 const bucketPlacement = defineCommand({
   name: 'bucket placement',
-  text: 'show or change how many copies there are, and on which kinds of volumes; objects move while in use',
+  text: 'show or change the copies or the erasure code, and the kinds of volumes; objects move while in use',
   arguments: [
     { name: 'bucket', text: 'name of the bucket' },
     {
       name: 'rule',
-      text: 'copies by kind, such as hdfs=1 or nvme=2,s3=1 (others go elsewhere), or any',
+      text: 'copies by kind, such as hdfs=1 or nvme=2,s3=1 (others go elsewhere); one kind for a code; or any',
       optional: true,
     },
   ],
-  options: ['copies', 'dir', 'json'],
-  run: async ({ args: [name = '', placement], options: { dir, copies } }, context) => {
+  options: ['copies', 'erasure', 'force', 'dir', 'json'],
+  run: async ({ args: [name = '', placement], options: { dir, copies, erasure, force } }, context) => {
     const bucket = parseBucket(name);
     const service = context.connect(dir);
-    if (placement === undefined && copies !== undefined)
-      throw new CopysetError(
-        'request.invalid',
-        `--copies needs a rule: \`copyset bucket placement ${bucket} any --copies ${copies}\``,
-      );
-    if (placement !== undefined)
-      return followProgress(service.placeBucket({ bucket, placement, ...(copies && { copies }) }), context);
+    if ((placement ?? copies ?? erasure) !== undefined) {
+      const job = service.placeBucket({
+        bucket,
+        placement,
+        erasure,
+        ...(copies && { copies }),
+        ...(force && { force }),
+      });
+      return followProgress(withNotes(job, context.output), context);
+    }
     const found = (await service.listBuckets({})).filter((each) => each.name === bucket);
     if (found.length === 0)
       throw new CopysetError('not_found', `bucket ${bucket} does not exist`, { details: { what: 'bucket', bucket } });

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { catalogUrl, readValue } from '../../base/config/value.ts';
+import { catalogUrl, managedCatalog, readValue } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
@@ -10,6 +10,7 @@ import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
+import { catalogRecover } from './recover-catalog.ts';
 import { catalogRestore } from './restore-catalog.ts';
 
 const catalogVerify = defineCommand({
@@ -42,18 +43,29 @@ const catalogRebuild = defineCommand({
 
 const catalogMigrate = defineCommand({
   name: 'catalog migrate',
-  text: 'move the metadata of a stopped store to PostgreSQL or etcd, or back to SQLite',
+  text: 'move the metadata to PostgreSQL, etcd or SQLite; stop the store first, unless it runs its own etcd',
   arguments: [{ name: 'target', text: 'URL of the database as in --catalog, or `sqlite`' }],
   options: ['dir', 'catalog', 'json'],
   fromServerFile: ['catalog'],
   run: async ({ args: [target = ''], options }, context) => {
     refuseRemote(context, 'catalog migrate');
     const to = target === 'sqlite' ? undefined : readValue(catalogUrl, target, 'the target');
+    if (options.catalog === managedCatalog) return migrateManaged(resolve(options.dir), to, context);
     const { migrateCatalog } = await loadOffline(options.dir);
     const targets = { from: options.catalog, to };
     return followProgress(migrateCatalog(resolve(options.dir), targets), context);
   },
 });
+
+async function migrateManaged(directory: string, to: string | undefined, context: CommandContext) {
+  const { moveManagedCatalog } = await import('../../store/managed/move-catalog.ts');
+  const code = await followProgress(moveManagedCatalog(directory, to), context);
+  if (code === exitCodes.ok && !context.output.lines)
+    context.output.note(
+      'The site serves nothing now. On every node, set the option catalog to this URL, and restart it.',
+    );
+  return code;
+}
 
 const catalogAcceptLoss = defineCommand({
   name: 'catalog accept-loss',
@@ -147,5 +159,6 @@ export const catalogCommands: readonly Command[] = [
   catalogAcceptLoss,
   catalogAcceptOld,
   catalogTakeVolumes,
+  catalogRecover,
   catalogRestore,
 ];

@@ -1,7 +1,7 @@
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { countDevNodes, countDevSites } from '../../clients/admin/dev-site.ts';
+import { countDevMembers, countDevNodes, countDevSites } from '../../clients/admin/dev-site.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
 import type { Terminal } from '../../clients/terminal/terminal.ts';
@@ -10,12 +10,20 @@ import { serverOptions } from '../../server/server-options.ts';
 import { reachable } from '../connect-s3.ts';
 import { signInLink, withStablePort } from '../dev-console.ts';
 import type { ReadyNode } from '../dev-site/messages.ts';
+import type { FleetSize } from '../dev-site/run-fleet.ts';
 import type { RunningSite } from '../dev-site/run-group.ts';
 import type { RunningNode } from '../dev-site/run-site.ts';
 import { runServer, withSavedAddresses } from '../serving.ts';
-import { welcome, welcomeToGroup, welcomeToSite } from './welcome.ts';
+import { welcome, welcomeToFleet, welcomeToGroup, welcomeToSite } from './welcome.ts';
 
-export const devOptionNames = ['nodes', 'sites', 'restartAfterMs', ...serverOptionNames] as const;
+export const devOptionNames = [
+  'nodes',
+  'sites',
+  'edges',
+  'edgeBudget',
+  'restartAfterMs',
+  ...serverOptionNames,
+] as const;
 
 const volumesPerNode = 2;
 
@@ -25,11 +33,23 @@ export const dev = defineCommand({
   arguments: [],
   options: ['config', 'json', ...devOptionNames],
   inFile: devOptionNames,
-  run: async ({ options: { nodes, sites, restartAfterMs, json, ...values }, origins }, { terminal }) => {
+  run: async (
+    { options: { nodes, sites, edges, edgeBudget, restartAfterMs, json, ...values }, origins },
+    { terminal },
+  ) => {
     const given = await serverOptions(values);
     const servers = Math.max(1, nodes ?? countDevNodes(given.directory), sites ?? countDevSites(given.directory));
     const hasDefaultPorts = origins.listen === 'default' && origins.adminListen === 'default';
     const options = hasDefaultPorts ? await withStablePort(given, servers) : given;
+    const memberCount = edges ?? countDevMembers(options.directory);
+    if (memberCount > 0) {
+      if (servers > 1 || nodes !== undefined) {
+        const advice = 'To give such a site a fleet, start it without --edges and use `copyset edge add`';
+        throw new CopysetError('request.invalid', `--edges cannot be combined with --nodes or --sites. ${advice}`);
+      }
+      await runEdges(singleStore(options), { memberCount, budgetBytes: edgeBudget, json }, terminal);
+      return exitCodes.ok;
+    }
     if ((sites !== undefined && sites > 1) || (nodes === undefined && countDevSites(options.directory) > 0)) {
       if (nodes !== undefined || options.catalog !== undefined) {
         const advice = 'To connect sites of several nodes, start each one and use `copyset site invite`';
@@ -44,9 +64,7 @@ export const dev = defineCommand({
       await runNodes({ ...options, volumes }, { nodeCount, restartAfterMs, json }, terminal);
       return exitCodes.ok;
     }
-    // A node that joins a site needs the master key of the other nodes.
-    const createsMasterKey = options.catalog === undefined || options.catalog === 'postgres';
-    return runServer(await withSavedAddresses({ ...options, createsMasterKey }, origins), {
+    return runServer(await withSavedAddresses(singleStore(options), origins), {
       terminal,
       onReady: async (running) => {
         const server = { ...running, consoleLink: await signInLink(running) };
@@ -56,6 +74,11 @@ export const dev = defineCommand({
     });
   },
 });
+
+function singleStore(options: ServerOptions): ServerOptions {
+  // A node that joins a site needs the master key of the other nodes.
+  return { ...options, createsMasterKey: options.catalog === undefined || options.catalog === 'postgres' };
+}
 
 type SiteSettings = { readonly nodeCount: number; readonly restartAfterMs: number; readonly json: boolean };
 
@@ -107,6 +130,24 @@ async function runSites(
         { event: 'down', ...describeSite(site), reason },
         `Site ${site.name} ${reason}. Start it again with: copyset dev --dir ${shellWord(site.dir)}\n`,
       ),
+  });
+}
+
+async function runEdges(
+  options: ServerOptions,
+  { json, ...size }: FleetSize & { readonly json: boolean },
+  terminal: Terminal,
+): Promise<void> {
+  const { runFleet } = await import('../dev-site/run-fleet.ts');
+  const print = (value: object, text: string) => terminal.out(json ? jsonLine(value) : text);
+  await runFleet(options, {
+    ...size,
+    onReady: (fleet) => {
+      const { site, bucket, edge, members } = fleet;
+      print({ ...describe(site), pid: site.pid, bucket, edge, members }, welcomeToFleet(fleet, options));
+    },
+    onDown: (down) =>
+      print({ event: 'down', ...down }, `${down.name} ${down.reason}. Start it again with: ${down.command}\n`),
   });
 }
 

@@ -13,8 +13,11 @@ import {
   type ExitCode,
   exitCodes,
 } from '../../clients/terminal/command.ts';
+import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
+import { describeSaved } from '../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printDuration, printTable } from '../../clients/terminal/print.ts';
 import { tlsOf } from '../../server/server-options.ts';
+import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';
 import { stopSignal } from '../serving.ts';
 import { adviceOf, type Printing } from '../store-advice.ts';
@@ -35,9 +38,13 @@ const add = defineCommand({
       () =>
         `Edge ${name} may read ${edge.buckets.join(', ')}. Run this on its machine, with the disk space that it may ` +
         `use:\n\n  copyset edge serve --budget 100GiB --token ${edge.token}\n\n` +
-        'Applications read at the edge with this key, which works nowhere else:\n\n' +
+        'To use the token on several machines, add --member-listen 0.0.0.0:9006 on each.\n\n' +
+        'Applications can keep their own keys. This key also works while the link is down, but only at the edge, ' +
+        'and not for encrypted objects:\n\n' +
         `  AWS_ACCESS_KEY_ID=${edge.accessKeyId}\n  AWS_SECRET_ACCESS_KEY=${edge.secretAccessKey}\n\n` +
-        'Neither is shown again.\n' +
+        'Neither is shown again.\n\n' +
+        'Whoever controls a machine with this token can list these buckets and read their unencrypted objects. ' +
+        "Tenants who distrust each other's machines need default encryption or separate edges.\n" +
         (isLocal
           ? `This site listens at ${edge.addresses.join(', ')}. For other machines, restart it with --site-listen, ` +
             'and give the edge that address with --upstream.\n'
@@ -51,6 +58,7 @@ const serverNames = [
   ...(['dir', 'token', 'budget', 'upstream', 'listen', 'metricsListen', 'tlsCert', 'tlsKey', 'tlsClientCa'] as const),
   ...(['hostDomains', 'trustedProxies', 'region', 'memoryBytes', 'drainTimeoutMs', 'logLevel'] as const),
   ...(['hubApi', 'hubApiBuckets'] as const),
+  ...(['memberListen', 'memberAddress', 'machine', 'encryptBlocks'] as const),
 ];
 
 const serve = defineCommand({
@@ -74,11 +82,13 @@ const serve = defineCommand({
 
 const list = defineCommand({
   name: 'edge ls',
-  text: 'list the edges of this site',
+  text: 'list the edges of this site, and the members of its fleets',
   arguments: [],
   options: ['dir', 'json'],
   run: async ({ options: { dir } }, { connect, output }) => {
-    output.rows((await connect(dir).status({})).edges ?? [], columns);
+    const { edges = [] } = await connect(dir).status({});
+    output.rows(edges, columns);
+    if (!output.lines) output.value(edges, () => describeFleets(edges) + describePins(edges));
     return exitCodes.ok;
   },
 });
@@ -133,7 +143,8 @@ const columns: readonly Column<EdgeStatus>[] = [
 /** The line of `status` at the upstream. It is empty if there are no edges. */
 export function describeEdges(edges: readonly EdgeStatus[] = []): string {
   const connected = edges.filter(({ state }) => state === 'connected').length;
-  return edges.length === 0 ? '' : `Edges: ${connected} of ${edges.length} connected; see \`copyset edge ls\`\n`;
+  const facts = [`${connected} of ${edges.length} connected`, ...describeSaved(edges)];
+  return edges.length === 0 ? '' : `Edges: ${facts.join('; ')}; see \`copyset edge ls\`\n`;
 }
 
 /** Whether the command is meant for the edge in this directory. */
@@ -165,9 +176,27 @@ function printAtEdge(status: StatusAtEdge): string {
   return [
     `${summary}\nCopyset ${version} is serving at ${endpoint}; the upstream is ${upstream.join(', ')}\n`,
     `Cache: ${printBytes(usedBytes)} of ${printBytes(budgetBytes)} used\n`,
+    ...describeSaved([status]).map((saved) => `Link: ${saved}\n`),
+    printFleetAtMember(status),
     buckets.length === 0 ? '' : `\n${printTable(bucketColumns, buckets)}`,
     pins.length === 0 ? '' : `\n${printTable(pinColumns, pins)}`,
     problems.length === 0 ? '' : `\nProblems:\n${problems.map((problem) => `  ${problem}\n`).join('')}`,
+  ].join('');
+}
+
+/** A fleet can have hundreds of members, so only those with a fault get a line. */
+function printFleetAtMember({ fleet, bytesFrom }: StatusAtEdge): string {
+  if (fleet === undefined || bytesFrom === undefined) return '';
+  const { member, members } = fleet;
+  const place = members.some(({ name }) => name === member)
+    ? `is member ${member} in a fleet of ${members.length}`
+    : `is not listed by its upstream yet, so no other member calls ${member}`;
+  const [site, others, disk] = [bytesFrom.site, bytesFrom.members, bytesFrom.disk].map((bytes) => printBytes(bytes));
+  const faulty = members.filter(({ state }) => state !== 'up');
+  return [
+    `Read: ${site} from the site, ${others} from other members, ${disk} from the disk\n`,
+    `Fleet: this machine ${place}\n`,
+    ...faulty.map(({ name, address, state }) => `  ${name} at ${address}: ${state}\n`),
   ].join('');
 }
 

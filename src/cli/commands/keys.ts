@@ -9,6 +9,7 @@ import { type Command, defineCommand, exitCodes } from '../../clients/terminal/c
 import type { Column } from '../../clients/terminal/print.ts';
 import { readSecret } from '../../store/storage/secret-files.ts';
 import { reasonOf } from '../report-error.ts';
+import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 export const stateColumn: Column<Pick<AccessKeyStatus, 'state' | 'isDisabledOnlyHere'>> = {
   head: 'STATE',
@@ -21,6 +22,7 @@ const columns: readonly Column<AccessKeyStatus>[] = [
   stateColumn,
   { head: 'CREATED UNDER', cell: ({ parent }) => parent ?? '' },
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString() },
+  limitsColumn,
 ];
 
 const keyArgument = { name: 'access-key-id', text: 'its access key id' };
@@ -34,10 +36,10 @@ const create = defineCommand({
   name: 'key create',
   text: 'create an access key; its secret is shown only now',
   arguments: [{ name: 'name', text: 'user name; bucket policies refer to the key by it' }],
-  options: ['policy', 'adminAccess', 'parent', 'dir', 'json'],
+  options: ['policy', 'adminAccess', 'parent', ...limitOptions, 'dir', 'json'],
   run: async ({ args: [name = ''], options: { parent, dir, ...choice } }, { connect, output }) => {
     const input = { name, policy: await chosenPolicy(choice, needsPolicy), ...(parent && { parent }) };
-    const key = await connect(dir).createKey(input);
+    const key = await connect(dir).createKey({ ...input, ...limitChangeOf(choice) });
     output.value(
       key,
       () =>
@@ -62,12 +64,16 @@ const list = defineCommand({
 
 const set = defineCommand({
   name: 'key set',
-  text: 'replace the policy of an access key',
+  text: 'replace the policy of an access key, or change the limits of its team',
   arguments: [keyArgument],
-  options: ['policy', 'adminAccess', 'dir', 'json'],
+  options: ['policy', 'adminAccess', ...limitOptions, 'dir', 'json'],
   run: async ({ args: [accessKeyId = ''], options: { dir, ...choice } }, { connect, output }) => {
-    const policy = await chosenPolicy(choice, 'Give the new policy: --policy FILE');
-    output.rows([await connect(dir).setKey({ accessKeyId, policy })], columns);
+    const limits = limitChangeOf(choice);
+    const keepsPolicy = Object.keys(limits).length > 0 && (choice.policy ?? choice.adminAccess) === undefined;
+    const ifMissing =
+      'Give the new policy with --policy FILE, or limits with --max-requests, --max-read or --max-write';
+    const change = keepsPolicy ? limits : { ...limits, policy: await chosenPolicy(choice, ifMissing) };
+    output.rows([await connect(dir).setKey({ accessKeyId, ...change })], columns);
     return exitCodes.ok;
   },
 });
@@ -114,12 +120,14 @@ const replaceRoot = defineCommand({
 });
 
 function nextSteps(replacement: RootKeyReplacement, path: string | undefined): string[] {
-  const { accessKeyId, needsRestart, isWithdrawn, isSaved, adminKeys, otherSites } = replacement;
+  const { accessKeyId, needsRestart, isWithdrawn, isSaved, nodes, adminKeys, otherSites } = replacement;
   if (isWithdrawn) return ['The replacement is withdrawn. The old root key stays valid.'];
   if (!needsRestart) return ['This site runs with that root key already. Nothing is being replaced.'];
   const names = adminKeys.map((key) => (key.name === key.accessKeyId ? key.name : `${key.accessKeyId} (${key.name})`));
   return [
     !isSaved && `Set root-secret-key-file to ${path} in the configuration of every server of this site.`,
+    nodes !== undefined &&
+      `Each node stores the key. Run this command with the same secret on all: ${nodes.join(', ')}.`,
     `Stop all servers of this site, and then start them, to use the new root key ${accessKeyId}.`,
     path === undefined &&
       'Afterwards, check that root-key.json in the data directory has this id. Do not repeat the command to check: ' +

@@ -30,6 +30,11 @@ test('100 buckets share one line, which claims only what holds for all of them',
   expect(describeLinks([...links, late], { showsDetails: true, nowMs })).toHaveLength(100);
 });
 
+test('a shared line adds up what differences have saved', () => {
+  const links = Array.from({ length: 100 }, (_, at) => link(`b${at}`, at < 3 ? { savedBytes: 1024 } : {}));
+  expect(describeLinks(links, brief)).toEqual([expect.stringMatching(/site b; 3.0 KiB saved by differences$/)]);
+});
+
 test('buckets with the same settings share a line, and a standby that is not ready stands out', () => {
   const plain = Array.from({ length: 4 }, (_, at) => link(`b${at}`, {}));
   const standby = { site: 'b', state: 'behind' } as const;

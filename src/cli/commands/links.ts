@@ -9,7 +9,7 @@ import {
   linksOf,
   nameBuckets,
 } from '../../clients/admin/replication-status.ts';
-import { describeState, printTime } from '../../clients/terminal/describe-links.ts';
+import { describeSaved, describeState, printTime } from '../../clients/terminal/describe-links.ts';
 import { printLine } from '../../clients/terminal/print.ts';
 
 /** If more buckets go from one site to another, they share one line. */
@@ -91,5 +91,5 @@ function describeTogether(links: readonly BucketLink[], nowMs: number): string {
     watermarks.length < links.length
       ? `no complete copy is confirmed in site ${site}`
       : `everything written before ${printTime(Math.min(...watermarks), nowMs)} is durable in site ${site}`;
-  return `${describeState(links)}; ${durable}`;
+  return [describeState(links), durable, ...describeSaved(links)].join('; ');
 }

@@ -1,6 +1,7 @@
 import { CopysetError } from '../../base/errors.ts';
 import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, JobProgress, StoreStatus } from '../../clients/admin/contract.ts';
+import { describeManaged } from '../../clients/admin/managed-members.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import {
   type Command,
@@ -12,6 +13,7 @@ import {
 import { describeEstimate } from '../../clients/terminal/describe-job.ts';
 import { type Column, printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
 import { followProgress } from '../progress.ts';
+import { nodeWait } from './node-wait.ts';
 
 /** Prints the table of nodes, and which failures the site survives. */
 export function printNodes({ node: asked, nodes = [], database, survives, volumes }: StoreStatus): string {
@@ -56,7 +58,8 @@ function printDatabase(database: CatalogDatabase | undefined): string {
       cell: ({ nodes, isMachineUnknown }) => (isMachineUnknown ? 'unknown' : nodes.join(', ') || '-'),
     },
   ];
-  return `${printTable(columns, database.members)}\n`;
+  const managed = database.managed === undefined ? '' : oneSentencePerLine(describeManaged(database.managed));
+  return `${printTable(columns, database.members)}\n${managed}`;
 }
 
 function oneSentencePerLine(text: string): string {
@@ -104,6 +107,7 @@ async function runChange(
 
 function stopAndForget(node: string, { database }: StoreStatus): string {
   const next = `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;
+  if (database?.managed !== undefined) return next;
   const member = database?.members.find(({ nodes }) => nodes.includes(node));
   const unplaced = database?.members.find(({ isMachineUnknown }) => isMachineUnknown);
   if (database !== undefined && member === undefined && unplaced !== undefined)
@@ -215,6 +219,7 @@ export const nodeCommands: readonly Command[] = [
   nodeReplace,
   nodeForget,
   nodeMaintenance,
+  nodeWait,
   formatCommand('format show', 'show which storage formats the store may write', false),
   formatCommand('format enable', 'allow the storage formats of this version; this ends the way back', true),
 ];

@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { ObjectPath } from '../../clients/admin/contract.ts';
 import type { BlockCopies, BlockPlacement, LostObject } from '../../clients/admin/object-data.ts';
@@ -23,7 +24,7 @@ const objectLocations = defineCommand({
 
 const objectVerify = defineCommand({
   name: 'object verify',
-  text: 'read and verify every copy of an object',
+  text: 'read and verify every copy or fragment of an object',
   arguments: [objectArgument],
   options: ['versionId', 'dir', 'json'],
   run: async ({ args: [object = ''], options }, context) => {
@@ -84,8 +85,10 @@ async function printBlockCopies(
 
 function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCopies): string {
   const what = holds === 'manifest' ? 'manifest' : `from byte ${fromByte}`;
-  const where = copies.map(({ state, path, kind, domain, reason }) => {
-    return `    ${state.padEnd(11)}  ${path}  (${kind} at ${domain}: ${reason})\n`;
+  const where = copies.map(({ state, path, kind, domain, reason, fragment }) => {
+    const part = fragment === undefined ? '' : `${fragment.holds} ${fragment.index}`.padEnd(11);
+    const place = path === '' ? `(${reason})` : `${path}  (${kind} at ${domain}: ${reason})`;
+    return `    ${state.padEnd(11)}  ${part}${place}\n`;
   });
   return [
     `${digestTools[digest.hash]} ${digest.hex}  ${what}, ${printBytes(bytes)}\n`,
@@ -94,11 +97,13 @@ function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCo
   ].join('');
 }
 
-function describePlacement({ rule, copies, partition, spread, movesTo, repairSinceMs }: BlockPlacement): string {
+function describePlacement(placement: BlockPlacement): string {
+  const { rule, erasure, copies, partition, spread, movesTo, repairSinceMs } = placement;
+  const form = erasure === undefined ? counted(copies, 'copy', 'copies') : `${erasure} fragments`;
   // By default a volume is its own domain of the level `disk`, even if it shares a device with others.
   const apart = copies === 1 ? '' : `, each on its own ${spread === 'disk' ? 'volume' : spread}`;
   return [
-    `${copies} ${copies === 1 ? 'copy' : 'copies'}, placement ${rule}, partition ${partition}${apart}`,
+    `${form}, placement ${rule}, partition ${partition}${apart}`,
     ...(movesTo === undefined ? [] : [`the object will move to ${movesTo}`]),
     ...(repairSinceMs === undefined ? [] : [`waits for repair since ${new Date(repairSinceMs).toISOString()}`]),
   ].join('; ');

@@ -73,7 +73,7 @@ export const catalogTakeVolumes = defineCommand({
   },
 });
 
-/** The line of `status` about the copies of the catalog in storage engines. */
+/** The line of `status` about the copies of the catalog in volumes. */
 export function describeCatalogCopies({ catalogCopies = [], volumes }: StoreStatus): string {
   const copies = catalogCopies.map(
     ({ volume, exists, ageMs }) => `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'})`,

@@ -1,5 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { managedCatalog } from '../../base/config/value.ts';
+import { absoluteLocation, isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
@@ -13,22 +15,28 @@ const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyF
 
 export const catalogRestore = defineCommand({
   name: 'catalog restore',
-  text: 'after the loss of the catalog, load the copy that a volume in S3 or HDFS keeps into a new one',
-  arguments: [{ name: 'url', text: 'URL of the volume, as in --volumes' }],
+  text: 'after the loss of the catalog, load the copy that a volume keeps into a new one',
+  arguments: [{ name: 'url', text: 'URL or path of the volume, as in --volumes' }],
   options: ['dir', ...settings, 'json'],
   fromServerFile: settings,
-  run: async ({ args: [url = ''], options }, context) => {
+  run: async ({ args: [location = ''], options }, context) => {
     refuseRemote(context, 'catalog restore');
     const { output } = context;
     const directory = resolve(options.dir);
+    const url = isUrl(location) ? location : absoluteLocation(location);
+    const disk = isUrl(url) ? undefined : url;
+    // Only `node init` creates a managed etcd, and it takes the catalog from SQLite.
+    const catalog = options.catalog === managedCatalog ? undefined : options.catalog;
     const { keyOfDirectory } = await import('../../store/storage/directory/root-key.ts');
-    const key = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
+    const key =
+      (await rootKeyOf(options)) ?? (await keyOfDirectory(directory)) ?? (await keyOfDirectory(disk ?? directory));
     if (key === undefined) {
       const hint = `set root-access-key-id and root-secret-key-file, or put root-key.json back into ${directory}`;
       throw new CopysetError('request.invalid', "The store's root key is needed", { details: { hint } });
     }
     const { withNewestCopy } = await import('../../features/backup/catalog-copy/read-copy.ts');
     const { restoreCatalog } = await import('../../store/storage/catalog/restore-catalog.ts');
+    const { refuseRunningNodes } = await import('../../store/managed/recovery/running-nodes.ts');
     await makeDirectory(directory);
     await becomeOwner(directory);
     await using stack = new AsyncDisposableStack();
@@ -40,25 +48,38 @@ export const catalogRestore = defineCommand({
       output.progress(`${printCount(done)} records`);
     };
     const restored = await withNewestCopy({ url, rootSecret: key.secretAccessKey, workDir }, async (copy) => {
-      const loaded = await restoreCatalog({ ...copy, directory, catalog: options.catalog, onProgress });
+      await refuseRunningNodes(copy.recordsOf('site'));
+      const loaded = await restoreCatalog({ ...copy, directory, catalog, disk, onProgress });
       return { storeId: copy.storeId, atMs: copy.atMs, skipped: copy.skipped, ...loaded };
     });
     output.progress('');
-    output.value(restored, () => describe(restored));
+    output.value(restored, () =>
+      describe(restored, disk !== undefined && catalog === undefined ? stepsOfSite : stepsOf(restored)),
+    );
     return exitCodes.ok;
   },
 });
 
-function describe({ atMs, skipped, lostDisks, newDisk }: RestoredCatalog & { atMs: number; skipped: number }): string {
-  const steps = [
+const acceptStep = 'Check `copyset status`, and run `copyset catalog accept-old`. No blocks are deleted until then.';
+const stepsOfSite = [
+  'Run `copyset node init` with this data directory.',
+  'Run `copyset node join` on the other machines, with their former disks.',
+  acceptStep,
+];
+
+function stepsOf({ lostDisks, newDisk }: RestoredCatalog): string[] {
+  return [
     'Start the store.',
     'If no other server of this store will run again: copyset catalog take-volumes --other-site-is-gone',
-    'Check `copyset status`, and run `copyset catalog accept-old`. No blocks are deleted until then.',
+    acceptStep,
     ...lostDisks.map((id, at) => {
       const path = (at === 0 ? newDisk : undefined) ?? 'NEW_DISK';
       return `If that disk is lost: copyset volume replace ${id} ${path}`;
     }),
   ];
+}
+
+function describe({ atMs, skipped }: { atMs: number; skipped: number }, steps: readonly string[]): string {
   const damage = skipped === 0 ? '' : ` ${printCount(skipped)} damaged snapshots were skipped.`;
   const list = steps.map((step) => `  ${step}\n`).join('');
   return `Restored the catalog as of ${new Date(atMs).toISOString()}.${damage} Next:\n${list}`;

@@ -1,4 +1,5 @@
 /** The `copyset role` commands, which manage roles and who may assume them. */
+
 import { readFile } from 'node:fs/promises';
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -8,6 +9,7 @@ import { describeMembers } from '../../clients/terminal/describe-role.ts';
 import type { Column } from '../../clients/terminal/print.ts';
 import { reasonOf } from '../report-error.ts';
 import { chosenPolicy, stateColumn } from './keys.ts';
+import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 const columns: readonly Column<RoleStatus>[] = [
   { head: 'NAME', cell: ({ name }) => name },
@@ -15,6 +17,7 @@ const columns: readonly Column<RoleStatus>[] = [
   { head: 'ARN', cell: ({ arn }) => arn },
   { head: 'ISSUER', cell: ({ issuer }) => issuer ?? '' },
   { head: 'FOR', cell: describeMembers },
+  limitsColumn,
 ];
 
 const roleArgument = { name: 'name', text: 'name of the role' };
@@ -34,10 +37,11 @@ const create = defineCommand({
   name: 'role create',
   text: 'create a role, which people, pods and access keys use through temporary credentials',
   arguments: [roleArgument],
-  options: ['policy', 'adminAccess', ...trustOptions, 'dir', 'json'],
+  options: ['policy', 'adminAccess', ...trustOptions, ...limitOptions, 'dir', 'json'],
   run: async ({ args: [name = ''], options }, { connect, output }) => {
     const policy = await chosenPolicy(options, 'Give the policy of the role with --policy FILE, or use --admin');
-    output.rows([await connect(options.dir).createRole({ name, policy, ...(await trustOf(options)) })], columns);
+    const input = { name, policy, ...(await trustOf(options)), ...limitChangeOf(options) };
+    output.rows([await connect(options.dir).createRole(input)], columns);
     return exitCodes.ok;
   },
 });
@@ -57,11 +61,12 @@ const set = defineCommand({
   name: 'role set',
   text: "change a role; the given groups, subjects or keys replace the role's, and '' leaves none",
   arguments: [roleArgument],
-  options: ['policy', 'adminAccess', ...trustOptions, 'endSessions', 'dir', 'json'],
+  options: ['policy', 'adminAccess', ...trustOptions, ...limitOptions, 'endSessions', 'dir', 'json'],
   run: async ({ args: [name = ''], options }, { connect, output }) => {
     const hasPolicy = options.policy !== undefined || options.adminAccess !== undefined;
     const change = {
       ...(await trustOf(options)),
+      ...limitChangeOf(options),
       ...(hasPolicy && { policy: await chosenPolicy(options, '') }),
       ...(options.endSessions && { endSessions: true }),
     };

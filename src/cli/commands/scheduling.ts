@@ -31,7 +31,7 @@ const locate = defineCommand({
   },
 });
 
-function describeLocation({ files, bytes, nodes, zones, sites }: DataLocation): string {
+function describeLocation({ files, bytes, nodes, zones, sites, machines = [] }: DataLocation): string {
   const tableOf = (head: string, holders: readonly Holder[]) => {
     const columns = [
       { head, cell: ({ name }: Holder) => name },
@@ -41,7 +41,8 @@ function describeLocation({ files, bytes, nodes, zones, sites }: DataLocation): 
     return holders.length === 0 ? [] : [printTable(columns, holders)];
   };
   const total = `${counted(files, 'file')}, ${printBytes(bytes)}\n`;
-  return [total, ...tableOf('NODE', nodes), ...tableOf('ZONE', zones), ...tableOf('SITE', sites)].join('\n');
+  const stored = [...tableOf('NODE', nodes), ...tableOf('ZONE', zones), ...tableOf('SITE', sites)];
+  return [total, ...stored, ...tableOf('PINNED ON', machines)].join('\n');
 }
 
 /** Rounds down, so that 100 % means everything. */

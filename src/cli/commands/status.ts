@@ -10,12 +10,16 @@ import type {
 } from '../../clients/admin/contract.ts';
 import { withVolumeNames } from '../../clients/admin/volume-names.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { describeCheckpointRules } from '../../clients/terminal/describe-checkpoint-rules.ts';
+import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
 import { describeProgress } from '../../clients/terminal/describe-job.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../clients/terminal/print.ts';
 import { storeFlags } from '../connect-admin.ts';
+import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';
 import { adviceOf } from '../store-advice.ts';
 import { printBackups } from './backup/status.ts';
+import { describeClasses } from './class-lines.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
@@ -26,6 +30,7 @@ import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
 import { describeTargets } from './targets.ts';
+import { describeTeams } from './teams.ts';
 import { describeKept } from './undo.ts';
 import { describeVerifications } from './verify-sites.ts';
 import { printWebhooks } from './webhook-lines.ts';
@@ -103,10 +108,15 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     describeEdges(store.edges),
+    describePins(store.edges),
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
+    describeFleets(store.edges ?? [], { showsDetails }),
+    ...section('Redundancy', describeClasses(store)),
     ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
     ...section('Targets', describeTargets(store.targets)),
+    ...section('Checkpoint rules', (store.checkpoints ?? []).flatMap(describeCheckpointRules)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
+    ...section('Busiest teams in the last minute', describeTeams(store.teams ?? [], showsDetails)),
     ...section('Problems', problems.map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
@@ -219,9 +229,13 @@ export const scrub = defineCommand({
   name: 'scrub',
   text: 'read and verify all copies and journals, and repair what is damaged',
   arguments: [],
-  options: ['dir', 'json'],
+  options: ['deep', 'dir', 'json'],
   run: async ({ options }, context) => {
     const service = context.connect(options.dir);
-    return followProgress(service.scrub({}), context, (await service.status({})).volumes);
+    return followProgress(
+      service.scrub(options.deep ? { deep: true } : {}),
+      context,
+      (await service.status({})).volumes,
+    );
   },
 });

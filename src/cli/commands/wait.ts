@@ -1,7 +1,7 @@
 /**
- * Waits until an object is durable in several sites. The command asks the bucket's home through any site, because only
- * the home knows the current version and all replicas. A writer of a multi-primary bucket answers itself, because the
- * home may still lack its version. The command needs nothing but S3 credentials.
+ * Waits until an object or a checkpoint is durable in several sites. The command asks the bucket's home through any
+ * site, because only the home knows the current version and all replicas. A writer of a multi-primary bucket answers
+ * itself, because the home may still lack its version. The command needs nothing but S3 credentials.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
@@ -21,11 +21,12 @@ const firstPauseMs = 50;
 /** Without --timeout, the command gives up when its server has not answered for this long. */
 const maxOutageMs = 60_000;
 const maxPauseMs = 1000;
+const missing = 'does not exist yet';
 
 export const wait = defineCommand({
   name: 'wait',
-  text: 'wait until an object exists and is durable in several sites',
-  arguments: [{ name: 'object', text: 's3://BUCKET/KEY' }],
+  text: 'wait until an object exists, or a checkpoint is complete, and is durable in several sites',
+  arguments: [{ name: 'object', text: 's3://BUCKET/KEY, or s3://BUCKET/FOLDER/ for a checkpoint' }],
   options: ['siteCount', 'waitTimeoutMs', ...endpointOptionNames],
   run: async (call, context) => {
     const { siteCount, waitTimeoutMs } = call.options;
@@ -48,7 +49,9 @@ export const wait = defineCommand({
           break;
         }
         if (context.terminal.errIsTerminal)
-          output.progress(`waiting (${printDuration(waitedMs())}): the object ${state}`);
+          output.progress(
+            `waiting (${printDuration(waitedMs())}): the ${isFolder(path) ? 'checkpoint' : 'object'} ${state}`,
+          );
         else if (state !== obstacle) output.note(`waiting: ${object} ${state}`);
         obstacle = state;
       }
@@ -63,7 +66,7 @@ export const wait = defineCommand({
 });
 
 type Goal = { readonly path: S3Location; readonly siteCount: number | undefined };
-type Reached = { readonly etag: string; readonly durableIn: readonly string[]; readonly siteCount: number };
+type Reached = { readonly etag?: string; readonly durableIn: readonly string[]; readonly siteCount: number };
 
 /** Yields what is still missing as the end of a sentence about the object, until the goal is reached. */
 async function* watch(
@@ -71,13 +74,17 @@ async function* watch(
   options: CallOptions,
 ): AsyncGenerator<string | Reached> {
   let client: Connection | undefined;
+  let check: typeof checkObject | undefined;
   let answeredMs = systemClock.monotonicMs();
   try {
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
       try {
         // The client's own retries would hide the reason for the delay.
         client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 }, options);
-        yield await check(client, goal, options);
+        check ??= (await followsRule(client, goal, options)) ? checkCheckpoint : checkObject;
+        const state = await check(client, goal, options);
+        if (state === missing && pauseMs === firstPauseMs) await refuseBareFolder(client, goal.path, options);
+        yield state;
         answeredMs = systemClock.monotonicMs();
       } catch (error) {
         if (options.signal?.aborted === true || !isTemporary(error)) throw error;
@@ -100,13 +107,62 @@ function isTemporary(error: unknown): error is CopysetError {
   return isCopysetError(error) && ['wait', 'retry'].includes(error.kind) && error.details.isStore !== false;
 }
 
-async function check(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
+function isFolder({ key }: S3Location): boolean {
+  return key.endsWith('/');
+}
+
+/** Without its final slash, the folder of a checkpoint names an object that will never exist. */
+async function refuseBareFolder(client: S3Client, path: S3Location, options: CallOptions): Promise<void> {
+  if (isFolder(path) || !/\d[^/]*$/.test(path.key)) return;
+  // The request fails if no rule matches, if the key may not list, and at servers that know no checkpoints.
+  const progress = await client.checkpointProgress(path.bucket, `${path.key}/`, options).catch(() => undefined);
+  if (progress === undefined) return;
+  const advice = `add the final slash: ${printS3Location(path)}/`;
+  throw new CopysetError('request.invalid', `a checkpoint rule says that this is a folder, so ${advice}`);
+}
+
+/** A rule matters for a single object only if it has to supply the number of sites. */
+async function followsRule(client: S3Client, { path, siteCount }: Goal, options: CallOptions): Promise<boolean> {
+  if (isFolder(path)) return true;
+  if (siteCount !== undefined || !/\d[^/]*$/.test(path.key)) return false;
+  try {
+    await client.checkpointProgress(path.bucket, path.key, options);
+    return true;
+  } catch (error) {
+    if (isTemporary(error)) throw error;
+    return false;
+  }
+}
+
+async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
+  const { path } = goal;
+  const progress = await client.checkpointProgress(path.bucket, path.key, { ...options, atHome: true });
+  const { checkpoint, siteCount, requiredSites, absentSite } = progress;
+  const wanted = wantedSites({ path, siteCount: goal.siteCount ?? requiredSites }, siteCount);
+  if (absentSite !== undefined && wanted === siteCount) {
+    const obstacle = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
+    // Only a command with --timeout has a signal. Any other one could hold up its job for days.
+    if (options.signal !== undefined) return obstacle;
+    const advice = `Give --sites ${wanted - 1} to go on without it, or --timeout to wait for it`;
+    throw new CopysetError('precondition_failed', `${printS3Location(path)} ${obstacle}. ${advice}`);
+  }
+  if (!isFolder(path)) return await checkObject(client, { path, siteCount: wanted }, options);
+  if (checkpoint === undefined) return missing;
+  const { state, durableIn } = checkpoint;
+  if (state !== 'complete') return state === 'changed' ? 'has changed since its last file' : 'lacks its last file';
+  return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount };
+}
+
+function shortfall(durableIn: readonly string[], wanted: number): string | undefined {
+  if (Math.max(1, durableIn.length) >= wanted) return undefined;
+  return `is durable in ${durableIn.length} of ${counted(wanted, 'site')} (${durableIn.join(', ')})`;
+}
+
+async function checkObject(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
   const { path } = goal;
   try {
     const { etag, durableIn = [], siteCount = 1 } = await client.head(path, { ...options, atHome: true });
-    const wanted = wantedSites(goal, siteCount);
-    if (Math.max(1, durableIn.length) >= wanted) return { etag, durableIn, siteCount };
-    return `is durable in ${durableIn.length} of ${counted(wanted, 'site')} (${durableIn.join(', ')})`;
+    return shortfall(durableIn, wantedSites(goal, siteCount)) ?? { etag, durableIn, siteCount };
   } catch (error) {
     if (isDenied(error)) {
       const denial = toCopysetError(await explainDenial(client, path, error));
@@ -122,7 +178,7 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
       throw new CopysetError('not_found', error.message, { details: { what: 'bucket', bucket: path.bucket } });
     if (!isDenied(error)) throw error;
   }
-  return 'does not exist yet';
+  return missing;
 }
 
 const deniedHint = 'the key needs s3:GetObject, and also s3:ListBucket to wait for an object that does not exist yet';

@@ -14,6 +14,7 @@ import {
   isSameEndpoint,
   statusAt,
 } from '../connect-s3.ts';
+import { warmFromSite } from '../edge-pins.ts';
 import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { runOne } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
@@ -29,18 +30,19 @@ const columns: readonly Column<TierRow>[] = [
 
 export const warmup = defineCommand({
   name: 'warmup',
-  text: 'load all objects below a prefix into the caches of the server, or show what is cached; at an edge, pin them',
+  text: 'load all objects below a prefix into the caches of the server, or show what is cached; in an edge, pin them',
   arguments: [{ name: 'prefix', text: 's3://BUCKET, s3://BUCKET/PREFIX or s3://BUCKET/KEY' }],
-  options: ['pin', 'check', 'evict', 'parallel', ...endpointOptionNames],
+  options: ['pin', 'check', 'evict', 'edge', 'machines', 'parallel', ...endpointOptionNames],
   run: async (call, context) => {
     const { args, options } = call;
     const location = parseS3Location(args[0] ?? '');
     const asked = (['pin', 'check', 'evict'] as const).filter((name) => options[name]);
     if (asked.length > 1) throw new CopysetError('request.invalid', `--${asked.join(' and --')} exclude one another`);
-    if (await isForEdge(call, context)) {
-      const target = { bucket: location.bucket, prefix: location.key };
-      return warmEdge(options.dir, { ...target, action: asked[0] ?? 'pin' }, context);
-    }
+    const { dir, edge: name, machines } = options;
+    const pin = { bucket: location.bucket, prefix: location.key, action: asked[0] ?? 'pin' };
+    if (name !== undefined) return warmFromSite(dir, { ...pin, name, machines }, context);
+    if (machines !== undefined) throw new CopysetError('request.invalid', '--machines needs --edge NAME');
+    if (await isForEdge(call, context)) return warmEdge(dir, pin, context);
     using client = await connectS3(call, context, options.parallel + 2);
     const progress = new TransferProgress(context, systemClock);
     const bounds = { atOnce: options.parallel, maxBytes: options.parallel, bytesOf: () => 1 };

@@ -7,6 +7,7 @@ import { printTable } from '../../clients/terminal/print.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';
 import type { ReadyNode } from '../dev-site/messages.ts';
+import type { RunningFleet, RunningMember } from '../dev-site/run-fleet.ts';
 import type { RunningSite } from '../dev-site/run-group.ts';
 import type { RunningNode } from '../dev-site/run-site.ts';
 
@@ -82,6 +83,48 @@ ${openConsole(home)}${shellSetup(home, options)}
 ${hubSteps(options, sites)}
 ${steps}
 Press Ctrl-C to stop.
+`;
+}
+
+export function welcomeToFleet(fleet: RunningFleet, options: ServerOptions): string {
+  const { site, members } = fleet;
+  const table = printTable<RunningMember>(
+    [
+      { head: 'NAME', cell: ({ name }) => name },
+      { head: 'ENDPOINT', cell: ({ endpoint }) => reachable(endpoint) },
+      { head: 'PID', cell: ({ pid }) => String(pid) },
+      { head: 'DIRECTORY', cell: ({ dir }) => dir },
+    ],
+    [site, ...members],
+  );
+  const size = `a site, and a fleet of ${counted(members.length, 'member')}`;
+  return `Copyset is running. Data directory: ${options.directory} (${size})
+
+${table.replace(/^(?=.)/gm, '  ')}
+  access key  ${site.accessKeyId}
+  secret key  ${site.secretAccessKey}
+
+${openConsole(site)}${shellSetup(site, options)}
+${fleetSteps(fleet)}
+Press Ctrl-C to stop.
+`;
+}
+
+function fleetSteps({ site, bucket, edge, members }: RunningFleet): string {
+  const file = `s3://${bucket}/demo/weights`;
+  const reads = members.map(({ endpoint }) => `copyset cat ${file} --endpoint ${reachable(endpoint)} | cksum`);
+  return `Store a file at the site, and read it at every member. The site sends it once:
+
+  head -c 100000000 /dev/urandom > demo-weights && copyset cp demo-weights ${file}
+  ${reads.join('\n  ')}
+  copyset edge ls
+
+Pin it in the fleet. The edge's own key reads it even while the site is frozen:
+
+  copyset warmup s3://${bucket}/demo --edge ${edge.name}
+  kill -STOP ${site.pid}
+  AWS_ACCESS_KEY_ID=${edge.accessKeyId} AWS_SECRET_ACCESS_KEY=${shellWord(edge.secretAccessKey)} ${reads[0]}
+  kill -CONT ${site.pid}
 `;
 }
 

@@ -7,7 +7,7 @@ import { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
 
 type StartedSite = { readonly name: string; readonly dir: string; readonly isNew: boolean };
 
-const exampleBucket = 'models';
+export const exampleBucket = 'models';
 
 /**
  * Adds the new sites to the group of the first site. All other sites stay as the user has left them. Each step can be

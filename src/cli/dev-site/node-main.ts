@@ -1,9 +1,11 @@
-/** This is the program of one node of a development site, or one site of a group. node-process.ts starts it. */
+/** This is the program of each node, site or member that `copyset dev` runs. node-process.ts starts it. */
+import { once } from 'node:events';
 import { anySignal } from '../../base/async/abort.ts';
 import { toWire } from '../../base/errors.ts';
-import { exitCodes } from '../../clients/terminal/command.ts';
+import { type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { processTerminal as terminal } from '../../clients/terminal/terminal.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
+import type { EdgeServerOptions } from '../../server/start-edge.ts';
 import { signInLink } from '../dev-console.ts';
 import { toCommandError } from '../report-error.ts';
 import { runServer, stopSignal } from '../serving.ts';
@@ -14,23 +16,38 @@ const stopping = anySignal(stop.signal, stopSignal());
 
 // The parent was killed. A node can end at any moment without losing data, and nobody is left to wait for it.
 process.on('disconnect', () => process.exit(exitCodes.failed));
-process.on('message', (message: ToNode) =>
-  message.kind === 'start' ? void run(message.name, message.options) : stop.abort(),
-);
+process.on('message', (message: ToNode) => {
+  if (message.kind === 'start') void reportEnd(runStore(message.name, message.options));
+  else if (message.kind === 'start-member') void reportEnd(runMember(message.options));
+  else stop.abort();
+});
 if (!process.connected) process.exit(exitCodes.failed);
 
-async function run(name: string, options: ServerOptions): Promise<void> {
+function runStore(name: string, options: ServerOptions): Promise<ExitCode> {
+  return runServer(options, {
+    terminal,
+    stopping,
+    onReady: async (running) => {
+      const { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey } = running;
+      const server = { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey };
+      void send({ kind: 'ready', server: { ...server, consoleLink: await signInLink(running) } });
+    },
+    onFailure: ({ message }) => terminal.err(`copyset: ${name}: ${message}. Restarting it.\n`),
+  });
+}
+
+async function runMember(options: EdgeServerOptions): Promise<ExitCode> {
+  const { startEdge } = await import('../../server/start-edge.ts');
+  await using edge = await startEdge(options);
+  const { endpoint, metrics } = edge.status();
+  await send({ kind: 'ready', server: { endpoint, metrics } });
+  if (!stopping.aborted) await once(stopping, 'abort');
+  return exitCodes.ok;
+}
+
+async function reportEnd(running: Promise<ExitCode>): Promise<void> {
   try {
-    process.exitCode = await runServer(options, {
-      terminal,
-      stopping,
-      onReady: async (running) => {
-        const { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey } = running;
-        const server = { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey };
-        void send({ kind: 'ready', server: { ...server, consoleLink: await signInLink(running) } });
-      },
-      onFailure: ({ message }) => terminal.err(`copyset: ${name}: ${message}. Restarting it.\n`),
-    });
+    process.exitCode = await running;
   } catch (thrown) {
     const error = toCommandError(thrown);
     if (error.kind === 'bug') throw thrown; // Only this process has the stack trace.

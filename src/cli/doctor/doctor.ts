@@ -4,6 +4,7 @@
  */
 
 import { totalmem } from 'node:os';
+import { managedCatalog } from '../../base/config/value.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { blake3Engine } from '../../base/hash.ts';
 import { libc } from '../../base/libc.ts';
@@ -17,6 +18,7 @@ import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
 import { checkHubUpstream } from './hub-upstream.ts';
+import { checkManagedEtcd } from './managed-etcd.ts';
 import { checkServer } from './server.ts';
 import { checkSite } from './site.ts';
 
@@ -24,14 +26,17 @@ type Check = { readonly name: string; readonly run: () => Promise<readonly Diagn
 
 /** `status` is undefined if no server is running in the data directory. */
 export async function* diagnose(options: ServerOptions, status: StoreStatus | undefined): AsyncGenerator<Diagnosis> {
+  const isManaged = options.catalog === managedCatalog;
+  // A stopped node signs a new certificate when it starts.
+  const tls = options.siteTls !== undefined && status === undefined ? undefined : options.tls;
   const checks: readonly Check[] = [
     { name: 'clock', run: async () => checkClock() },
     { name: 'memory', run: async () => checkMemory(options) },
     { name: 'modules', run: async () => checkModules() },
     { name: 'disks', run: () => checkDisks(options) },
-    { name: 'certificate', run: () => checkCertificate(options) },
+    { name: 'certificate', run: () => checkCertificate({ tls }) },
     { name: 'certificate', run: () => checkCertificate({ tls: options.adminTls }) },
-    { name: 'catalog', run: () => checkCatalog(options, status) },
+    { name: 'catalog', run: () => (isManaged ? checkManagedEtcd(options.directory) : checkCatalog(options, status)) },
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },
     { name: 'cache', run: () => checkCache(options, status) },

@@ -1,5 +1,6 @@
 /** Checks what only a node of a site needs. `status` itself reports nodes that are down or cannot reach each other. */
 
+import { managedCatalog } from '../../base/config/value.ts';
 import { counted } from '../../base/counted.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
@@ -15,7 +16,8 @@ export function isNode({ catalog }: Pick<ServerOptions, 'catalog'>): boolean {
 
 /** `status` is undefined if the server is stopped or starting. */
 export function checkSite(options: Options, status: Pick<StoreStatus, 'nodes' | 'survives'> | undefined): Diagnosis[] {
-  if (status === undefined) return isNode(options) && options.rootKey === undefined ? [noRootKey] : [];
+  const needsRootKey = isNode(options) && options.catalog !== managedCatalog;
+  if (status === undefined) return needsRootKey && options.rootKey === undefined ? [noRootKey] : [];
   const { nodes = [], survives } = status;
   if (nodes.length < 2 || survives === undefined) return [];
   const running = nodes.filter(({ state }) => state !== 'down');

@@ -13,6 +13,8 @@ export type DataLocation = {
   readonly nodes: readonly (ServingNode & { readonly bytes: number })[];
   readonly zones: readonly Holder[];
   readonly sites: readonly Holder[];
+  /** The members of fleets on which files are pinned. The field is missing if there are none. */
+  readonly machines?: readonly Holder[];
 };
 
 export type Holder = { readonly name: string; readonly bytes: number };
@@ -55,7 +57,7 @@ export async function locateDataSet(
   dataSet: DataSet,
   options: PageOptions & { readonly onProgress?: (files: number) => void } = {},
 ): Promise<DataLocation> {
-  const [onNodes, inZones, inSites] = [new Tally(), new Tally(), new Tally()];
+  const [onNodes, inZones, inSites, onMachines] = [new Tally(), new Tally(), new Tally(), new Tally()];
   let [files, bytes] = [0, 0];
   let last: Pick<LocatedPage, 'nodes' | 'sites'> = { nodes: [], sites: [] };
   for await (const page of pagesOf(admin, dataSet, options)) {
@@ -65,18 +67,31 @@ export async function locateDataSet(
       inSites.add(Object.fromEntries(object.sites.map((site) => [site, object.bytes])));
       bytes += object.bytes;
     }
+    countWarmed(page, onMachines);
     files += page.objects.length;
     last = page;
     options.onProgress?.(files);
   }
   const zones = [...new Set(last.nodes.flatMap(({ zone }) => zone ?? []))].toSorted();
+  const machines = onMachines.holders();
   return {
     files,
     bytes,
     nodes: last.nodes.map((node) => ({ ...node, ...onNodes.holder(node.name) })),
     zones: zones.map((zone) => inZones.holder(zone)),
     sites: last.sites.map((site) => inSites.holder(site)),
+    ...(machines.length > 0 && { machines }),
   };
+}
+
+/** A file counts once for a machine, even if several pins cover it. Files with the same pins are added together. */
+function countWarmed({ objects, warmed = [] }: LocatedPage, onMachines: Tally): void {
+  const pinsOf = (key: string) => warmed.filter(({ prefix }) => key.startsWith(prefix));
+  const longestPrefix = (key: string) => key.slice(0, Math.max(0, ...pinsOf(key).map(({ prefix }) => prefix.length)));
+  for (const [prefix, files] of Map.groupBy(objects, ({ key }) => longestPrefix(key))) {
+    const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+    onMachines.add(Object.fromEntries(pinsOf(prefix).flatMap(({ machines }) => machines.map((name) => [name, bytes]))));
+  }
 }
 
 class Tally {
@@ -84,6 +99,10 @@ class Tally {
 
   add(more: BytesByName): void {
     for (const [name, bytes] of Object.entries(more)) this.#bytes.set(name, (this.#bytes.get(name) ?? 0) + bytes);
+  }
+
+  holders(): Holder[] {
+    return [...this.#bytes.keys()].toSorted().map((name) => this.holder(name));
   }
 
   holder(name: string): Holder {

@@ -37,14 +37,16 @@ export type Machine = { readonly name: string; readonly zone?: string | undefine
 
 /**
  * Scores each machine from 0 to 10. A byte on the machine counts fully, and a byte elsewhere in its zone counts half. A
- * machine without a zone label is in the zone of the node that runs on it.
+ * machine without a zone label is in the zone of the node that runs on it. The bytes that are pinned on a member of
+ * a fleet are on its machine.
  */
 export function scoreMachines(location: DataLocation | undefined, machines: readonly Machine[]) {
   const nodesOn = nodesByMachine(location?.nodes ?? []);
   const inZones = new Map<string | undefined, number>(location?.zones.map(({ name, bytes }) => [name, bytes]));
+  const warmed = new Map(location?.machines?.map(({ name, bytes }) => [name, bytes]));
   return machines.map(({ name, zone }) => {
     const nodes = nodesOn(name);
-    const onMachine = Math.max(0, ...nodes.map(({ bytes }) => bytes));
+    const onMachine = Math.max(warmed.get(name) ?? 0, ...nodes.map(({ bytes }) => bytes));
     const inZone = Math.max(onMachine, inZones.get(zone ?? nodes[0]?.zone) ?? 0);
     return { Host: name, Score: Math.round((maxScore * (onMachine + inZone)) / 2 / (location?.bytes || 1)) };
   });

@@ -63,7 +63,8 @@ export async function runTransfers(
     names.addSkipped(name);
     progress.note(`skipped ${path}: ${reason}`);
   });
-  using client = await connectS3(call, context, parallel + 2);
+  // Under a team's lowest limit, the end of a part can spend a minute in the buffers of the network.
+  using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);

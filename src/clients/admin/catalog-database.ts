@@ -1,5 +1,6 @@
 /** How `status` and `doctor` describe the PostgreSQL or etcd that holds the catalog of a site. */
 import { type Issue, issue } from './issues.ts';
+import { type ManagedMembers, managedIssues } from './managed-members.ts';
 
 export type CatalogMember = {
   readonly name: string;
@@ -41,6 +42,8 @@ export type CatalogDatabase = {
    * - `unknown`: it has a synchronous standby, but a tool that Copyset cannot see must replace a server that fails.
    */
   readonly redundancy: 'none' | 'quorum' | 'unknown';
+  /** Only if Copyset runs this etcd itself. `urls` is empty then, because every node knows all members. */
+  readonly managed?: ManagedMembers;
 };
 
 type Member = Omit<CatalogMember, 'nodes' | 'isMachineUnknown'>;
@@ -57,6 +60,10 @@ export function describeMember({ engine }: Database, { name, address }: Member):
 
 export function databaseIssues(database: Database): Issue[] {
   const { engine, members, redundancy } = database;
+  if (database.managed !== undefined) {
+    const failed = members.flatMap(({ name, state, counts }) => (counts && state !== 'up' ? name : []));
+    return managedIssues(database.managed, failed);
+  }
   const down = members.filter(({ state, counts }) => state === 'down' && counts);
   const foreign = members.filter(({ state }) => state === 'foreign');
   return [

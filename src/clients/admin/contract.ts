@@ -13,9 +13,12 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import type { ObjectLockSetting } from '../../base/object-lock.ts';
+import type { TeamLimits } from '../../base/team.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { CacheTierStatus } from './cache-tiers.ts';
 import type { CatalogService } from './catalog-service.ts';
+import type { CheckpointStatus } from './checkpoint-status.ts';
+import type { ClassStatus } from './class-status.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { ConsoleService } from './console-service.ts';
 import type { DateService, UnconfirmedDate } from './date-service.ts';
@@ -38,6 +41,7 @@ import type { RootKeyReplacement } from './root-key-replacement.ts';
 import type { SharingService } from './sharing-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
 import type { TargetService, TargetStatus } from './target-service.ts';
+import type { LimitChange, TeamUsage } from './teams.ts';
 import type { KeptVersions } from './undo-service.ts';
 import type { VolumeService, VolumeStatus } from './volume-service.ts';
 import type { WebhookStatus } from './webhook-status.ts';
@@ -64,6 +68,8 @@ export type CatalogStatus = {
   readonly revision: number;
   readonly incarnation: string;
   readonly journals: readonly JournalStatus[];
+  /** How many more disks the journals survive; -1 if too few work already. Undefined in PostgreSQL and etcd. */
+  readonly survivesVolumes?: number;
   /**
    * The space usage, if the database has a quota (etcd). `fileBytes` counts against the quota. `usedBytes` is the size
    * that would remain after defragmentation. `member` is the URL of the fullest member.
@@ -73,6 +79,8 @@ export type CatalogStatus = {
     readonly fileBytes: number;
     readonly quotaBytes: number;
     readonly member?: string;
+    /** Whether Copyset runs this etcd, and so defragments it. */
+    readonly isManaged?: boolean;
   };
 };
 
@@ -142,9 +150,13 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly openUploads: OpenUploads;
   /** The locks that applications hold in this site. Older Copyset servers omit this field. */
   readonly heldLocks?: number;
+  /** The ten busiest teams of the last minute, on all nodes that answer. Older Copyset servers omit this field. */
+  readonly teams?: readonly TeamUsage[];
   /** The names of the buckets that have object lock. Older Copyset servers omit this field. */
   readonly objectLockBuckets?: readonly string[];
   readonly volumes: readonly VolumeStatus[];
+  /** The erasure codes and numbers of copies that buckets use. Older Copyset servers omit this field. */
+  readonly classes?: readonly ClassStatus[];
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
   readonly oldCatalog?: OldCatalog | undefined;
@@ -161,6 +173,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly conflicts?: readonly ConflictCount[];
   /** The buckets that have enabled lifecycle rules. */
   readonly lifecycle?: readonly LifecycleStatus[];
+  /** The buckets with checkpoint rules whose home is this site. */
+  readonly checkpoints?: readonly CheckpointStatus[];
   /** Undefined if this site is in no group. */
   readonly group?: GroupStatus | undefined;
   readonly edges?: readonly EdgeStatus[];
@@ -189,12 +203,14 @@ export type VersionPath = ObjectPath & { readonly versionId?: string | undefined
 export type BucketStatus = {
   readonly name: string;
   readonly createdAtMs: number;
+  /** The erasure code, such as `4+2`. With k+m, `copies` is m+1, and `writeQuorum` does not apply. */
+  readonly erasure?: string | undefined;
   readonly copies: number;
   readonly writeQuorum: number;
   readonly blockBytes: number;
   /** Whether the ETag of an object uploaded in one request is always its MD5, regardless of its size. */
   readonly md5Etags: boolean;
-  /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`, or `any`. */
+  /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`; a code's kind; or `any`. */
   readonly placement: string;
   /**
    * The logical size of all versions, including unfinished uploads if the bucket has a quota. It is undefined only if
@@ -222,13 +238,32 @@ export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBy
 export type NewBucket = BucketSettings & {
   readonly bucket: string;
   readonly copies?: number;
+  /** An erasure code such as `4+2`, instead of `copies` and `writeQuorum`. */
+  readonly erasure?: string | undefined;
   /** Sets a lifecycle rule that deletes all objects and unfinished uploads after this many days. */
   readonly expireDays?: number | undefined;
 };
 
+/** A bucket keeps its copies or its code unless `copies` or `erasure` is given. */
+export type NewPlacement = Pick<NewBucket, 'bucket' | 'copies' | 'erasure'> & {
+  /** As in `BucketStatus`. By default it stays as it is. */
+  readonly placement?: string | undefined;
+  /** Accepts a conversion after which the bucket survives fewer lost disks. */
+  readonly force?: boolean | undefined;
+};
+
+/** With an erasure code: how much more data its class can hold. The smallest disk or node may set that limit. */
+export type UsableSpace = { readonly usableBytes?: number | undefined };
+
+export type PlacementProgress = JobProgress &
+  UsableSpace & {
+    /** Says that the bucket survives fewer failed nodes than before. */
+    readonly warning?: string | undefined;
+  };
+
 export type BucketService = HubService & {
   /** Settings that are not given get the store's defaults. */
-  createBucket(input: NewBucket, options?: CallOptions): Promise<BucketStatus>;
+  createBucket(input: NewBucket, options?: CallOptions): Promise<BucketStatus & UsableSpace>;
   /**
    * `withoutCounting` returns only sizes that are known already. `countAtMost` limits the versions of each bucket that
    * the call reads, and leaves larger buckets to the background count. Both are for frequent callers.
@@ -240,13 +275,10 @@ export type BucketService = HubService & {
   /** Changes the given settings for later writes. */
   setBucket(input: BucketSettings & { readonly bucket: string }, options?: CallOptions): Promise<BucketStatus>;
   /**
-   * Changes which kinds of volumes store the bucket's copies, and optionally how many. New objects follow the rule at
-   * once, and the job moves existing objects online. Rejects if the volumes cannot satisfy the rule.
+   * Changes the bucket's copies or erasure code, and which kinds of volumes store it. New objects follow at once, and
+   * the job moves existing objects online. Rejects with `precondition_failed` if the volumes cannot hold them safely.
    */
-  placeBucket(
-    input: { readonly bucket: string; readonly placement: string; readonly copies?: number },
-    options?: CallOptions,
-  ): AsyncIterable<JobProgress>;
+  placeBucket(input: NewPlacement, options?: CallOptions): AsyncIterable<PlacementProgress>;
   /** Limits the logical bytes of all versions; without `bytes`, removes the limit. */
   setQuota(input: { readonly bucket: string; readonly bytes?: number }, options?: CallOptions): Promise<BucketStatus>;
   /** Rejects with `not_empty` if the bucket has objects. Aborts open uploads. Returns the deleted bucket. */
@@ -267,9 +299,11 @@ export type AccessKeyStatus = {
   readonly policy: string;
   /** The access key under which this key was created. A key never has more permissions than its parent. */
   readonly parent?: string | undefined;
+  /** The limits of the key's team. A key with a parent has none of its own. */
+  readonly limits?: TeamLimits | undefined;
 };
 
-export type NewAccessKey = { readonly name: string; readonly policy: string; readonly parent?: string };
+export type NewAccessKey = LimitChange & { readonly name: string; readonly policy: string; readonly parent?: string };
 
 export type AccessKeyService = {
   /** Creates an access key. Its secret is returned only now. */
@@ -278,9 +312,9 @@ export type AccessKeyService = {
     options?: CallOptions,
   ): Promise<AccessKeyStatus & { readonly secretAccessKey: string }>;
   listKeys(input: Nothing, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
-  /** Changes the given fields for all later requests. */
+  /** Changes the given fields for all later requests. Limits change for all keys of the same team. */
   setKey(
-    input: { readonly accessKeyId: string; readonly policy?: string; readonly enabled?: boolean },
+    input: LimitChange & { readonly accessKeyId: string; readonly policy?: string; readonly enabled?: boolean },
     options?: CallOptions,
   ): Promise<AccessKeyStatus>;
   /**
@@ -319,7 +353,8 @@ export type AdminService = CatalogService &
     /** Finds and restores missing copies now, on one volume or on all. */
     healVolume(input: { readonly volume?: string }, options?: CallOptions): AsyncIterable<JobProgress>;
     /** Reads and verifies every copy on every volume, and repairs damaged ones. */
-    scrub(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
+    /** With `deep`, the fragments of every coded block are also compared with the block's name. */
+    scrub(input: { readonly deep?: boolean | undefined }, options?: CallOptions): AsyncIterable<JobProgress>;
     followJob(input: { readonly job: string }, options?: CallOptions): AsyncIterable<JobProgress>;
     /**
      * Applies an action to an object in all cache tiers, and returns how much of the object each tier then has. The

@@ -3,6 +3,7 @@
  * admin socket. Each node has one in its own data directory, `nodes/NAME`.
  *
  * A development group, which `copyset dev --sites` runs, likewise has a data directory for each site, `sites/NAME`.
+ * The members of the fleet that `copyset dev --edges` runs have theirs in the site's data directory, in `edges/NAME`.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -49,4 +50,18 @@ export function countDevSites(directory: string): number {
 /** Returns the first site's data directory for the directory of a development group, and otherwise `directory`. */
 export function firstDevSiteOr(directory: string): string {
   return countDevSites(directory) === 0 ? directory : devSiteDirectory(directory, devSiteNames[0]);
+}
+
+export const devFleetFolder = 'edges';
+
+/** The names of a development fleet's members: `gpu1`, `gpu2` and so on. */
+export function devMemberNames(count: number): string[] {
+  return Array.from({ length: count }, (_, at) => `gpu${at + 1}`);
+}
+
+/** Returns 0 unless the store has a development fleet. A member counts if a later one has a directory. */
+export function countDevMembers(directory: string): number {
+  const folder = join(directory, devFleetFolder);
+  if (!existsSync(folder)) return 0;
+  return Math.max(0, ...readdirSync(folder).map((name) => Number(/^gpu([1-9]\d?)$/.exec(name)?.[1] ?? 0)));
 }

@@ -22,6 +22,14 @@ export const issueCodes = {
     'Some deletes cannot be undone.',
     'Wait until these deletes are too old for an undo.',
   ),
+  'data.checkpoints_conflict': warning(
+    'The steps and the times of some checkpoints contradict each other.',
+    'Delete those that you do not need.',
+  ),
+  'data.checkpoints_kept': warning(
+    'A rule cannot delete the old checkpoints of a run.',
+    'Remove the cause in the message.',
+  ),
   'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.'),
 
   'volume.offline': problem(
@@ -38,7 +46,8 @@ export const issueCodes = {
     'The catalog was restored from before a volume was added or replaced.',
     'Run the `copyset volume replace` or `copyset volume add` that the message names.',
   ),
-  'volume.too_few': problem('There are fewer failure domains than copies.', 'Run `copyset volume add`.'),
+  'volume.too_few': problem('There are fewer failure domains than copies or fragments.', 'Run `copyset volume add`.'),
+  'volume.crowded': warning('One node has too many fragments of a block.', 'Add a node, or run `copyset volume add`.'),
   'volume.kind_missing': problem(
     'There are too few volumes of the kind that a bucket asks for.',
     'Run `copyset volume add`, or change the placement of the bucket.',
@@ -70,7 +79,11 @@ export const issueCodes = {
     'Bring back their disks, or run `copyset catalog accept-loss --yes`.',
   ),
   'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
-  'catalog.quota': problem('etcd is close to its quota.', 'Run `etcdctl defrag`, or raise the quota.'),
+  'catalog.quota': problem(
+    'etcd is close to its quota.',
+    'Run `copyset catalog migrate`. For an external etcd, you can also run `etcdctl defrag` or raise the quota.',
+  ),
+  'catalog.large': warning('The etcd that Copyset runs is half full.', 'Run `copyset catalog migrate`.'),
   'catalog.member_down': problem("A server of the catalog's database does not answer.", 'Start it.'),
   'catalog.foreign_member': problem(
     "Another database, such as a restored copy, answers at an address of the catalog's database.",
@@ -78,13 +91,17 @@ export const issueCodes = {
   ),
   'catalog.no_redundancy': warning(
     "The failure of one server of the catalog's database stops the site.",
-    'Add members to etcd, or a synchronous standby to PostgreSQL.',
+    'Add nodes, members to an external etcd, or a synchronous standby to PostgreSQL.',
   ),
   'catalog.short_url': warning(
     "The option `catalog` of a node leaves out servers of the catalog's database.",
     'Name all servers in the URL, and restart the node.',
   ),
   'catalog.one_journal': problem('The catalog has one journal, and data is in engines.', 'Run `copyset volume add`.'),
+  'catalog.few_journals': warning(
+    'The catalog survives fewer lost disks than an erasure code does.',
+    'Run `copyset volume add`.',
+  ),
   'catalog.journal_failed': problem(
     'A journal is missing, behind or damaged.',
     'Make its disk work and give it space. The store then repairs the journal.',
@@ -93,8 +110,15 @@ export const issueCodes = {
     'The catalog is older than the volumes.',
     'Start the store on the current catalog, or run `copyset catalog accept-old --yes`.',
   ),
-  'catalog.copy_failed': problem('The copy of the catalog in a storage engine is outdated.', 'Repair that engine.'),
+  'catalog.copy_failed': problem(
+    'The copy of the catalog in a volume is outdated.',
+    'Repair that volume, or free space on it.',
+  ),
 
+  'site_key.not_replaced': problem(
+    'The site key is being replaced, and the old one still opens this node.',
+    'Enter the new key on every node, stop all nodes, and then start them.',
+  ),
   'root_key.not_replaced': problem(
     'The root key is being replaced, and the old one still opens the site.',
     'Stop all servers of the site, and then start them with the new root key.',
@@ -209,6 +233,18 @@ export const issueCodes = {
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),
 
   'edge.disconnected': warning('An edge does not call this site.', 'Bring it back, or run `copyset edge rm`.'),
+  'edge.warmup_unmet': warning(
+    'An edge cannot load all objects of a pin.',
+    'Remove the cause that the warning names, or run `copyset warmup --edge NAME --evict`.',
+  ),
+  'edge.cache_failed': warning('A machine of an edge cannot write to its disk.', 'Repair it, or lower the budget.'),
+  'edge.member_silent': warning('A member of a fleet does not call this site.', 'Bring it back, or wait ten minutes.'),
+  'edge.member_skipped': warning(
+    'A member of a fleet cannot reach another one, or got wrong bytes from it.',
+    'Check that machine, and the network between them.',
+  ),
+  'edge.member_duplicate': warning('Several machines of a fleet have one name.', 'Restart each under its own name.'),
+  'edge.fleet_full': warning('A fleet has 512 members, and lists no further ones.', 'Move some to a second edge.'),
   'edge.removed': problem('At an edge: its upstream has removed it.', 'Start it with a new token.'),
   'edge.upstream_failed': problem('At an edge: it gets no current data from its upstream.', 'Restore the link.'),
   'edge.disk_failed': problem('At an edge: it cannot write to its disk.', 'Repair the disk, or lower the budget.'),

@@ -27,6 +27,9 @@ export type ServingNode = {
   readonly endpoint: string;
 };
 
+/** An operator has pinned all blocks of the objects below the prefix on these members of a fleet. */
+export type WarmedPrefix = { readonly prefix: string; readonly machines: readonly string[] };
+
 export type LocatedPage = {
   /** In the order of their keys. Only the last page can be empty. */
   readonly objects: readonly LocatedObject[];
@@ -35,6 +38,8 @@ export type LocatedPage = {
   readonly nodes: readonly ServingNode[];
   /** The sites about which this site knows which objects they have. A replica knows only the home and itself. */
   readonly sites: readonly string[];
+  /** The pins that cover objects of this page. Older servers omit this field. */
+  readonly warmed?: readonly WarmedPrefix[] | undefined;
 };
 
 export const maxPageVersions = 1_000;

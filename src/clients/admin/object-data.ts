@@ -6,7 +6,10 @@ export type NameHash = 'blake3' | 'sha256';
 
 export type CopyState = 'good' | 'present' | 'damaged' | 'missing' | 'unreachable';
 
+/** A whole copy of a block, or one of its fragments. A fragment for which there is no volume has empty texts. */
 export type BlockCopy = {
+  /** Only with an erasure code. `index` begins at 0 with the data fragments. `bytes` is 0 for a manifest. */
+  readonly fragment?: { readonly index: number; readonly holds: 'data' | 'parity'; readonly bytes: number } | undefined;
   readonly volume: string;
   readonly path: string;
   readonly state: CopyState;
@@ -21,6 +24,8 @@ export type BlockCopy = {
 export type BlockPlacement = {
   /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`, or `any`. */
   readonly rule: string;
+  /** The erasure code, such as `4+2`. `copies` is then the number of fragments. */
+  readonly erasure?: string | undefined;
   readonly copies: number;
   /** The block's hash selects the partition, and the layout has a copyset for each partition. */
   readonly partition: number;

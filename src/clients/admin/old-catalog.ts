@@ -34,13 +34,13 @@ export type OldCatalogService = {
   ): Promise<{ readonly volumes: readonly WithheldVolume[] }>;
 };
 
-/** The copy of the catalog in a volume in a storage engine. */
+/** The copy of the catalog in a volume: in a storage engine, or on a disk of a site that runs its own etcd. */
 export type CatalogCopyStatus = {
   readonly volume: string;
   readonly exists: boolean;
   /** The time since the copy was last known to be up to date, or since the volume was added if there is none. */
   readonly ageMs: number;
-  /** Whether the attempts to update it have failed for several periods. */
+  /** Whether it could not be updated for several periods. */
   readonly isOverdue: boolean;
   readonly failure?: string | undefined;
 };

@@ -2,7 +2,9 @@
  * The operations of the admin API (contract.ts), as they are called over HTTP. The routes, the validation, the client,
  * the actions of policies and the OpenAPI document are all derived from this table.
  */
+
 import * as v from 'valibot';
+import { lowestBandwidth } from '../../base/team.ts';
 import { hasPassword } from '../../base/without-passwords.ts';
 import { ownerPattern } from '../hub/format/owners.ts';
 import type { AdminService } from './contract.ts';
@@ -73,6 +75,18 @@ const trust = {
   jwks: maybeText,
   maxSessionSeconds: whole(900, 43_200),
 };
+const bandwidth = v.optional(
+  v.pipe(
+    v.number(),
+    v.integer(),
+    v.minValue(0),
+    v.maxValue(2 ** 40),
+    v.check((bytes) => bytes === 0 || bytes >= lowestBandwidth, 'must be at least 1 MiB, or 0 for no limit'),
+    v.description('Bytes per second on each node: at least 1 MiB, or 0 for no limit.'),
+  ),
+);
+const limits = { maxRequests: whole(0, 1_000_000), maxReadBytes: bandwidth, maxWriteBytes: bandwidth };
+const limitFields = ['maxRequests', 'maxReadBytes', 'maxWriteBytes'] as const;
 const owners = v.optional(
   v.pipe(
     v.array(v.pipe(text, v.regex(ownerPattern, 'must be an owner such as team or lab-*, without a slash or space'))),
@@ -80,6 +94,7 @@ const owners = v.optional(
   ),
 );
 const edgeGrant = { name: text, buckets: v.array(bucket) };
+const warmup = { bucket, prefix: text, action: v.picklist(['pin', 'check', 'evict']) };
 const backupLocation = { url: v.optional(path), secret: maybeText };
 const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
 
@@ -120,7 +135,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   forgetVolume: { ...job, summary: 'Remove a drained, retired or lost volume', input: { volume } },
   healVolume: { ...job, summary: 'Find and restore missing copies', input: { volume: v.optional(volume) } },
-  scrub: { ...job, summary: 'Verify every copy, and repair damaged ones', input: {} },
+  scrub: { ...job, summary: 'Verify every copy, and repair damaged ones', input: { deep: flag } },
   followJob: { ...list, summary: 'Report the progress of a job', input: { job: text } },
 
   drainNode: { ...job, summary: 'Move all copies away from a node', input: { node: text, undo: flag, force: flag } },
@@ -166,7 +181,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   createBucket: {
     ...change,
     summary: 'Create a bucket',
-    input: { bucket, copies, expireDays: whole(1, 36_500), ...bucketSettings },
+    input: { bucket, copies, erasure: maybeText, expireDays: whole(1, 36_500), ...bucketSettings },
   },
   listBuckets: {
     ...read,
@@ -176,8 +191,8 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
   placeBucket: {
     ...job,
-    summary: 'Move a bucket to other kinds of volumes',
-    input: { bucket, placement: text, copies },
+    summary: 'Change the copies or the erasure code of a bucket, or move it to other kinds of volumes',
+    input: { bucket, placement: maybeText, copies, erasure: maybeText, force: flag },
   },
   cutTensors: { ...job, summary: 'Cut older safetensors files so that they share equal tensors', input: { bucket } },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
@@ -323,12 +338,18 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     needsAdministrator: true,
   },
 
-  createKey: { ...change, summary: 'Create an access key', input: { name: text, policy, parent: maybeText } },
+  createKey: {
+    ...change,
+    summary: 'Create an access key',
+    input: { name: text, policy, parent: maybeText, ...limits },
+    needsAdministrator: limitFields,
+  },
   listKeys: { ...read, summary: 'List the access keys with their policies, but without secrets', input: {} },
   setKey: {
     ...change,
-    summary: 'Change the policy of an access key, or disable or enable it',
-    input: { accessKeyId: text, policy: v.optional(policy), enabled: flag },
+    summary: 'Change the policy or the limits of an access key, or disable or enable it',
+    input: { accessKeyId: text, policy: v.optional(policy), enabled: flag, ...limits },
+    needsAdministrator: limitFields,
   },
   removeKey: { ...change, summary: 'Delete an access key and the keys under it', input: { accessKeyId: text } },
   replaceRootKey: {
@@ -341,14 +362,14 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   createRole: {
     ...change,
     summary: 'Create a role, which is used through temporary credentials',
-    input: { name: text, policy, ...trust },
+    input: { name: text, policy, ...trust, ...limits },
     needsAdministrator: true,
   },
   listRoles: { ...read, summary: 'List the roles with their policies, and who may assume them', input: {} },
   setRole: {
     ...change,
     summary: 'Change a role, disable or enable it, or end its sessions',
-    input: { name: text, policy: v.optional(policy), ...trust, enabled: flag, endSessions: flag },
+    input: { name: text, policy: v.optional(policy), ...trust, ...limits, enabled: flag, endSessions: flag },
     needsAdministrator: true,
   },
   removeRole: { ...change, summary: 'Delete a role', input: { name: text }, needsAdministrator: true },
@@ -371,11 +392,16 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   addEdge: { ...change, summary: 'Let an edge read buckets', input: edgeGrant, needsAdministrator: true },
   setEdge: { ...change, summary: 'Change the buckets of an edge', input: edgeGrant, needsAdministrator: true },
   removeEdge: { ...change, summary: 'Revoke an edge', input: { name: text } },
+  warmEdgeFromSite: {
+    ...job,
+    summary: 'Pin, check or unpin objects in an edge of this site; also needs s3:ListBucket',
+    input: { name: text, ...warmup, machines: names },
+  },
   statusAtEdge: { ...read, summary: 'Show the link, the cache and the pins; only an edge accepts this', input: {} },
   warmEdge: {
     ...job,
     summary: 'Pin, check or evict objects; only an edge accepts this',
-    input: { bucket, prefix: text, action: v.picklist(['pin', 'check', 'evict']) },
+    input: warmup,
   },
 
   acceptOldCatalog: { ...change, summary: 'Make a catalog that was restored from an old copy current', input: {} },

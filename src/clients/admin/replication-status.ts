@@ -27,6 +27,8 @@ export type LinkStatus = {
   readonly pendingChanges: number;
   /** The size of the versions that the replica still lacks. Fewer bytes cross the link if it has some of the blocks. */
   readonly pendingBytes: number;
+  /** The bytes that did not cross the link, because blocks came as differences. It is missing until one has. */
+  readonly savedBytes?: number | undefined;
   /** When the two sites last had contact, by the clock of the reporting site. Undefined if they never had. */
   readonly lastContactMs?: number | undefined;
   /** Full sentences that say what is wrong and what to do. */

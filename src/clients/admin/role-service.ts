@@ -1,7 +1,10 @@
 /**
  * The admin operations on roles. A role has a policy, like an access key, but is used through temporary credentials.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { TeamLimits } from '../../base/team.ts';
+import type { LimitChange } from './teams.ts';
 
 /** Who may assume a role. The root key may assume every role. */
 export type RoleTrust = {
@@ -36,13 +39,14 @@ export type RoleStatus = RoleTrust & {
   readonly createdAtMs: number;
   /** The policy as JSON text, in the form of a key's policy. */
   readonly policy: string;
+  readonly limits?: TeamLimits | undefined;
 };
 
 /** Without `issuer` and `audiences`, groups and subjects refer to the provider of the console's single sign-on. */
-export type NewRole = Partial<RoleTrust> & { readonly name: string; readonly policy: string };
+export type NewRole = Partial<RoleTrust> & LimitChange & { readonly name: string; readonly policy: string };
 
 /** A given list replaces the role's list. An empty text removes `groupsClaim`, `ca` or `jwks`. */
-export type RoleChange = Partial<RoleTrust> & {
+export type RoleChange = Partial<RoleTrust & LimitChange> & {
   readonly name: string;
   readonly policy?: string;
   readonly enabled?: boolean;

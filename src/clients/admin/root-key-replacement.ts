@@ -7,6 +7,8 @@ export type RootKeyReplacement = {
   readonly isWithdrawn: boolean;
   /** Whether the next start finds the key by itself. Otherwise it must be put into the configuration. */
   readonly isSaved: boolean;
+  /** If several nodes each store the root key: their names. The call must be made on every one of them. */
+  readonly nodes?: readonly string[];
   /** The keys and roles that the restart will disable. */
   readonly adminKeys: readonly { readonly accessKeyId: string; readonly name: string }[];
   /** The other sites of the group, which need the same secret. */

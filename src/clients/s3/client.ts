@@ -17,6 +17,7 @@
  *   `details.s3` is the error code of the endpoint, `details.status` the HTTP status. Messages contain no secrets.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -151,7 +152,10 @@ type S3DeleteOptions = S3VersionOptions & {
   readonly beforeSend?: () => void;
 };
 
-export type S3Client = {
+/** With `atHome`, a replica passes the question on to the bucket's home. */
+export type S3SiteOptions = CallOptions & { readonly atHome?: boolean };
+
+export type S3Client = CheckpointCalls<S3SiteOptions> & {
   listBuckets(options?: CallOptions): Promise<readonly S3Bucket[]>;
   createBucket(bucket: string, options?: CallOptions): Promise<void>;
   deleteBucket(bucket: string, options?: CallOptions): Promise<void>;
@@ -168,6 +172,8 @@ export type S3Client = {
     document: string | undefined,
     options?: CallOptions,
   ): Promise<void>;
+  /** Stores or removes one checkpoint rule. Removing a rule that does not exist is not an error. */
+  changeCheckpointRules(bucket: string, change: CheckpointRuleChange, options?: CallOptions): Promise<void>;
 
   /** Returns the ETag. */
   put(path: S3Path, body: S3Body, options?: S3PutOptions): Promise<string>;

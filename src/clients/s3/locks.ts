@@ -65,6 +65,8 @@ export type LockClient = Disposable & {
 const shares = { renewal: 0.2, request: 0.25, loss: 0.75 } as const;
 const pausesMs = { first: 20, max: 500, afterFailedRenewal: 100 } as const;
 const minAcquireTimeoutMs = 5_000;
+/** A request may wait 20 seconds in its team's queue, and a repeated one starts at the back. */
+const queuedTimeoutMs = 25_000;
 const defaultMaxOutageMs = 60_000;
 const listTimeoutMs = 30_000;
 const maxReplyBytes = 8 * 2 ** 20;
@@ -108,11 +110,14 @@ async function waitForGrant(endpoints: Endpoints, path: { bucket: string; key: s
   const { maxOutageMs = options.waitMs ?? defaultMaxOutageMs } = options;
   let answeredMs = clock.monotonicMs();
   const endMs = answeredMs + waitMs;
+  let patienceMs = 0;
   for (let pauseMs: number = pausesMs.first; ; pauseMs = Math.min(pausesMs.max, 1.5 * pauseMs)) {
     const sentMs = clock.monotonicMs();
     try {
       const timeoutMs = Math.max(minAcquireTimeoutMs, ttlMs * shares.request);
-      const grant = await endpoints.sendToAny<Grant>(request, timeoutMs, { signal });
+      const grant = await (patienceMs > timeoutMs
+        ? endpoints.send<Grant>(request, patienceMs, { signal })
+        : endpoints.sendToAny<Grant>(request, timeoutMs, { signal }));
       if (clock.monotonicMs() - sentMs < ttlMs * shares.request) return { grant, sentMs };
       // A slow reply has used up much of the TTL, so the lock is renewed before it is used.
       const renewedMs = clock.monotonicMs();
@@ -122,8 +127,9 @@ async function waitForGrant(endpoints: Endpoints, path: { bucket: string; key: s
       throwIfAborted(signal);
       const mayPass = isCopysetError(error, 'conflict') || isTransient(error);
       if (isCopysetError(error, 'conflict')) answeredMs = clock.monotonicMs();
-      const isOver = clock.monotonicMs() >= Math.min(endMs, answeredMs + maxOutageMs);
-      if (!mayPass || endpoints.isClosed || isOver) throw error;
+      const leftMs = Math.min(endMs, answeredMs + maxOutageMs) - clock.monotonicMs();
+      if (!mayPass || endpoints.isClosed || leftMs <= 0) throw error;
+      patienceMs = isCopysetError(error, 'timeout') ? Math.min(queuedTimeoutMs, leftMs) : 0;
       options.onWait?.(error as CopysetError);
     }
     await clock.sleep(Math.min((0.5 + random.float() / 2) * pauseMs, endMs - clock.monotonicMs()), { signal });

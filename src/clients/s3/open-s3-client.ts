@@ -1,5 +1,6 @@
 import type { S3Client, S3ClientOptions } from './client.ts';
 import { bucketOperations } from './operations/buckets.ts';
+import { checkpointOperations } from './operations/checkpoints.ts';
 import { objectOperations } from './operations/objects.ts';
 import { uploadOperations } from './operations/uploads.ts';
 import { RequestSender } from './wire/request-sender.ts';
@@ -9,6 +10,7 @@ export function openS3Client(options: S3ClientOptions): S3Client {
   const sender = new RequestSender(options);
   return {
     ...bucketOperations(sender),
+    ...checkpointOperations(sender),
     ...objectOperations(sender),
     ...uploadOperations(sender),
     close: () => sender.close(),

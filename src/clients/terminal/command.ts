@@ -10,7 +10,8 @@ import type { Terminal } from './terminal.ts';
 
 /**
  * The exit codes, which scripts can rely on. `notMet` means that the store cannot do the work now, or that a check
- * found a problem. Only `cache get` returns `noValue`. `lock` passes on the exit code of its command.
+ * found a problem. Only `cache get` and `checkpoint latest` return `noValue`. `lock` passes on the exit code of its
+ * command.
  */
 export const exitCodes = { ok: 0, failed: 1, badInput: 2, notMet: 3, noValue: 4 } as const;
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];

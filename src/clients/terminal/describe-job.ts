@@ -12,12 +12,13 @@ export function fractionDone({ done, total }: JobProgress): number {
 
 /** Describes a job in one line, such as `drain of v2: 1,200 of 4,800 blocks, 25 %, 12 s left`. */
 export function describeProgress(progress: JobProgress): string {
-  const { kind, volume, ofNode, bucket, state, total, etaMs, error } = progress;
+  const { kind, volume, ofNode, bucket, state, total, etaMs, error, waitsFor } = progress;
   const subject = volume ?? ofNode ?? bucket;
   const name = subject === undefined ? kind : `${kind} of ${subject}`;
   if (state === 'failed') return `${name} failed: ${error ?? 'unknown reason'}`;
   if (state === 'done') return `${name} done: ${amountOf(progress)}`;
   const part = total === undefined || total === 0 ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;
+  if (waitsFor !== undefined) return `${name}: ${amountOf(progress)}${part}, waits for ${waitsFor}`;
   const eta = etaMs === undefined ? '' : `, ${printDuration(etaMs)} left`;
   return `${name}: ${amountOf(progress)}${part}${eta}`;
 }

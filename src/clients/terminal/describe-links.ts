@@ -28,6 +28,12 @@ export function describeState(links: readonly LinkStatus[]): string {
   return [...states, ...pending].join(', ');
 }
 
+/** Says what differences have saved on links or at edges. The list is empty if they have saved nothing. */
+export function describeSaved(receivers: readonly { readonly savedBytes?: number | undefined }[]): string[] {
+  const bytes = receivers.reduce((sum, { savedBytes = 0 }) => sum + savedBytes, 0);
+  return bytes === 0 ? [] : [`${printBytes(bytes)} saved by differences`];
+}
+
 /** Prints the local time with its zone, and the date unless it is today. Milliseconds are cut off, never rounded up. */
 export function printTime(ms: number, nowMs: number): string {
   // The Swedish format of dates is that of ISO 8601.

@@ -64,6 +64,7 @@ export const headings = {
     catalog: 'verify and rebuild the metadata',
   },
   'Machine learning': {
+    checkpoint: 'keep the newest checkpoints of each run, and find the one to resume from',
     hub: 'use a bucket as a Hugging Face Hub for models and data sets',
     warmup: single,
     locate: single,

@@ -16,11 +16,12 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
-import { isCopied } from '../../store/catalog/copy-catalog.ts';
+import { isRestored } from '../../store/catalog/copy-catalog.ts';
 import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
 import { type KeyRange, scanRecords } from '../../store/catalog/stored.ts';
@@ -244,16 +245,19 @@ class Run {
   /** A backup reads each block once, so it bypasses the cache tiers. */
   async #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
     const { bytes = 0 } = block;
-    if (bytes > 0 && bytes <= maxSyncReadBytes) {
+    // Only a read without a range notices a wrong fragment.
+    if (!isCodedClass(block.classId) && bytes > 0 && bytes <= maxSyncReadBytes) {
       // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
       await new Promise<void>(afterTurn);
       const resident = this.#source.blocks.readNow(block, { from: 0, to: bytes, of: bytes });
       if (resident !== undefined) return resident;
     }
-    return await this.#source.blocks.read(block, { ...this.#call, skipsTiers: true }).catch((error: unknown) => {
+    try {
+      return await this.#source.blocks.read(block, { ...this.#call, skipsTiers: true });
+    } catch (error) {
       if (!isCopysetError(error, 'block.unavailable')) throw error;
       return undefined;
-    });
+    }
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
@@ -280,6 +284,7 @@ class Run {
       increments: parent === undefined ? 0 : parent.increments + 1,
       addedBytes: this.writer.writtenBytes + bytes,
       unreadable: damage.count,
+      ...(scope === 'catalog' && { incarnation, revision }),
     };
     return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
   }
@@ -340,11 +345,10 @@ async function survey(versions: AsyncIterable<{ readonly value: Uint8Array }>): 
 
 type Needed = { readonly version: Put; readonly classId: number; readonly block: NeededBlock };
 
-/** Cursors and the records of repositories contain revisions, which mean nothing in another catalog. */
 function isInScope(key: Uint8Array, scope: Snapshot['scope']): boolean {
   const prefix = String.fromCharCode(key[0] ?? 0);
   if (scope === 'store') return storeKinds.some((kind) => keyPrefixes[kind] === prefix);
-  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
+  return isRestored({ key });
 }
 
 async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): AsyncGenerator<readonly Put[]> {

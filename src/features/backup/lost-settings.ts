@@ -1,5 +1,7 @@
 /** Tells the operator what restored buckets no longer do. It compares records, so a repeated restore says the same. */
-import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+
+import { isCodedClass } from '../../base/erasure-code.ts';
+import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
 
 export type BucketPair = { readonly saved: BucketRecord; readonly restored: BucketRecord };
@@ -7,6 +9,8 @@ export type BucketPair = { readonly saved: BucketRecord; readonly restored: Buck
 type Loss = { readonly applies: (pair: BucketPair) => boolean; readonly describe: (buckets: string) => string };
 
 const hasEnabledRule = ({ lifecycle }: BucketRecord) => lifecycle?.rules.some(({ isEnabled }) => isEnabled) === true;
+const prunes = ({ checkpointRules = [] }: BucketRecord) => checkpointRules.some(({ keep }) => keep !== undefined);
+const isCoded = (bucket: BucketRecord) => isCodedClass(classOf(bucket));
 
 const losses: readonly Loss[] = [
   {
@@ -23,11 +27,23 @@ const losses: readonly Loss[] = [
       'there until you enable them with PutBucketLifecycleConfiguration.',
   },
   {
+    applies: ({ saved, restored }) => prunes(saved) && restored.checkpointRules !== undefined && !prunes(restored),
+    describe: (buckets) =>
+      `The checkpoint rules of ${buckets} have no --keep, so that they do not delete what was restored. Set it again ` +
+      'with `copyset checkpoint rule`.',
+  },
+  {
     applies: ({ saved, restored }) => isReplicated(saved) && !isReplicated(restored),
     describe: (buckets) => `No other site has a replica of ${buckets}; see \`copyset bucket replicate\`.`,
   },
   {
-    applies: ({ saved, restored }) => restored.copies < saved.copies,
+    applies: ({ saved, restored }) => isCoded(saved) && !isCoded(restored),
+    describe: (buckets) =>
+      `The store keeps whole copies of ${buckets}, but the original had an erasure code; see ` +
+      '`copyset bucket placement`.',
+  },
+  {
+    applies: ({ saved, restored }) => !isCoded(saved) && restored.copies < saved.copies,
     describe: (buckets) => `The store keeps fewer copies of ${buckets} than the original had.`,
   },
   {

@@ -4,19 +4,28 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { codeOfClass } from '../../base/erasure-code.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket } from '../../store/catalog/buckets.ts';
-import { allowFeatures } from '../../store/catalog/format-level.ts';
+import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../../store/catalog/format-level.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
-import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
+import {
+  type BucketRecord,
+  type BucketRestore,
+  bucketCodec,
+  bucketKey,
+  classOf,
+} from '../../store/catalog/records/bucket.ts';
 import { requireWriter } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
+import { codedPlacement } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
+import { classWithCode } from '../../store/replica/coded-classes.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
 export type BucketTask = {
@@ -58,7 +67,9 @@ export async function openBucket(
   if (found === undefined) {
     if (name !== saved.name) refuseReservedName(name);
     if ((saved.objectLock ?? saved.encryption ?? saved.notifications) !== undefined) await allowFeatures(kv, options);
-    await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
+    if (saved.checkpointRules !== undefined) await allowFormatLevel(kv, checkpointFormatLevel, options);
+    const bucket = { ...newBucket(context, task), ...(await savedCode(context, saved, options)) };
+    await addBucket(kv, { ...bucket, restore: { ...restore, isNew: true } }, options);
     return open('created');
   }
   const begun = found.restore;
@@ -104,6 +115,17 @@ function originOf({ snapshot, saved }: BucketTask): string {
   return `${snapshot} ${saved.name}`;
 }
 
+/** A coded bucket keeps its code if this store can hold it, because copies might not fit on the same disks. */
+async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: CallOptions) {
+  const code = codeOfClass(classOf(saved));
+  try {
+    return code && codedPlacement(await classWithCode(kv, { code }, options));
+  } catch (error) {
+    if (!isCopysetError(error, 'precondition_failed')) throw error;
+    return undefined;
+  }
+}
+
 /** A new bucket gets this store's default number of copies, because its disks may be different. */
 function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
   const { sites } = saved;
@@ -121,7 +143,16 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
     changeCount: 0,
     lineage: newId<string>(random),
   };
-  // The versions keep their dates, so lifecycle rules could at once delete what was restored.
+  // The versions keep their dates, so lifecycle and checkpoint rules could at once delete what was restored.
   const lifecycle = settings.lifecycle && withRulesDisabled(settings.lifecycle);
-  return { ...bucketDefaults, ...settings, lifecycle, id: newId<BucketId>(random), name, sites: independent };
+  const checkpointRules = settings.checkpointRules?.map((rule) => ({ ...rule, keep: undefined }));
+  return {
+    ...bucketDefaults,
+    ...settings,
+    lifecycle,
+    checkpointRules,
+    id: newId<BucketId>(random),
+    name,
+    sites: independent,
+  };
 }

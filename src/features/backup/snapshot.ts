@@ -47,6 +47,9 @@ const fields = {
   earlierMs: optional(14, uintField),
   /** The keys that its encrypted versions need; see needed-keys.ts. Earlier releases did not record them. */
   neededKeys: optional(15, listField(textField)),
+  /** For the scope `catalog`: the database that was copied, and its revision. A recovery ranks copies by them. */
+  incarnation: optional(16, textField),
+  revision: optional(17, uintField),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;

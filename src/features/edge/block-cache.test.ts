@@ -43,3 +43,19 @@ test('a disk that is smaller than the budget is reported, and new blocks replace
   expect([await put(cache, 3), held(cache)]).toEqual([true, [3]]);
   expect(await cache.read(nameOf(3), undefined, {})).toEqual(contentOf(3));
 });
+
+test('copies are evicted before older blocks, until they take a quarter of the cache', async () => {
+  const cache = await open(new MemoryDisk(), 4);
+  for (const number of [1, 2, 3, 4]) await put(cache, number);
+  cache.markCopies((name) => [3, 4].map(nameOf).includes(name));
+  await put(cache, 5);
+  expect(held(cache)).toEqual([1, 2, 4, 5]);
+  await put(cache, 3);
+  expect(held(cache)).toEqual([2, 3, 4, 5]);
+});
+
+test('a block that arrives twice at once is counted once', async () => {
+  const cache = await open(new MemoryDisk(), 4);
+  expect(await Promise.all([put(cache, 1), put(cache, 1)])).toEqual([true, true]);
+  expect(cache.usedBytes).toBe(spaceFor(bytes));
+});

@@ -2,8 +2,8 @@
  * The blocks of an edge, within a budget. Each block is one file in the stored form of volumes, so reads verify it in
  * the same way. A volume's segments would not do, because deleting a block from one frees no space.
  *
- * A new block evicts the blocks that were used least recently, except pinned ones. Readers need no protection from
- * that: an open file stays readable, and a reader fetches a block again if it is gone.
+ * A new block evicts others as eviction-order.ts says, but never pinned ones. Readers need no protection from that: an
+ * open file stays readable, and a reader fetches a block again if it is gone.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
@@ -12,6 +12,7 @@ import type { ByteRange } from '../../base/byte-range.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Disk } from '../../store/disk/disk.ts';
@@ -27,6 +28,7 @@ import {
   readWholeBlock,
 } from '../../store/volume/read-block.ts';
 import { chunkRange, payloadSpan, sealNamed, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
+import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
   readonly disk: Disk;
@@ -37,7 +39,8 @@ export type BlockCacheOptions = {
 };
 
 /** `path` has the size of the payload, so a start lists the directories without reading any file. */
-type CachedBlock = { readonly path: string; readonly bytes: number };
+type CachedBlock = { readonly path: string; readonly bytes: number; readonly isCopy: boolean };
+type Blocks = Pick<EvictionOrder<CachedBlock>, 'get' | 'set' | 'delete'>;
 
 const volumeId = '0000000000000000' as VolumeId;
 const classId = 1;
@@ -61,13 +64,15 @@ export class BlockCache {
   onLoss: () => void = () => undefined;
   readonly #options: BlockCacheOptions;
   /** The blocks that are not pinned, with the most recently used one last. */
-  readonly #evictable = new Map<BlockName, CachedBlock>();
+  readonly #evictable = new EvictionOrder<CachedBlock>();
   readonly #kept = new Map<BlockName, CachedBlock>();
   readonly #files: OpenSegments<string>;
   readonly #checksums = new RecentChecksums();
   readonly #resident: ResidentReader;
   /** The removals that are running, by path. */
   readonly #removing = new Map<string, Promise<void>>();
+  /** A block can arrive from the site and from another member at once, and must be written and counted once. */
+  readonly #storing = new Map<BlockName, Promise<boolean>>();
   #pinned: ReadonlySet<BlockName> = new Set();
   #isOrderSaved = true;
 
@@ -88,7 +93,7 @@ export class BlockCache {
         const [, text = '', bytes] = /^(\w+)-(\d+)$/.exec(file) ?? [];
         const [name, path] = [parseBlockName(text), `${folder}/${file}`];
         if (name === undefined) await disk.remove(path);
-        else found.set(name, [name, { path, bytes: Number(bytes) }]);
+        else found.set(name, [name, { path, bytes: Number(bytes), isCopy: false }]);
       }
     }
     // The blocks that the list lacks were stored after it was written.
@@ -118,7 +123,6 @@ export class BlockCache {
   touch(name: BlockName): boolean {
     const block = this.#evictable.get(name);
     if (block === undefined) return this.#kept.has(name);
-    this.#evictable.delete(name);
     this.#evictable.set(name, block);
     this.#isOrderSaved = false;
     return true;
@@ -131,12 +135,25 @@ export class BlockCache {
     for (const name of names) move(name, this.#evictable, this.#kept);
   }
 
+  /** Decides again which blocks are copies of those that other members own. The order of use stays. */
+  markCopies(isCopy: (name: BlockName) => boolean): void {
+    for (const blocks of [this.#kept, this.#evictable]) {
+      for (const name of [...blocks.keys()])
+        blocks.set(name, { ...(blocks.get(name) as CachedBlock), isCopy: isCopy(name) });
+    }
+  }
+
   /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails. */
-  async put(name: BlockName, bytes: Uint8Array): Promise<boolean> {
+  put(name: BlockName, bytes: Uint8Array, kind = { isCopy: false }): Promise<boolean> {
+    const store = () => this.#store(name, bytes, kind).finally(() => this.#storing.delete(name));
+    return getOrCreate(this.#storing, name, store);
+  }
+
+  async #store(name: BlockName, bytes: Uint8Array, { isCopy }: Pick<CachedBlock, 'isCopy'>): Promise<boolean> {
     const space = spaceFor(bytes.byteLength);
     if (this.has(name)) return true;
     this.usedBytes += space;
-    const block = { path: `${name.slice(0, 2)}/${name}-${bytes.byteLength}`, bytes: bytes.byteLength };
+    const block = { path: `${name.slice(0, 2)}/${name}-${bytes.byteLength}`, bytes: bytes.byteLength, isCopy };
     try {
       if (await this.makeRoom()) {
         await this.#write(name, block.path, bytes);
@@ -161,7 +178,21 @@ export class BlockCache {
 
   /** Deletes the blocks, or all of them. Pinned blocks stay. */
   async evict(names: Iterable<BlockName> = this.#evictable.keys()): Promise<void> {
-    for (const name of [...names]) if (this.#evictable.has(name)) await this.#remove(name);
+    for (const name of [...names]) if (!this.#kept.has(name)) await this.#remove(name);
+  }
+
+  /** Forgets the blocks whose files somebody has deleted. It lists the directories, and reads no file. */
+  async forgetDeleted(): Promise<void> {
+    const { disk } = this.#options;
+    const known = Map.groupBy([...this.#kept.keys(), ...this.#evictable.keys()], (name) => name.slice(0, 2));
+    for (const [folder, names] of known) {
+      const files = await disk.list(folder).catch((error: unknown) => {
+        if (isCopysetError(error, 'disk.not_found')) return [];
+        throw error;
+      });
+      const paths = new Set(files.map((file) => `${folder}/${file}`));
+      for (const name of names) if (!paths.has(this.#pathOf(name))) await this.#remove(name);
+    }
   }
 
   /** Resolves with verified bytes, or with undefined if the block is missing or has turned out to be damaged. */
@@ -259,9 +290,10 @@ export class BlockCache {
 
   /** Waits for all running removals, because their space counts as free, and one may be for the block to come. */
   async #evictDownTo(maxBytes: number): Promise<boolean> {
-    for (const [name, { bytes }] of this.#evictable) {
-      if (this.usedBytes <= maxBytes) break;
-      this.evictedBytes += bytes;
+    while (this.usedBytes > maxBytes) {
+      const name = this.#evictable.next();
+      if (name === undefined) break;
+      this.evictedBytes += this.sizeOf(name) ?? 0;
       void this.#remove(name);
     }
     const hasRoom = this.usedBytes <= maxBytes;
@@ -296,7 +328,7 @@ function addressOf(name: BlockName): BlockAddress {
   return { name, classId, fragment: 0 };
 }
 
-function move(name: BlockName, from: Map<BlockName, CachedBlock>, to: Map<BlockName, CachedBlock>): void {
+function move(name: BlockName, from: Blocks, to: Blocks): void {
   const block = from.get(name);
   if (block === undefined) return;
   from.delete(name);

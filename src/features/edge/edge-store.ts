@@ -6,23 +6,27 @@
  * - Otherwise it yields nothing until the first missing block has arrived. So the reply is 503 if the upstream is down,
  *   instead of a 200 that breaks off. It then goes block by block, and fetches the next ones meanwhile.
  *
- * What only the upstream can answer rejects with `site.not_home`, and the S3 API forwards the request.
+ * What only the upstream can answer rejects with `site.not_home`, and the S3 API forwards the request. If the upstream
+ * answers with a read plan, the download takes the same steps.
  */
 
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { MiB } from '../../base/units.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { resolveReadRange } from '../../store/object/info.ts';
+import { decryptRange, readableOf, storedBytes, storedRange } from '../../store/object/encryption/read-plain.ts';
+import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
-import type { ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
+import type { GetOptions, ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { BlockStore } from '../../store/replica/block-store.ts';
+import { shareOfCopies } from './eviction-order.ts';
 import { type Fetcher, type Located, thrashing, type Wanted } from './fetcher.ts';
+import { maxAheadBytes, maxAheadInFleetBytes, ReadAhead } from './read-ahead.ts';
 
 export type EdgeStoreParts = {
   readonly context: ObjectContext;
@@ -31,8 +35,6 @@ export type EdgeStoreParts = {
   readonly freeBytes: () => number;
 };
 
-/** This is enough to keep all requests of the downloader busy with blocks of the default size. */
-const maxAheadBytes = 64 * MiB;
 const maxRememberedReads = 1_024;
 const maxReadAttempts = 3;
 
@@ -40,9 +42,21 @@ function needsUpstream(): never {
   throw new CopysetError('site.not_home', "Only the edge's upstream can serve this request");
 }
 
-export function createEdgeStore(parts: EdgeStoreParts): ObjectStore {
+export type EdgeStore = ObjectStore & {
+  /** Opens the one body that the plan describes. It needs no view, and keeps nothing of the plan. */
+  readonly openPlan: (
+    plan: ReadPlan,
+    options: Pick<GetOptions, 'requester' | 'signal'>,
+  ) => Promise<Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>>;
+};
+
+export function createEdgeStore(parts: EdgeStoreParts): EdgeStore {
   const { context } = parts;
   const reads = new Reads(parts);
+  const chargedTo = ({ requester, signal }: GetOptions) => ({
+    memory: requester === undefined ? context.memory : context.memory.forRequester(requester),
+    signal,
+  });
   const find = async (path: ObjectPath, options: Parameters<ObjectStore['head']>[2] = {}) => {
     const found = await findObject(context, path, options);
     if (found.version.record.encryption !== undefined || options.customerKey !== undefined) needsUpstream();
@@ -52,14 +66,35 @@ export function createEdgeStore(parts: EdgeStoreParts): ObjectStore {
     // The S3 API of an edge serves only GET and HEAD, so nothing calls the functions that write.
     ...createObjectStore(context),
     listLocks: async () => needsUpstream(),
+    listCheckpointRules: async () => needsUpstream(),
+    listCheckpoints: async () => needsUpstream(),
+    latestCheckpoint: async () => needsUpstream(),
+    checkpointProgress: async () => needsUpstream(),
     head: async (bucket, key, options) => (await find({ bucket, key }, options)).info,
     get: async (bucket, key, options = {}) => {
       const { found, info } = await find({ bucket, key }, options);
-      const { requester, signal } = options;
-      const memory = requester === undefined ? context.memory : context.memory.forRequester(requester);
       const located = { bucket: found.bucket.record.id, version: found.version.record };
       const range = resolveReadRange(options.range, info);
-      return reads.open({ ...located, path: { bucket, key }, info, range, memory, signal });
+      return reads.open({ ...located, path: { bucket, key }, info, range, ...chargedTo(options) });
+    },
+    openPlan: async (plan, options) => {
+      const { bucket, bucketName, version, pass, contentKey, from, to } = plan;
+      const { storedBytesBefore = 0, storedBytesAfter = 0 } = plan;
+      const readable = readableOf(version, contentKey);
+      const inParts = storedRange(readable, { from, to });
+      // The cache and the other members see only the stored bytes. The content key does not leave this function.
+      const stored = await reads.open({
+        bucket,
+        pass,
+        version: { ...version, bytes: storedBytesBefore + storedBytes(version) + storedBytesAfter },
+        path: { bucket: bucketName, key: version.key },
+        info: infoOf(version, undefined),
+        range: { from: storedBytesBefore + inParts.from, to: storedBytesBefore + inParts.to },
+        ...chargedTo(options),
+      });
+      if (readable.cipher === undefined) return stored;
+      const buffers = decryptRange(context, readable.cipher, { from, to }, stored.buffers);
+      return { buffers, pieces: buffers, whole: () => undefined };
     },
   };
 }
@@ -75,6 +110,8 @@ class Reads {
   readonly #parts: EdgeStoreParts;
   /** Where the last ranges have ended. A range that begins there belongs to a client that reads in order. */
   readonly #ends = new BoundedMap<string, true>(maxRememberedReads);
+  /** The bytes of each prefetched block that no client has asked for yet. */
+  readonly #prefetched = new BoundedMap<string, number>(maxRememberedReads);
   #coldReads = 0;
 
   constructor(parts: EdgeStoreParts) {
@@ -88,23 +125,38 @@ class Reads {
     const known = await fetcher.blocksOf(read, range, { ...read, isLocal: true }).catch(throwIfBug);
     // Every block is marked as used, so that those that are fetched do not evict the others.
     const isWarm = known?.filter(({ name }) => !fetcher.cache.touch(name)).length === 0;
+    this.#countCached(known ?? [], range);
     this.#prefetchAfter(read);
     if (known !== undefined && isWarm) return this.#reader(read, read.version, known);
     const buffers = this.#cold(read, (reader) => reader.buffers);
     return { info, range, buffers, pieces: this.#cold(read, (reader) => reader.pieces), whole: () => undefined };
   }
 
+  /** The first read of a prefetched block is left out, because its bytes are counted for the source that sent them. */
+  #countCached(blocks: readonly Wanted[], { from, to }: Read['range']): void {
+    const { fetcher } = this.#parts;
+    for (const { name, bytes = 0, of: { at } = { at: 0 } } of blocks) {
+      const readBytes = Math.max(0, Math.min(to, at + bytes) - Math.max(from, at));
+      const unreadBytes = this.#prefetched.get(name) ?? 0;
+      if (unreadBytes > readBytes) this.#prefetched.set(name, unreadBytes - readBytes);
+      else this.#prefetched.delete(name);
+      if (fetcher.cache.has(name)) fetcher.fromDiskBytes += Math.max(0, readBytes - unreadBytes);
+    }
+  }
+
   async *#cold<T>(read: Read, choose: Choose<T>): AsyncGenerator<T> {
     const { fetcher } = this.#parts;
     const blocks = (await fetcher.blocksOf(read, read.range, read)).filter(({ bytes }) => bytes !== undefined);
-    const [missing] = blocks.filter(({ name }) => !fetcher.cache.touch(name));
-    if (missing !== undefined) fetcher.upstream.throwIfDown();
+    const allMissing = blocks.filter(({ name }) => !fetcher.cache.touch(name));
+    await fetcher.requireAvailable(allMissing, read);
+    const [missing] = allMissing;
     this.#coldReads += 1;
     try {
-      let requested = this.#requestAhead(blocks, { at: 0, requested: 0 });
+      const ahead = new ReadAhead(blocks, (block) => fetcher.load(block));
+      ahead.advance(0, this.#aheadBytes());
       const first = missing && (await fetcher.loadNow(missing, read));
       for (const [at, block] of blocks.entries()) {
-        requested = this.#requestAhead(blocks, { at, requested });
+        ahead.advance(at, this.#aheadBytes());
         const content = (block === missing ? first : undefined) ?? (await fetcher.load(block, read));
         yield* choose(this.#readerOfBlock(read, block, content));
       }
@@ -113,28 +165,14 @@ class Reads {
     }
   }
 
-  /**
-   * Requests the blocks ahead of the one at `at`, and returns the number of blocks that have been requested. Requests
-   * share the link, so a read begins with two, and adds one for each block. Its first bytes then arrive soon.
-   */
-  #requestAhead(blocks: readonly Wanted[], { at, requested }: { readonly at: number; readonly requested: number }) {
-    const [end, maxBytes] = [Math.min(blocks.length, 2 * at + 2), this.#aheadBytes()];
-    let next = at;
-    for (let bytes = 0; next < end; next++) {
-      const block = blocks[next] as Wanted;
-      bytes += block.bytes ?? 0;
-      if (bytes > maxBytes) break;
-      // The reader asks for the block again, and gets any error then.
-      if (next >= requested) this.#parts.fetcher.load(block).catch(() => undefined);
-    }
-    return Math.max(requested, next);
-  }
-
   /** Blocks that are fetched ahead must not evict each other before they are read. */
   #aheadBytes(): number {
     const { fetcher, freeBytes } = this.#parts;
     if (fetcher.cache.failure !== undefined) return 0;
-    return Math.min(maxAheadBytes, freeBytes() / 2 / Math.max(1, this.#coldReads));
+    const share = 1 / 2 / Math.max(1, this.#coldReads);
+    if (fetcher.fleet === undefined) return Math.min(maxAheadBytes, share * freeBytes());
+    const roomBytes = Math.max(shareOfCopies * freeBytes(), fetcher.cache.budgetBytes - fetcher.cache.usedBytes);
+    return Math.min(maxAheadInFleetBytes, share * roomBytes);
   }
 
   /** Fetches the blocks behind the range if the client reads the object in consecutive ranges. */
@@ -148,10 +186,14 @@ class Reads {
     if (!isInOrder || fetcher.upstream.failure !== undefined) return;
     // The amount grows with the offset, so that a client which reads only a header costs little.
     const next = { from: range.from, to: range.to + Math.min(range.to, this.#aheadBytes()) };
-    const load = (blocks: readonly Wanted[]) => Promise.all(blocks.map((block) => fetcher.load(block)));
+    const load = (block: Wanted) => {
+      const { name, bytes = 0, of: { at } = { at: 0 } } = block;
+      if (at >= range.to && !fetcher.cache.has(name)) this.#prefetched.set(name, bytes);
+      return fetcher.load(block);
+    };
     fetcher
       .blocksOf(read, next, {})
-      .then(load)
+      .then((blocks) => Promise.all(blocks.map(load)))
       .catch(() => undefined);
   }
 
@@ -179,8 +221,9 @@ class Reads {
     };
     const blocks: Pick<
       BlockStore,
-      'read' | 'readOrFileRange' | 'fileRange' | 'readNow' | 'waitReason' | 'volumeCount'
+      'storedRanges' | 'read' | 'readOrFileRange' | 'fileRange' | 'readNow' | 'waitReason' | 'volumeCount'
     > = {
+      storedRanges: (_, range) => [range],
       read: readBlock,
       readOrFileRange: (block, range, options) => readBlock(block, { ...options, range }),
       fileRange: ({ name }, range) => cache.fileRange(name, range),

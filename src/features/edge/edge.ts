@@ -12,13 +12,16 @@ import { type Issue, issue, messagesOf } from '../../clients/admin/issues.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { forwardToHomes } from '../sites/forward.ts';
+import { EdgeBases } from './bases.ts';
 import { BlockCache } from './block-cache.ts';
-import { createEdgeStore } from './edge-store.ts';
+import { createEdgeStore, type EdgeStore } from './edge-store.ts';
 import { Fetcher } from './fetcher.ts';
+import { memberHandlers } from './fleet/handlers.ts';
+import { type MemberSettings, Membership, refuseFormerMember } from './fleet/membership.ts';
 import { Pins } from './pins.ts';
+import { queueReads, readTurns } from './queue-reads.ts';
 import { Upstream, type UpstreamOptions } from './upstream.ts';
 import { View } from './view.ts';
 
@@ -30,10 +33,12 @@ export type EdgeOptions = UpstreamOptions & {
   readonly budgetBytes: number;
   /** How long verified data is sent without another check. */
   readonly verifiedForMs: number;
+  /** With these settings, the edge is a member of a fleet. */
+  readonly member?: MemberSettings | undefined;
 };
 
 export type Edge = Pick<EdgeService, 'warmEdge'> & {
-  readonly store: ObjectStore;
+  readonly store: EdgeStore;
   readonly view: Pick<View, 'accountId' | 'ageMsOf'>;
   status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics'>;
   readonly evictedBytes: () => number;
@@ -45,28 +50,51 @@ const saveOrderEveryMs = 5 * 60_000;
 /** `status` reports a view that is older than this, although the upstream answers. */
 const oldViewMs = 5 * 60_000;
 
-type Parts = Pick<EdgeOptions, 'token'> & { readonly fetcher: Fetcher; readonly view: View; readonly pins: Pins };
+type Parts = Pick<EdgeOptions, 'token'> & {
+  readonly fetcher: Fetcher;
+  readonly view: View;
+  readonly pins: Pins;
+  readonly membership: Membership | undefined;
+};
 
 /** Disposing the stack stops the edge. */
 export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions): Promise<Edge> {
   const { context, clock, log, token, budgetBytes } = options;
   const { kv, readMemory: memory } = context;
+  if (options.member === undefined) await refuseFormerMember(options);
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const cache = await BlockCache.open({ disk: options.blocksDisk, budgetBytes, memory, verified, log });
   stack.defer(() => cache.close());
   const upstream = stack.adopt(new Upstream(options), (each) => each.close());
+  const membership = options.member && (await Membership.open({ ...options, ...options.member, cache }));
+  stack.defer(() => membership?.close());
   const stopping = new AbortController();
   const nodes = present(context.nodes, 'the cache of manifests');
-  const fetcher = new Fetcher({ cache, upstream, nodes, clock, signal: stopping.signal });
+  const view = await View.open({ kv, edgeId: token.id, upstream, clock, log });
+  const sources = { cache, upstream, fleet: membership?.fleet, nodes, clock, signal: stopping.signal };
+  const bases = new EdgeBases({ ...sources, kv, view });
+  const fetcher = new Fetcher({ ...sources, bases });
   stack.defer(async () => {
     stopping.abort(new CopysetError('closed', 'The edge is stopping'));
     await fetcher.settled();
   });
-  const view = await View.open({ kv, edgeId: token.id, upstream, clock, log });
-  const pins = stack.adopt(await Pins.open({ ...options, kv, fetcher }), (each) => each.stop());
-  const parts = { token, fetcher, view, pins };
+  const pins = await Pins.open({ ...options, kv, fetcher, view, edgeName: token.name });
+  stack.defer(() => pins.stop());
+  membership?.serve(memberHandlers(fetcher, memory));
+  const parts = { token, fetcher, view, pins, membership };
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
-  view.start({ report: () => usageOf(parts), onChanges: (keys) => pins.noteChanges(keys), onRemoved });
+  view.start({
+    report: () => reportOf(parts),
+    request: () => ({ member: membership?.claim() }),
+    onAnswer: async (answer) => {
+      bases.noteAnswer(answer);
+      await membership?.noteAnswer(answer);
+      if (answer.pins !== undefined) pins.noteSitePins(answer.pins);
+    },
+    onVersions: (entries) => bases.noteVersions(entries),
+    onChanges: (keys) => pins.noteChanges(keys),
+    onRemoved,
+  });
   stack.defer(() => view.stop());
   const saving = { name: 'order of the cache', clock, log, pauseMs: saveOrderEveryMs, round: () => cache.saveOrder() };
   stack.adopt(new BackgroundJob(saving), (job) => job.stop());
@@ -92,10 +120,12 @@ function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOption
     await view.catchUp({ signal: limit.signal, bucket }).catch(throwIfBug);
   };
   const forward = forwardToHomes({ peers: upstream.peers, awaitForwarded, flush: async () => undefined });
-  return async (...request) => {
+  const unlessDown: Forward = async (...request) => {
     upstream.throwIfDown();
     return await forward(...request);
   };
+  const turns = options.member === undefined ? readTurns.ofSingleEdge : readTurns.ofMember;
+  return queueReads(unlessDown, turns, options.clock);
 }
 
 async function* warm(
@@ -116,10 +146,27 @@ async function* warm(
   yield { ...request, id: action, state: 'done', done: bytes - missingBytes, total: bytes, startedAtMs: 0 };
 }
 
-function usageOf({ fetcher: { cache }, pins }: Parts, list = pins.list()) {
+function usageOf({ fetcher: { cache, upstream }, pins }: Parts, list = pins.list()) {
   const sum = (field: 'bytes' | 'missingBytes') => list.reduce((total, pin) => total + pin[field], 0);
   const { budgetBytes, usedBytes } = cache;
-  return { budgetBytes, usedBytes, pinnedBytes: sum('bytes'), missingBytes: sum('missingBytes') };
+  const { savedBytes } = upstream;
+  return { budgetBytes, usedBytes, savedBytes, pinnedBytes: sum('bytes'), missingBytes: sum('missingBytes') };
+}
+
+function sourcesOf({ fetcher: { upstream, fleet, fromDiskBytes } }: Parts) {
+  return { site: upstream.receivedBytes, members: fleet?.receivedBytes ?? 0, disk: fromDiskBytes };
+}
+
+function reportOf(parts: Parts) {
+  const { site, members, disk } = sourcesOf(parts);
+  return {
+    ...usageOf(parts),
+    pins: parts.pins.report(),
+    fromSiteBytes: site,
+    fromMembersBytes: members,
+    fromDiskBytes: disk,
+    isDiskFailing: (parts.fetcher.cache.failure ?? parts.view.failure) !== undefined,
+  };
 }
 
 function statusOf(parts: Parts): ReturnType<Edge['status']> {
@@ -134,7 +181,8 @@ function statusOf(parts: Parts): ReturnType<Edge['status']> {
   }[state];
   const facts = { edge: token.name, summary, state, upstream: addresses, buckets, pins: list, receivedBytes } as const;
   const issues = problemsOf(parts);
-  return { ...facts, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
+  const sharing = { bytesFrom: sourcesOf(parts), fleet: parts.membership?.status() };
+  return { ...facts, ...sharing, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
 }
 
 function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): Issue[] {

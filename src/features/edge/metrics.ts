@@ -2,9 +2,10 @@
 
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
-import type { EdgeStatus, StatusAtEdge } from '../../clients/admin/edge-service.ts';
+import { type EdgeStatus, memberStates, type StatusAtEdge } from '../../clients/admin/edge-service.ts';
+import { judgeMembers, memberConditions } from '../../clients/admin/member-conditions.ts';
 
-type Facts = Omit<EdgeStatus, 'buckets'>;
+type Facts = Omit<EdgeStatus, 'buckets' | 'pins'>;
 type Gauge = (name: string, help: string, read: (edges: readonly Facts[]) => readonly Sample[]) => void;
 
 function defineShared(gauge: Gauge): void {
@@ -21,12 +22,39 @@ function defineShared(gauge: Gauge): void {
   each('view_age_seconds', "The age of the edge's oldest list of a bucket.", ({ viewAgeMs: ms }) => ms && ms / 1000);
   each('budget_bytes', 'The disk space that the edge may use for blocks.', ({ budgetBytes }) => budgetBytes);
   each('used_bytes', 'The disk space that the blocks of the edge take.', ({ usedBytes }) => usedBytes);
+  each('saved_bytes', 'Bytes that differences have saved since the edge started.', ({ savedBytes }) => savedBytes);
   each('pinned_bytes', 'The size of the objects that are pinned at the edge.', ({ pinnedBytes }) => pinnedBytes);
   each('pinned_missing_bytes', 'The pinned bytes that the edge lacks.', ({ missingBytes }) => missingBytes);
 }
 
 export function defineEdges(gauge: StatusGauge): void {
   defineShared((name, help, read) => gauge(name, help, ({ edges = [] }) => read(edges)));
+  gauge('copyset_edge_members', 'The members of a fleet, as the site sees them.', ({ edges = [] }) =>
+    edges.flatMap(countMembers),
+  );
+  gauge(
+    'copyset_edge_unmet_pins',
+    'The pins from this site that a machine of the edge cannot meet.',
+    ({ edges = [] }) =>
+      edges.map(({ name: edge, pins = [] }) => ({
+        value: pins.filter(({ unmet }) => unmet.length > 0).length,
+        labels: { edge },
+      })),
+  );
+  gauge(
+    'copyset_edge_read_bytes',
+    'Bytes that the machines of the edge have read from each source since they started.',
+    ({ edges = [] }) =>
+      edges.flatMap(({ name: edge, bytesFrom }) =>
+        Object.entries(bytesFrom ?? {}).map(([source, value]) => ({ value, labels: { edge, source } })),
+      ),
+  );
+}
+
+function countMembers({ name: edge, members }: EdgeStatus): Sample[] {
+  if (members === undefined) return [];
+  const groups = Object.groupBy(judgeMembers(members), ({ condition }) => condition);
+  return memberConditions.map((state) => ({ value: groups[state]?.length ?? 0, labels: { edge, state } }));
 }
 
 /** Replaces the gauges of `defineEdges` in the process of an edge. */
@@ -41,6 +69,19 @@ export function defineAtEdge(metrics: Metrics, status: () => StatusAtEdge, evict
   metrics.observed('copyset_edge_received_bytes', 'Bytes of blocks that the edge has fetched since it started.', () => [
     { value: status().receivedBytes },
   ]);
+  metrics.observed(
+    'copyset_edge_source_bytes',
+    'Bytes from the site, other members and the disk since the start.',
+    () => Object.entries(status().bytesFrom ?? {}).map(([source, value]) => ({ value, labels: { source } })),
+  );
+  metrics.observed('copyset_edge_fleet_members', 'The members of the fleet, as this member sees them.', () => {
+    const members = status().fleet?.members;
+    if (members === undefined) return [];
+    return memberStates.map((state) => ({
+      value: members.filter((each) => each.state === state).length,
+      labels: { state },
+    }));
+  });
   metrics.observed('copyset_edge_evicted_bytes', 'Bytes of blocks that the edge has evicted since it started.', () => [
     { value: evictedBytes() },
   ]);

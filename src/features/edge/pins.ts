@@ -2,58 +2,58 @@
  * A pin keeps the current objects below a prefix in the cache. It follows the prefix: when objects change there, a job
  * works out the blocks again and loads the new ones. Pins can take nine tenths of the budget, because other reads need
  * room, too. If their objects grow beyond that, the older pins go first, and `status` reports the rest.
+ *
+ * A pin is either this machine's own, or comes from the site (sites/edges/warm-up.ts). Of the site's pins, a member of
+ * a fleet keeps its share, which changes with the list of members.
  */
 
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { compareBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { MiB } from '../../base/units.ts';
-import type { EdgePin, Warmup } from '../../clients/admin/edge-service.ts';
+import type { EdgePin } from '../../clients/admin/edge-service.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
-import { findBucket } from '../../store/catalog/buckets.ts';
-import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
-import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
-import { type KeyRange, readRecord, scanRecords } from '../../store/catalog/stored.ts';
+import { noSitePins, type PinsReport, type SitePins, sitePinsCodec } from '../../store/catalog/records/edge-pins.ts';
+import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { spaceFor } from './block-cache.ts';
-import type { Fetcher, Located, Wanted } from './fetcher.ts';
+import {
+  asDirectory,
+  isBelow,
+  isNamedBy,
+  isSame,
+  type PinPath,
+  printPath,
+  resolvePath,
+} from '../sites/edges/pin-path.ts';
+import type { Fetcher, Wanted } from './fetcher.ts';
+import { noPlans, type Plan, type PlanOptions, type Plans, planPins, totalOf } from './plan-pins.ts';
+import type { View } from './view.ts';
 
 export type PinsOptions = {
   readonly kv: Kv;
   readonly home: Disk;
   readonly fetcher: Fetcher;
+  readonly view: Pick<View, 'catchUp'>;
+  readonly edgeName: string;
   readonly clock: Clock;
   readonly log: Log;
 };
 
-type Pin = Pick<Warmup, 'bucket' | 'prefix'>;
-
-type Plan = Pin & {
-  readonly range?: KeyRange;
-  readonly blocks: readonly Wanted[];
-  /** The size of the objects that are encrypted, whose manifests the edge lacks, or for which there is no room. */
-  readonly unknownBytes: number;
-  /** The number of encrypted objects. */
-  readonly encrypted: number;
-};
-
-/** `neededBytes` is the space that all pins would take, and `blocks` has those that fit. */
-type Plans = { plans: Plan[]; blocks: Map<BlockName, Wanted>; takenBytes: number; neededBytes: number };
-
-type PlanOptions = CallOptions & { readonly isLocal: boolean };
+/** The plans, with the revision of the site's pins and the list of members from which they were made. */
+type Planned = Plans & Pick<PinsReport, 'revision' | 'listDigest'>;
 
 const pinsPath = 'pins.json';
+const sitePinsPath = 'site-pins';
+const maxFailedRounds = 5;
 const pinnableShare = 0.9;
 const maxPins = 1_000;
 const pauseMs = 2_000;
@@ -63,7 +63,14 @@ const loadBounds = { atOnce: 256, maxBytes: 56 * MiB, bytesOf: ({ bytes = 0 }: W
 export class Pins {
   readonly #options: PinsOptions;
   readonly #lock = new Semaphore('changes of pins', 1, 64);
-  #planned: Plans = { plans: [], blocks: new Map(), takenBytes: 0, neededBytes: 0 };
+  #planned: Planned = { ...noPlans(), revision: noSitePins.revision };
+  /** The site's pins as they were last delivered, as plans use them, and as they are on the disk. */
+  #delivered: SitePins;
+  #fromSite: SitePins;
+  #stored: SitePins;
+  /** The rounds that have failed since a block was loaded. */
+  #failedRounds = 0;
+  #running: LinkedAbort | undefined;
   /** The job must plan again, and load what is missing. */
   #isOutdated = true;
   /** Pinned objects have changed since the last call of `planLocally`. */
@@ -71,18 +78,23 @@ export class Pins {
   #isPlanning = false;
   #job: BackgroundJob | undefined;
 
-  private constructor(options: PinsOptions) {
+  private constructor(options: PinsOptions, fromSite: SitePins) {
+    this.#delivered = fromSite;
+    this.#fromSite = fromSite;
+    this.#stored = fromSite;
     this.#options = options;
   }
 
   /** Resolves when the cache knows what is pinned, and is within its budget. It needs no upstream. */
   static async open(options: PinsOptions): Promise<Pins> {
-    const pins = new Pins(options);
+    const fromSite = await readWholeFile(options.home, sitePinsPath);
+    const pins = new Pins(options, fromSite === undefined ? noSitePins : sitePinsCodec.decode(fromSite));
     const stored = await readWholeFile(options.home, pinsPath);
-    const list = stored === undefined ? [] : (JSON.parse(fromUtf8(stored) ?? '') as Pin[]);
+    const list = stored === undefined ? [] : (JSON.parse(fromUtf8(stored) ?? '') as PinPath[]);
     pins.#adopt(await pins.#plan(list, { isLocal: true }));
     await options.fetcher.cache.makeRoom();
     options.fetcher.cache.onLoss = () => pins.noteChanges();
+    if (options.fetcher.fleet !== undefined) options.fetcher.fleet.onChange = () => pins.#planAgain();
     pins.#job = new BackgroundJob({ ...options, name: 'pins', pauseMs, round: (signal) => pins.#round({ signal }) });
     return pins;
   }
@@ -104,14 +116,39 @@ export class Pins {
     return this.#planned.plans.map((plan) => this.#describe(plan));
   }
 
-  /** Returns an issue for each pin that has encrypted objects, and one if the pins do not fit. */
+  report(): PinsReport {
+    const { plans, revision, listDigest } = this.#planned;
+    const isFailing = this.#failedRounds >= maxFailedRounds;
+    // A machine that cannot store its view has no plans for new pins, but the site must learn that it fails.
+    if (isFailing && revision !== this.#delivered.revision)
+      return { revision: this.#delivered.revision, listDigest, list: [], isFailing };
+    const list = plans.filter(({ isFromSite }) => isFromSite).map((plan) => this.#progressOf(plan));
+    return { revision, listDigest, list, isFailing };
+  }
+
+  /** The site sends its pins until `report` names their revision. */
+  noteSitePins(pins: SitePins): void {
+    if (pins.revision === this.#delivered.revision) return;
+    this.#delivered = pins;
+    this.#planAgain();
+  }
+
+  /** Interrupts the job's loading, which can take hours, because this machine now has to keep other blocks. */
+  #planAgain(): void {
+    this.#isOutdated = true;
+    this.#failedRounds = 0;
+    this.#running?.abort(new CopysetError('closed', 'The pins have changed'));
+    this.#job?.wake();
+  }
+
+  /** Returns an issue for each pin that has objects which cannot be cached, and one if the pins do not fit. */
   problems(): Issue[] {
     const { plans, neededBytes } = this.#planned;
     const unmet = (plan: Plan, cause: string) =>
-      issue(
-        'edge.pin_unmet',
-        { buckets: [plan.bucket] },
-        (offer) => `${cause} ${offer(`copyset warmup ${shellWord(describe(plan))} --evict`)}.`,
+      issue('edge.pin_unmet', { buckets: [plan.bucket] }, (offer) =>
+        plan.isFromSite
+          ? `${cause} ${this.#evictAtSite(plan)}.`
+          : `${cause} ${offer(`copyset warmup ${shellWord(printPath(plan))} --evict`)}.`,
       );
     const tooLarge = neededBytes > this.maxBytes ? plans.slice(-1) : [];
     return [
@@ -119,7 +156,7 @@ export class Pins {
         unmet(plan, 'The pinned objects no longer fit. Raise --budget, or unpin some, such as with'),
       ),
       ...plans
-        .filter(({ encrypted }) => encrypted > 0)
+        .filter(({ uncacheableBytes }) => uncacheableBytes > 0)
         .map((plan) => unmet(plan, `${describeEncrypted(plan)}. Unpin it with`)),
     ];
   }
@@ -136,8 +173,9 @@ export class Pins {
   }
 
   /** Pins the prefix, and returns the work that loads it. Rejects with `request.too_large` if it does not fit. */
-  async add(given: Pin, options: CallOptions): Promise<(job: JobControl) => Promise<void>> {
-    const pin = await this.#resolve(given, options);
+  async add(given: PinPath, options: CallOptions): Promise<(job: JobControl) => Promise<void>> {
+    const pin = await resolvePath(this.#options.kv, given, options);
+    await this.#options.fetcher.cache.forgetDeleted();
     const planned = await this.#change(options, async (pins) => {
       if (pins.length >= maxPins) throw new CopysetError('request.too_large', `An edge has at most ${maxPins} pins`);
       const isKnown = pins.some((each) => isSame(each, pin));
@@ -145,14 +183,14 @@ export class Pins {
       if (next.neededBytes <= this.maxBytes) return next;
       const amounts = `Pins would take ${inMiB(next.neededBytes)}, and may take ${inMiB(this.maxBytes)}`;
       const hint = 'unpin something with `copyset warmup --evict`, or raise --budget';
-      const message = `${describe(pin)} does not fit. ${amounts}, which is 90 % of the budget`;
+      const message = `${printPath(pin)} does not fit. ${amounts}, which is 90 % of the budget`;
       throw new CopysetError('request.too_large', message, { details: { hint } });
     });
     const plan = planned.plans.find((each) => isSame(each, pin)) as Plan;
     return async (job) => {
       job.expect(totalOf(plan.blocks));
       await this.#load(plan.blocks, job, (bytes) => job.advance(bytes));
-      if (plan.encrypted > 0)
+      if (plan.uncacheableBytes > 0)
         throw new CopysetError('precondition_failed', `${describeEncrypted(plan)}. Its other objects are pinned`);
     };
   }
@@ -161,30 +199,30 @@ export class Pins {
    * Removes the pins at and below the path, and deletes the blocks of its objects unless other pins need them. Rejects
    * with `precondition_failed` if the path has no pins of its own, but its objects belong to another pin.
    */
-  async evict(given: Pin, options: CallOptions): Promise<EdgePin> {
-    const directory = { ...given, prefix: asDirectory(given.prefix) };
-    // A pin outlives its objects and its bucket, so its name must not be looked up among the objects.
-    const isNamed = (each: Pin) => isSame(each, given) || isBelow(each, directory);
-    const named = this.#planned.plans.filter(isNamed);
+  async evict(given: PinPath, options: CallOptions): Promise<EdgePin> {
+    const directory = asDirectory(given);
+    const isNamed = (each: PinPath) => isNamedBy(each, given);
+    const named = ownPins(this.#planned).filter(isNamed);
     const pin =
       named.length === 0
-        ? await this.#resolve(given, options)
+        ? await resolvePath(this.#options.kv, given, options)
         : (named.find((each) => isSame(each, given)) ?? directory);
     const other = this.#planned.plans.find((each) => isBelow(each, pin) || isBelow(pin, each));
     if (named.length === 0 && other !== undefined) {
-      const message = `${describe(given)} is not a pin, and overlaps the pin ${describe(other)}`;
-      throw new CopysetError('precondition_failed', message, { details: { hint: 'name that pin to remove it' } });
+      const hint = other.isFromSite ? `run ${this.#evictAtSite(other)}` : 'name that pin to remove it';
+      const message = `${printPath(given)} is not a pin of this machine, and overlaps the pin ${printPath(other)}`;
+      throw new CopysetError('precondition_failed', message, { details: { hint } });
     }
     const plan = await this.#planAlone(pin, options);
     const state = this.#describe(plan);
-    const rest = (pins: readonly Pin[]) => pins.filter((each) => !isNamed(each));
+    const rest = (pins: readonly PinPath[]) => pins.filter((each) => !isNamed(each));
     await this.#change(options, (pins) => this.#plan(rest(pins), { ...options, isLocal: true }));
     await this.#options.fetcher.cache.evict(plan.blocks.map(({ name }) => name));
     return state;
   }
 
-  async check(given: Pin, options: CallOptions): Promise<EdgePin> {
-    return this.#describe(await this.#planAlone(await this.#resolve(given, options), options));
+  async check(given: PinPath, options: CallOptions): Promise<EdgePin> {
+    return this.#describe(await this.#planAlone(await resolvePath(this.#options.kv, given, options), options));
   }
 
   /** Adjusts the pinned blocks to the view, and loads nothing. */
@@ -193,31 +231,64 @@ export class Pins {
     await this.#change(options, (pins) => this.#plan(pins, { ...options, isLocal: true }));
   }
 
+  #evictAtSite(pin: PinPath): string {
+    return `\`copyset warmup ${shellWord(printPath(pin))} --edge ${this.#options.edgeName} --evict\` at the upstream`;
+  }
+
   async #round(options: CallOptions): Promise<void> {
-    const { upstream, cache } = this.#options.fetcher;
+    const { upstream } = this.#options.fetcher;
     // Without the upstream nothing can be loaded, but `status` must show what is missing.
     if (upstream.failure !== undefined && this.#hasChanges) await this.planLocally(options);
     if (!this.#isOutdated || upstream.failure !== undefined) return;
     this.#isOutdated = false;
+    using round = new LinkedAbort(options.signal);
+    this.#running = round;
     try {
-      if (this.#planned.plans.length === 0) return;
+      await this.#takeFromSite(options);
       const { blocks } = await this.#change(options, (pins) => this.#plan(pins, { ...options, isLocal: false }));
-      await this.#load([...blocks.values().filter(({ name }) => !cache.has(name))], options);
+      await this.#load(this.#inLoadOrder(blocks), { signal: round.signal });
+      this.#failedRounds = 0;
     } catch (error) {
       this.#isOutdated = true;
+      if (round.signal.aborted) return;
+      this.#failedRounds += 1;
+      // The site ignores a report about other pins, so it would not learn of the failure.
+      if (this.#failedRounds === maxFailedRounds) await this.planLocally(options);
       throw error;
     }
   }
 
+  async #takeFromSite(options: CallOptions): Promise<void> {
+    const delivered = this.#delivered;
+    if (delivered === this.#stored) return;
+    // A view from before the pins may lack their objects, and nothing would seem to be missing.
+    await this.#options.view.catchUp(options);
+    // The first report about these pins may end a warmup, so it must already name the members that do not answer.
+    if (delivered.list.some(({ isOnAll }) => !isOnAll)) await this.#options.fetcher.fleet?.probe(options);
+    this.#fromSite = delivered;
+    await this.#options.fetcher.cache.forgetDeleted();
+    await replaceFile(this.#options.home, sitePinsPath, sitePinsCodec.encode(delivered));
+    this.#stored = delivered;
+  }
+
+  /** A member begins with its own share, so that all members fetch from the site at once. */
+  #inLoadOrder(blocks: Plans['blocks']): Wanted[] {
+    const { cache, fleet } = this.#options.fetcher;
+    const missing = blocks.values().filter(({ name }) => !cache.has(name));
+    const { own = [], others = [] } = Object.groupBy(missing, ({ name }) =>
+      fleet?.ranksFirst(name) ? 'own' : 'others',
+    );
+    return [...own, ...others];
+  }
+
   /** Replaces the plans, and stores the list of pins if it has changed. */
-  async #change(options: CallOptions, plan: (pins: readonly Pin[]) => Promise<Plans>): Promise<Plans> {
+  async #change(options: CallOptions, plan: (pins: readonly PinPath[]) => Promise<Planned>): Promise<Plans> {
     using _ = await this.#lock.acquire(1, options);
-    const listOf = ({ plans }: Plans) => plans.map(({ bucket, prefix }) => ({ bucket, prefix }));
     this.#isPlanning = true;
     try {
-      const next = await plan(listOf(this.#planned));
-      const text = JSON.stringify(listOf(next));
-      if (text !== JSON.stringify(listOf(this.#planned))) await replaceFile(this.#options.home, pinsPath, utf8(text));
+      const next = await plan(ownPins(this.#planned));
+      const text = JSON.stringify(ownPins(next));
+      if (text !== JSON.stringify(ownPins(this.#planned))) await replaceFile(this.#options.home, pinsPath, utf8(text));
       this.#adopt(next);
       return next;
     } finally {
@@ -225,7 +296,7 @@ export class Pins {
     }
   }
 
-  #adopt(planned: Plans): void {
+  #adopt(planned: Planned): void {
     this.#planned = planned;
     this.#options.fetcher.cache.pin(new Set(planned.blocks.keys()));
   }
@@ -236,6 +307,7 @@ export class Pins {
     const load = async (block: Wanted) => {
       if ((await fetcher.loadNow(block, { signal })) !== undefined)
         throw fetcher.cache.failure ?? new CopysetError('disk.full', 'the edge has no room for a pinned block');
+      this.#failedRounds = 0;
       advance?.(block.bytes ?? 0);
     };
     await eachBounded(blocks, loadBounds, load, { signal }).catch((error: unknown) => {
@@ -244,99 +316,48 @@ export class Pins {
     });
   }
 
-  async #planAlone(pin: Pin, options: CallOptions): Promise<Plan> {
-    const { plans } = await this.#plan([pin], { ...options, isLocal: true }, Number.POSITIVE_INFINITY);
-    return plans[0] as Plan;
+  async #planAlone({ bucket, prefix }: PinPath, options: CallOptions): Promise<Plan> {
+    const unlimited = { ...options, isLocal: true, maxBytes: Number.POSITIVE_INFINITY };
+    return (await planPins(this.#options, [{ bucket, prefix }], unlimited)).plans[0] as Plan;
   }
 
-  async #plan(pins: readonly Pin[], options: PlanOptions, maxBytes = this.maxBytes): Promise<Plans> {
-    const { kv, fetcher } = this.#options;
-    const all: Plans = { plans: [], blocks: new Map(), takenBytes: 0, neededBytes: 0 };
-    const spaceOf = ({ name, bytes }: Wanted) => spaceFor(bytes ?? fetcher.cache.sizeOf(name) ?? 0);
-    for (const pin of pins) {
-      const bucket = (await readRecord(kv, bucketCodec, bucketKey(pin.bucket), options))?.record;
-      const range = bucket && versionsIn(bucket.id, pin.prefix);
-      const own = new Map<BlockName, Wanted>();
-      let [unknownBytes, encrypted] = [0, 0];
-      for await (const version of range === undefined ? [] : currentVersions(kv, range, options)) {
-        if (version.encryption !== undefined) {
-          unknownBytes = unknownBytes + version.bytes;
-          encrypted = encrypted + 1;
-          continue;
-        }
-        const blocks = await this.#blocksOf({ bucket: bucket?.id, version } as Located, options);
-        const added = new Map(blocks?.filter(({ name }) => !all.blocks.has(name)).map((each) => [each.name, each]));
-        const space =
-          blocks === undefined ? version.bytes : added.values().reduce((sum, each) => sum + spaceOf(each), 0);
-        all.neededBytes += space;
-        if (blocks === undefined || all.takenBytes + space > maxBytes) {
-          unknownBytes += version.bytes;
-          continue;
-        }
-        all.takenBytes += space;
-        for (const block of added.values()) all.blocks.set(block.name, block);
-        for (const block of blocks) own.set(block.name, block);
-      }
-      all.plans.push({ ...pin, ...(range && { range }), blocks: [...own.values()], unknownBytes, encrypted });
-    }
-    return all;
-  }
-
-  #blocksOf(located: Located, options: PlanOptions): Promise<Wanted[] | undefined> {
-    const { fetcher } = this.#options;
-    return fetcher.blocksOf(located, { from: 0, to: located.version.bytes }, options).catch((error: unknown) => {
-      if (options.isLocal && isCopysetError(error, 'block.missing', 'site.unreachable')) return undefined;
-      throw error;
+  /** Plans this machine's own pins, and then those of the site. */
+  async #plan(own: readonly PinPath[], options: Omit<PlanOptions, 'maxBytes'>): Promise<Planned> {
+    const { fleet } = this.#options.fetcher;
+    const { revision, list } = this.#fromSite;
+    const listDigest = fleet?.list?.digest;
+    const fromSite = list.map(({ bucket, prefix, machines, isOnAll }) => {
+      const isShared = fleet !== undefined && !isOnAll && !machines.includes(fleet.name);
+      return { bucket, prefix, isShared, isFromSite: true };
     });
+    const plans = await planPins(this.#options, [...own, ...fromSite], { ...options, maxBytes: this.maxBytes });
+    return { ...plans, revision, listDigest };
   }
 
-  #describe({ bucket, prefix, blocks, unknownBytes }: Plan): EdgePin {
+  #describe(plan: Plan): EdgePin {
+    const { bucket, prefix, isFromSite } = plan;
+    const { bytes, missingBytes } = this.#progressOf(plan);
+    return { bucket, prefix, bytes, missingBytes, ...(isFromSite && { isFromSite }) };
+  }
+
+  #progressOf({ blocks, unknownBytes, excessBytes, uncacheableBytes }: Plan): PinsReport['list'][number] {
     const missing = blocks.filter(({ name }) => !this.#options.fetcher.cache.has(name));
-    return { bucket, prefix, bytes: totalOf(blocks) + unknownBytes, missingBytes: totalOf(missing) + unknownBytes };
-  }
-
-  /** As in `copyset ls`, the path is first treated as a directory. */
-  async #resolve({ bucket, prefix: path }: Pin, options: CallOptions): Promise<Pin> {
-    const { kv } = this.#options;
-    const { id } = (await findBucket(kv, bucket, options)).record;
-    for (const prefix of [asDirectory(path), path]) {
-      for await (const _ of currentVersions(kv, versionsIn(id, prefix), options)) return { bucket, prefix };
-    }
-    throw new CopysetError('not_found', `the edge knows no object below ${describe({ bucket, prefix: path })}`);
+    const lacking = unknownBytes + excessBytes + uncacheableBytes;
+    return {
+      bytes: totalOf(blocks) + lacking,
+      missingBytes: totalOf(missing) + lacking,
+      excessBytes,
+      uncacheableBytes,
+    };
   }
 }
 
-/** Yields the current objects of a range. The versions of a key are sorted newest first. */
-async function* currentVersions(kv: Kv, range: KeyRange, options: CallOptions) {
-  let lastKey: string | undefined;
-  for await (const { record } of scanRecords(kv, versionCodec, range, options)) {
-    if (record.key !== lastKey && !record.isDeleteMarker) yield record;
-    lastKey = record.key;
-  }
-}
-
-function totalOf(blocks: readonly Wanted[]): number {
-  return blocks.reduce((sum, { bytes = 0 }) => sum + bytes, 0);
-}
-
-function isSame(left: Pin, right: Pin): boolean {
-  return left.bucket === right.bucket && left.prefix === right.prefix;
-}
-
-function isBelow(inner: Pin, outer: Pin): boolean {
-  return inner.bucket === outer.bucket && inner.prefix.startsWith(outer.prefix);
-}
-
-function asDirectory(path: string): string {
-  return path === '' || path.endsWith('/') ? path : `${path}/`;
+function ownPins({ plans }: Plans): PinPath[] {
+  return plans.filter(({ isFromSite }) => !isFromSite).map(({ bucket, prefix }) => ({ bucket, prefix }));
 }
 
 function describeEncrypted(plan: Plan): string {
-  return `${describe(plan)} has ${counted(plan.encrypted, 'encrypted object')}, which only the upstream can serve`;
-}
-
-function describe({ bucket, prefix }: Pin): string {
-  return `s3://${bucket}/${prefix}`;
+  return `${printPath(plan)} has encrypted objects that only the upstream can serve`;
 }
 
 function inMiB(bytes: number): string {

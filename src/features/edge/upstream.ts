@@ -1,7 +1,10 @@
 /** The edge's connection to its upstream. It knows whether that is up, so that requests can fail without waiting. */
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { compareBytes, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { sha256 } from '../../base/hash.ts';
+import { memoize } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { edgeMethodPrefix, type SyncAnswer } from '../sites/edges/messages.ts';
 import { type EdgeToken, linkKeyOf } from '../sites/edges/token.ts';
@@ -17,12 +20,16 @@ export type UpstreamOptions = {
   readonly token: EdgeToken;
   /** These addresses replace the ones that the upstream names. */
   readonly addresses?: readonly string[] | undefined;
+  /** The members of a fleet spread over the nodes of the upstream by their names. */
+  readonly member?: { readonly name: string } | undefined;
   readonly clock: Clock;
   readonly log: Log;
 };
 
 export class Upstream {
   receivedBytes = 0;
+  /** The bytes that differences have kept off the link. */
+  savedBytes = 0;
   /** The addresses that the upstream has named last. */
   named: Pick<SyncAnswer, 'addresses' | 'otherSites'> = { addresses: [] };
   /** Why the last attempt to follow the upstream failed. */
@@ -35,11 +42,24 @@ export class Upstream {
   #up = new AbortController();
   #hasAnswered = false;
   #receivedAtMs = Number.NEGATIVE_INFINITY;
+  /** Chooses this member's node by rendezvous hashing, so that a node that comes or goes moves few other members. */
+  readonly #favoriteAmong = memoize(({ addresses: named }: Upstream['named']) => {
+    const { member, addresses: given } = this.#options;
+    if (member === undefined) return { favorite: undefined };
+    const current = this.addresses.filter((each) => given !== undefined || named.length === 0 || named.includes(each));
+    const scored = current.map((address) => ({ address, score: sha256(utf8(`${member.name} ${address}`)) }));
+    return { favorite: scored.sort((left, right) => compareBytes(left.score, right.score))[0]?.address };
+  });
 
   constructor(options: UpstreamOptions) {
     this.#options = options;
     const key = linkKeyOf(options.token);
-    const findRoute = () => ({ ...key, addresses: this.#allAddresses, fallbacks: this.named.otherSites });
+    const findRoute = () => ({
+      ...key,
+      addresses: this.#allAddresses,
+      fallbacks: this.named.otherSites,
+      ...this.#favoriteAmong(this.named),
+    });
     this.#client = connectToPeers({ ...options, limitOf: () => undefined, findRoute });
     this.peers = {
       call: (site, method, ...rest) =>

@@ -38,6 +38,7 @@ import {
   changePositionField,
   type GrantedBucket,
   type SyncAnswer,
+  type SyncRequest,
   syncEdge,
   type VersionEntry,
 } from '../sites/edges/messages.ts';
@@ -97,6 +98,12 @@ export type ViewOptions = {
 
 export type ViewListener = {
   readonly report: () => Omit<EdgeReport, 'viewAgeMs' | 'atMs'>;
+  /** Returns further fields for the next call. */
+  readonly request?: () => Partial<SyncRequest>;
+  /** It is called with each answer, before the view stores it. */
+  readonly onAnswer?: (answer: SyncAnswer) => Promise<void>;
+  /** It is called with the versions that the view has just stored or removed. */
+  readonly onVersions?: (entries: readonly VersionEntry[]) => void;
   /** It is called with the catalog keys of the versions that have changed, or with none if any may have. */
   readonly onChanges: (keys?: readonly Uint8Array[]) => void;
   readonly onRemoved: () => Promise<void>;
@@ -155,6 +162,10 @@ export class View {
     return this.#state.buckets.map((bucket) => ({ name: bucket.name, viewAgeMs: this.#ageOf(bucket) }));
   }
 
+  nameOf(bucket: BucketId): string | undefined {
+    return this.#state.buckets.find(({ id }) => id === bucket)?.name;
+  }
+
   /** Returns undefined if the requests for this bucket must be forwarded. */
   ageMsOf(name: string): number | undefined {
     const bucket = this.#state.buckets.find((each) => each.name === name);
@@ -165,7 +176,7 @@ export class View {
    * Resolves when the edge has what the upstream had at the time of the call, and its scans have ended. With a bucket,
    * it resolves as soon as the edge serves nothing older from that bucket.
    */
-  catchUp({ signal, bucket }: CallOptions & { readonly bucket?: string } = {}): Promise<void> {
+  catchUp({ signal, bucket }: CallOptions & { readonly bucket?: string | undefined } = {}): Promise<void> {
     if (bucket !== undefined && !this.#state.buckets.some(({ name }) => name === bucket)) return Promise.resolve();
     const { promise } = getOrCreate(this.#next, bucket, () => Promise.withResolvers<void>());
     promise.catch(() => undefined);
@@ -215,7 +226,14 @@ export class View {
     const viewAgeMs = before.position === undefined || ages.includes(Number.NaN) ? undefined : Math.max(0, ...ages);
     const report = { ...listener.report(), viewAgeMs, atMs: 0 };
     const { position: after, moves } = before;
-    const request = { after, scanBucket: scanned?.id, scanAfter: scanned?.scanAfter, report, moves };
+    const request = {
+      ...listener.request?.(),
+      after,
+      scanBucket: scanned?.id,
+      scanAfter: scanned?.scanAfter,
+      report,
+      moves,
+    };
     const askedAtMs = clock.wallMs();
     const to = { peers: upstream.peers, site: upstreamName };
     const answer = await ask(to, syncEdge, request, { ...options, reachMs }).catch((error: unknown) => {
@@ -224,6 +242,7 @@ export class View {
     });
     upstream.noteAnswer();
     try {
+      await listener.onAnswer?.(answer);
       await this.#apply(answer, { scanned, askedAtMs, listener }, options);
       this.failure = undefined;
     } catch (error) {
@@ -264,6 +283,7 @@ export class View {
     upstream.named = state;
     this.#hasAllChanges = !answer.hasMore;
     this.#answeredAtMs = clock.monotonicMs();
+    listener.onVersions?.(versions);
     if (versions.length > 0) listener.onChanges(versions.map(({ key }) => key));
   }
 

@@ -3,7 +3,7 @@
  * sends it to the bucket's home if this site cannot serve it. See docs/decisions/hub.md.
  */
 
-import { limitToEdge, needsOwnCopy } from '../../api/s3/edge-requests.ts';
+import { limitToEdge, needsOwnCopy, storeFor } from '../../api/s3/edge-requests.ts';
 import { hasMoved } from '../../api/s3/forwarding.ts';
 import { type HubApi, parseHubTarget, type SideCall } from '../../api/s3/hub-api.ts';
 import type { Reply } from '../../api/s3/operation.ts';
@@ -19,6 +19,7 @@ import { hubEndpoint } from '../../clients/hub/format/layout.ts';
 import { noOwners } from '../../clients/hub/format/owners.ts';
 import { anonymous } from '../../store/access/credentials.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
+import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
 import type { BucketInfo } from '../../store/object/store.ts';
@@ -46,7 +47,7 @@ export class Hub implements HubApi {
   constructor(api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings) {
     this.#mirror = mirror && new MirroredReads(mirror);
     this.#api = api;
-    this.#memory = newHubMemory(options.clock, options.limits.maxHoldWaitMs);
+    this.#memory = newHubMemory(options.clock, options.limits.maxWaitMs);
     this.#options = options;
     this.#credentials = new CredentialFinder(options);
   }
@@ -76,11 +77,11 @@ export class Hub implements HubApi {
     const { head, client, signal, outcome, stopCountingAsLoad } = request;
     const source = Object.assign(joinTinyPieces(request.source), { grant: request.source.grant?.bind(request.source) });
     const { method, headers } = head;
-    const { clock, store, limits, accountId } = this.#options;
-    const { name, path, query, route, params, holder, isEdgesOwn } = await this.#admit(request);
+    const { clock, limits, accountId } = this.#options;
+    const { name, path, query, route, params, holder, isEdgesOwn } = await this.#identify(request);
     const identity = holder?.credential.identity ?? anonymous;
-    const requester = { key: outcome.accessKeyId ?? '', address: client.address };
-    request.chargeTo(requester);
+    const requester = await request.admit(identity);
+    const store = chargingKeys(storeFor(this.#options.store, head, identity), requester);
     const sites = await this.#findSites(name, request);
     const forwarding = { route, name, sites, isEdgesOwn };
     const forwardToHome = () => this.#forward(request, forwarding);
@@ -142,7 +143,7 @@ export class Hub implements HubApi {
   }
 
   /** Finds the route and the sender. */
-  async #admit({ head, signal, outcome }: SideCall) {
+  async #identify({ head, signal, outcome }: SideCall) {
     const { clock, edge } = this.#options;
     // Clients probe for routes that are optional. With an operation, the audit log does not count that as a refusal.
     outcome.operation = 'HubUnsupported';
@@ -195,7 +196,7 @@ export class Hub implements HubApi {
     outcome.forwardedTo = site;
     const destination = { site, isHome: true, changes: route.isWrite ? name : undefined };
     const { address: clientAddress, isSecure, tlsVersion } = client;
-    const origin = { requestId, clientAddress, isSecure, tlsVersion, key: outcome.accessKeyId };
+    const origin = { requestId, clientAddress, isSecure, tlsVersion, team: outcome.team };
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
 }

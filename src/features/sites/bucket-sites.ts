@@ -8,6 +8,7 @@ import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
+import { requireNoRules } from '../../store/catalog/checkpoints/rules.ts';
 import { removesOnlyAtHome } from '../../store/catalog/object-lock.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../store/catalog/records/bucket-sites.ts';
@@ -47,6 +48,7 @@ async function trySetRoles(
     checkHome(bucket);
     const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(context.random) });
     checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
+    if (sites.writers !== undefined) requireNoRules(bucket);
     return sites;
   };
   // A site that has left the group gets nothing anyway, so nothing is lost if a list of sites leaves it out.

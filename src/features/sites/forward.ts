@@ -4,10 +4,11 @@
  *
  * 1. The replica sends the head of the request. The body follows at once, or when the home asks for it.
  * 2. While the home works, it sends a byte every few seconds, so that a long upload does not look like a stall.
- * 3. The home sends the head of its reply, and then the body.
+ * 3. The home sends the head of its reply, and then the body. An edge may get a plan instead (edges/read-plans.ts).
  * 4. If the request may have changed the bucket, the replica makes sure that its clients will see the result
  *    (unseen-writes.ts). Only then does it complete its own reply.
  */
+
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { shareOf } from '../../base/async/fair-shares.ts';
 import { concatBytes } from '../../base/bytes.ts';
@@ -16,6 +17,7 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { flagField, listField, textField, textMapField, uintField } from '../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, required } from '../../store/catalog/codec/record.ts';
 import type { Forward, ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
+import { readPlanField } from '../../store/object/read-plan.ts';
 import type { PooledBuffer } from '../../store/object/store.ts';
 import { decodeMessage, maxMessageBytes, type PeerMethod, type Peers } from './peers.ts';
 import type { Replication } from './replication.ts';
@@ -31,12 +33,14 @@ const requestCodec = defineRecord('forwarded request', 1, {
   clientAddress: required(6, textField),
   isSecure: required(7, flagField),
   tlsVersion: optional(20, textField),
+  acceptsPlan: optional(21, flagField),
 });
 
 const replyCodec = defineRecord('forwarded reply', 1, {
   status: required(1, uintField),
   headers: required(2, textMapField),
   changedKeys: optional(3, listField(textField)),
+  plan: optional(4, readPlanField),
 });
 
 /** The bytes that precede the reply. `reply` is followed by the length of the head in four bytes, and the head. */
@@ -47,7 +51,7 @@ const workingEveryMs = 5000;
 /** The home confirms a call at once. Without that confirmation, the client soon learns that the home is unreachable. */
 const reachMs = 5000;
 /**
- * The number of requests that one process forwards at a time. One access key or client address can use only half of
+ * The number of requests that one process forwards at a time. One team or client address can use only half of
  * them.
  */
 const maxRequests = 1024;
@@ -63,7 +67,7 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
   const slots = new Slots();
   return async (request, body, options = {}) => {
     using held = new DisposableStack();
-    held.defer(slots.take(shareOf({ key: options.key ?? '', address: request.clientAddress })));
+    held.defer(slots.take(shareOf({ team: options.team, address: request.clientAddress })));
     const call = held.use(new LinkedAbort(options.signal));
     held.defer(() => call.abort(undefined));
     // The home must know this site's earlier writes, such as the data files that a conditional commit names.
@@ -80,7 +84,7 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     const answer = stream[Symbol.asyncIterator]();
     held.defer(() => void answer.return?.());
     const { rest, ...head } = await readHead(answer, site, wanted.resolve);
-    const { status, headers } = head;
+    const { status, headers, plan } = head;
     // A slow operation begins its reply before it has ended. Such a reply has no length.
     const isLate = status === 200 && headers['content-length'] === undefined;
     if (!isLate) await awaitResult(parts, { ...head, site }, options);
@@ -89,7 +93,7 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
       yield* { [Symbol.asyncIterator]: () => answer };
       if (isLate) await awaitResult(parts, { ...head, site }, options);
     };
-    return { status, headers, body: replyBody(pieces(), held.move()) };
+    return { status, headers, plan, body: replyBody(pieces(), held.move()) };
   };
 }
 

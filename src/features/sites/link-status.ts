@@ -119,10 +119,10 @@ async function linksTo({ context, wallMs }: SiteParts, bucket: ReplicatedBucket,
 type Known = Omit<LinkReport, 'site' | 'siteNumber'>;
 
 function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: number): LinkStatus {
-  const { watermarkMs, pendingChanges, pendingBytes, contactMs } = report;
+  const { watermarkMs, pendingChanges, pendingBytes, contactMs, savedBytes } = report;
   const state = stateOf(report, nowMs);
   const problem = state === 'unreachable' ? undefined : report.problem;
-  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, lastContactMs: contactMs, problem };
+  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, savedBytes, lastContactMs: contactMs, problem };
 }
 
 function stateOf(report: Known, nowMs: number): LinkState {

@@ -47,7 +47,10 @@ export type Peers = {
 };
 
 /** The IP address at the other end of the connection. */
-type CallerAddress = { readonly address?: string | undefined };
+export type CallerAddress = { readonly address?: string | undefined };
+
+/** The bandwidth limit that applied to the caller when the call began. */
+type CallerLimit = { readonly limitBytesPerSecond?: number | undefined };
 
 export type PeerMethod = {
   /** The name of the method is unique among all methods, and is valid as one segment of a URL path. */
@@ -55,7 +58,11 @@ export type PeerMethod = {
   /** Whether the answer counts against the bandwidth limit. Other answers never wait behind bulk answers. */
   readonly isBulk?: boolean;
   /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
-  answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload & CallerAddress): AsyncIterable<Uint8Array>;
+  answer(
+    peer: Peer,
+    request: Uint8Array,
+    options: CallOptions & Upload & CallerAddress & CallerLimit,
+  ): AsyncIterable<Uint8Array>;
 };
 
 /** The largest request, and the largest answer that `ask` accepts. */
@@ -88,7 +95,7 @@ export async function ask<Q, A>(
 /** Creates the method that answers `question`. */
 export function answering<Q, A>(
   question: Question<Q, A>,
-  answer: (request: NoInfer<Q>, peer: Peer, options: CallOptions) => Promise<NoInfer<A>>,
+  answer: (request: NoInfer<Q>, peer: Peer, options: CallOptions & CallerAddress) => Promise<NoInfer<A>>,
 ): PeerMethod {
   return {
     name: question.name,

@@ -24,6 +24,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
+import type { DifferenceSender } from './differences/sender.ts';
 import type { Copy } from './link/messages.ts';
 import type { GroupView, PeerMethod, Peers } from './peers.ts';
 
@@ -43,6 +44,7 @@ export type ReplicationLimits = {
 export type ReplicationOptions = {
   readonly context: ObjectContext;
   readonly peers: Peers;
+  readonly differences: DifferenceSender;
   /**
    * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
    */

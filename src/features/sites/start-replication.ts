@@ -142,7 +142,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
   const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, serveLevels];
   return [
     ...serveLinks(parts),
-    serveBlocks(parts.context.blocks),
+    serveBlocks(parts.context.blocks, parts.differences),
     ...serveData(parts, (site, bytes) => {
       parts.links.inboundFrom(site).receivedBytes += bytes;
     }),

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import type { FailoverService } from '../../clients/admin/failover-service.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
@@ -17,8 +18,12 @@ import type { Replication, ReplicationOptions } from './replication.ts';
 import { startReplication } from './start-replication.ts';
 
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
-  Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits' | 'arbiter' | 'verifyPeriodMs' | 'seemsIntact'> & {
+  Pick<
+    ReplicationOptions,
+    'isSpaceNeeded' | 'limits' | 'arbiter' | 'verifyPeriodMs' | 'seemsIntact' | 'differences'
+  > & {
     readonly context: ObjectContext;
+    readonly sentToEdges?: Counter | undefined;
   };
 
 type ForwardedApis = { readonly forSites: Forward; readonly forEdges: Forward };

@@ -14,6 +14,7 @@ import { Arbiter } from '../../store/storage/catalog/arbiter.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
 import { groupHealth } from './admin/group-health.ts';
 import { replicationService } from './admin/replication-service.ts';
+import { type DifferenceMode, DifferenceSender } from './differences/sender.ts';
 import type { SiteAddresses } from './group/parts.ts';
 import { type Sites, startSites } from './start-sites.ts';
 
@@ -31,6 +32,8 @@ export type SiteSettings = {
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;
   readonly massDeletePercent?: number | undefined;
+  /** Whether this process sends blocks to sites and edges as differences. The default is `auto`. */
+  readonly differences?: DifferenceMode | undefined;
   /** How often each replica is compared with its home. With 0, that happens only on request. */
   readonly siteVerifyPeriodMs?: number | undefined;
 };
@@ -85,10 +88,15 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       context: storage.context,
       clock: systemClock,
       log,
+      sentToEdges: host.metrics.counter(
+        'copyset_edge_sent_bytes_total',
+        'Bytes that this node has sent to the edge: blocks, listings and forwarded answers.',
+      ),
       dataKey,
       account,
       limits,
       arbiter,
+      differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
       verifyPeriodMs: options.siteVerifyPeriodMs,
       seemsIntact: (block, each) => seemsIntact(storage, block, each),
       node: cluster?.name,

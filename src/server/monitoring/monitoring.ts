@@ -1,4 +1,5 @@
 /** The log, the metrics and the health checks of the process. They start before the store and stop after it. */
+
 import type { Writable } from 'node:stream';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -17,6 +18,7 @@ import { processMetrics, requestMetrics } from './request-metrics.ts';
 import { stsMetrics } from './role-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 import { statusMetrics } from './status-metrics.ts';
+import { TeamMeter } from './team-usage.ts';
 import { TrafficHistory } from './traffic-history.ts';
 import { type Sighting, VolumeHistory } from './volume-history.ts';
 
@@ -39,10 +41,11 @@ export type Monitoring = {
   readonly metrics: MetricRegistry;
   readonly readiness: StoreReadiness;
   readonly traffic: TrafficHistory;
+  readonly teams: TeamMeter;
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
-  waitFor(reason: string | undefined): void;
+  readonly waitFor: (reason: string | undefined) => void;
   /** Makes every later scrape include the status that this service reports. */
   show(service: AdminService): void;
   close(): Promise<void>;
@@ -68,6 +71,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   ]);
   const count = requestMetrics(metrics);
   const traffic = new TrafficHistory(clock);
+  const teams = new TeamMeter(metrics, clock);
   const countSts = stsMetrics(metrics);
   const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
@@ -86,9 +90,11 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     metrics,
     readiness,
     traffic,
+    teams,
     record: (request) => {
       count(request);
       traffic.add(request);
+      teams.add(request);
       countSts(request);
       countLocked(request);
       logRequest(log, request);

@@ -5,7 +5,7 @@ export function defineRecovery(gauge: StatusGauge): void {
   gauge('copyset_catalog_old', '1 if the catalog is older than the volumes, so no blocks are deleted.', (status) => [
     { value: status.oldCatalog === undefined ? 0 : 1 },
   ]);
-  gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a storage engine.', (status) =>
+  gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
     (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
   );
 }

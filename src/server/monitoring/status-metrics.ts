@@ -16,6 +16,8 @@ import { defineLinks, defineRoles, defineVerifications } from '../../features/si
 import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import type { Storage } from '../../store/storage/storage.ts';
+import { defineCheckpoints } from './checkpoint-metrics.ts';
+import { defineClasses } from './class-metrics.ts';
 import { defineClocks } from './clock-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
@@ -39,6 +41,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineBuckets(metrics, () => buckets);
   defineStore(gauge);
   defineVolumes(gauge);
+  defineClasses(gauge);
   defineNodes(gauge);
   defineWarnings(gauge);
   defineBackups(gauge);
@@ -49,6 +52,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
     { value: heldLocks },
   ]);
   defineLifecycle(gauge);
+  defineCheckpoints(gauge);
   defineObjectLock(gauge);
   defineRecovery(gauge);
   defineClocks(gauge);
@@ -112,6 +116,9 @@ function defineStore(gauge: StatusGauge): void {
   gauge('copyset_catalog_file_bytes', "Size of etcd's database.", ({ catalog: { space } }) =>
     space === undefined ? [] : [{ value: space.fileBytes }],
   );
+  gauge('copyset_catalog_used_bytes', "Part of etcd's database that is in use.", ({ catalog: { space } }) =>
+    space === undefined ? [] : [{ value: space.usedBytes }],
+  );
   gauge('copyset_catalog_quota_bytes', 'Size at which etcd accepts only deletes.', ({ catalog: { space } }) =>
     space === undefined ? [] : [{ value: space.quotaBytes }],
   );
@@ -150,6 +157,12 @@ function defineNodes(gauge: StatusGauge): void {
     );
   ofMembers('copyset_catalog_member_up', "1 if the server of the catalog's database works.", 'up');
   ofMembers('copyset_catalog_member_foreign', '1 if another database answers at the address of the server.', 'foreign');
+  gauge('copyset_catalog_voters', 'Voting members of the etcd that Copyset runs.', ({ database }) =>
+    database?.managed === undefined ? [] : [{ value: database.managed.voters }],
+  );
+  gauge('copyset_catalog_wanted_voters', 'Voting members that suit the number of nodes.', ({ database }) =>
+    database?.managed === undefined ? [] : [{ value: database.managed.wantedVoters }],
+  );
   const help = 'How many more nodes can fail without stopping reads, or writes; -1 if they fail already.';
   gauge('copyset_survivable_node_failures', help, ({ survives }) =>
     survives === undefined
@@ -228,6 +241,13 @@ export function storeMetrics(metrics: Metrics, storage: Storage): void {
   ]);
   metrics.observed('copyset_repaired_bytes', 'Bytes that this process has repaired or moved since it started.', () => [
     { value: storage.repaired.bytes },
+  ]);
+  const { counts } = storage.repair.read.coding;
+  metrics.observed('copyset_decoded_reads', 'Reads of coded blocks that needed parity, since the start.', () => [
+    { value: counts.decodedReads },
+  ]);
+  metrics.observed('copyset_wrong_fragments', 'Wrong fragments with valid checksums, replaced since the start.', () => [
+    { value: counts.wrongFragments },
   ]);
   metrics.observed('copyset_volume_read_latency_seconds', 'Smoothed latency of block reads.', () =>
     storage.registry

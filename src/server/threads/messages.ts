@@ -4,7 +4,7 @@
  *
  * 1. The client sends `call` with a new id. It can abort the call with `cancel`.
  * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`. It
- *    answers `announce` in the same way.
+ *    answers `announce` in the same way. For `takeUploadTurn`, that message has a number, and the answer ends the turn.
  * 3. The main thread replies with `done` or `failed`.
  *
  * A request body, or the data of a large object, is a stream with the id of its call. The receiver grants credit with
@@ -122,7 +122,7 @@ type VerbSignature<V extends Verb> =
 export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   createBucket: {
     args: 1,
-    options: { set: true, lifecycle: true, tags: true, acl: true, ownership: true, hasObjectLock: true },
+    options: { set: true, classId: true, lifecycle: true, tags: true, acl: true, ownership: true, hasObjectLock: true },
   },
   changeBucket: { args: 2, options: { origin: true, testsWebhooks: true } },
   deleteBucket: { args: 1, options: {} },
@@ -207,13 +207,21 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true, orFinished: true } },
-  forward: { args: 2, options: { key: true, changes: true, changedKey: true, body: true } },
+  forward: { args: 2, options: { team: true, changes: true, changedKey: true, body: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: {} },
+  payForRequest: { args: 2, options: {} },
+  payForBytes: { args: 3, options: {} },
+  chargeRequests: { args: 2, options: {} },
+  takeUploadTurn: { args: 1, options: {} },
   acquireLock: { args: 1, options: { owner: true } },
   renewLock: { args: 1, options: {} },
   releaseLock: { args: 1, options: { owner: true } },
   listLocks: { args: 2, options: {} },
+  listCheckpointRules: { args: 1, options: { requester: true } },
+  listCheckpoints: { args: 2, options: { requester: true } },
+  latestCheckpoint: { args: 2, options: { requester: true } },
+  checkpointProgress: { args: 2, options: { requester: true } },
 };
 
 /** Selects the options that the verb knows. Callers may pass other fields, which cannot always be sent. */

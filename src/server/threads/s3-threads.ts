@@ -302,6 +302,8 @@ export function divideLimits(limits: S3Limits, threads: number): S3Limits {
     ...limits,
     maxConnections: part(limits.maxConnections),
     minConcurrentRequests: part(limits.minConcurrentRequests),
+    maxWaitersOfTeam: part(limits.maxWaitersOfTeam),
+    maxUrgentOfTeam: part(limits.maxUrgentOfTeam),
     // Each thread needs room for at least one chunk and one document.
     heldChunkBytes: Math.max(part(limits.heldChunkBytes), chunks),
     heldDocumentBytes: Math.max(part(limits.heldDocumentBytes), documents),

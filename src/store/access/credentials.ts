@@ -1,10 +1,12 @@
 /** The identity of a request's sender, and the access keys that prove that identity. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import type { TeamLimits } from '../../base/team.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
 import { type Policy, parseKeyPolicy } from './policy.ts';
 
@@ -14,6 +16,8 @@ export type User = {
   readonly arn: string;
   readonly name: string;
   readonly policy: Policy;
+  /** Only roles and keys without a parent have limits. */
+  readonly limits?: TeamLimits | undefined;
 };
 
 /** `trust` is missing if an earlier version has restored the role from a backup. Nobody may assume such a role. */
@@ -158,8 +162,8 @@ export function roleArn(accountId: string, name: string): string {
   return `arn:aws:iam::${accountId}:role/${name}`;
 }
 
-function versionOf({ encryptedSecret, policy, trust }: AccessKeyRecord): string {
-  return hex(encryptedSecret) + policy + (trust === undefined ? '' : JSON.stringify(trust));
+function versionOf({ encryptedSecret, policy, trust, limits }: AccessKeyRecord): string {
+  return hex(encryptedSecret) + policy + ((trust ?? limits) === undefined ? '' : JSON.stringify([trust, limits]));
 }
 
 function roleOf(record: AccessKeyRecord, accountId: string): Role {
@@ -167,8 +171,14 @@ function roleOf(record: AccessKeyRecord, accountId: string): Role {
   return { ...userOf(record, accountId), arn: roleArn(accountId, name), name, trust: record.trust };
 }
 
-function userOf({ accessKeyId, name, policy }: AccessKeyRecord, accountId: string): User {
-  return { accessKeyId, arn: userArn(accountId, name), name, policy: parseKeyPolicy(policy, { isStored: true }) };
+function userOf({ accessKeyId, name, policy, limits }: AccessKeyRecord, accountId: string): User {
+  return {
+    accessKeyId,
+    arn: userArn(accountId, name),
+    name,
+    policy: parseKeyPolicy(policy, { isStored: true }),
+    limits,
+  };
 }
 
 type SecretBoxKeys = {

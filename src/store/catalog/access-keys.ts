@@ -89,7 +89,7 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
 }
 
 type KeyChange = Partial<
-  Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret' | 'trust'>
+  Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret' | 'trust' | 'limits'>
 >;
 
 export async function changeAccessKey(

@@ -28,6 +28,7 @@ const travel = {
   writeQuorum: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
   blockBytes: { replica: false, edge: true, setAside: true, restore: true, renamedRestore: true },
   classId: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
+  formerClasses: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
 
   // A restore sets the quota when it ends, because setting a quota counts the objects.
   quotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
@@ -47,6 +48,7 @@ const travel = {
   lockPreparedAt: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
   encryption: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   notifications: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
+  checkpointRules: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   hubOwners: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
 
   // What Copyset records for itself. The roles in `sites` have their own protocol.

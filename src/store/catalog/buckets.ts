@@ -1,6 +1,7 @@
 /**
  * Creates, changes and deletes buckets. If deleting a bucket races with a write to it, exactly one of the two succeeds.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { successor } from '../../base/bytes.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
@@ -21,6 +22,7 @@ import {
   unchanged,
 } from './stored.ts';
 import { removeUploadsOf } from './uploads.ts';
+import { classesOfBucket } from './used-classes.ts';
 
 export async function addBucket(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<void> {
   const key = bucketKey(bucket.name);
@@ -70,7 +72,8 @@ export async function placeBucket(
     kv,
     async () => {
       const stored = await findBucket(kv, name, options);
-      const value = { ...stored.record, ...placement };
+      const formerClasses = await classesOfBucket(kv, stored.record, options);
+      const value = { ...stored.record, ...placement, formerClasses };
       const put = [{ key: stored.key, value: bucketCodec.encode(value) }, movePut(value, mark)];
       return { commit: { expect: [unchanged(stored)], put }, value };
     },

@@ -12,7 +12,7 @@ import { logCursorKey } from './records/bucket-log.ts';
 
 export type CopyOptions = CallOptions & {
   /** Called with the number of entries that were compared since the last call. */
-  readonly onProgress?: (entries: number) => void;
+  readonly onProgress?: ((entries: number) => void) | undefined;
   /** If true, the differences are only counted, and nothing is written. */
   readonly onlyCompares?: boolean;
 };
@@ -53,6 +53,12 @@ function compareKeys(left: Entry | undefined, right: Entry | undefined): number 
 export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
   const prefix = String.fromCharCode(key[0] ?? 0);
   return prefix !== keyPrefixes.lease && prefix !== keyPrefixes.linkReport && !equalBytes(key, logCursorKey);
+}
+
+/** A restore also leaves out cursors and the records of repositories, whose revisions mean nothing in its catalog. */
+export function isRestored({ key }: Pick<Entry, 'key'>): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
 }
 
 /** Reads the entries that are copied, in key order. */

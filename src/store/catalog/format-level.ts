@@ -21,7 +21,7 @@ import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts'
 import { absent, asRead, readRecord, type Stored, unchanged } from './stored.ts';
 
 /** The highest level that this program can read and write. docs/formats/catalog.md says what each level allows. */
-export const supportedFormatLevel = 4;
+export const supportedFormatLevel = 5;
 
 /** The level that groups of sites and replicated buckets need. */
 export const groupFormatLevel = 2;
@@ -32,10 +32,21 @@ export const featureFormatLevel = 3;
 /** The level of safeguards that older programs would ignore, such as a replaced root key. */
 export const safeguardFormatLevel = 4;
 
+/** The level that erasure coding needs. Older programs would take fragments for damaged blocks. */
+export const erasureFormatLevel = 5;
+
+/** The level that checkpoint rules need. Older programs would let their bucket become multi-primary. */
+export const checkpointFormatLevel = 5;
+
 /** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */
-export async function allowFeatures(kv: Kv, options: RaiseOptions = {}): Promise<void> {
+export function allowFeatures(kv: Kv, options: RaiseOptions = {}): Promise<void> {
+  return allowFormatLevel(kv, featureFormatLevel, options);
+}
+
+/** Works like `raiseFormatLevel`, but also accepts a catalog that has no record of a store. */
+export async function allowFormatLevel(kv: Kv, formatLevel: number, options: RaiseOptions = {}): Promise<void> {
   // No program can open a catalog without this record, so it needs no protection from older ones.
-  if ((await kv.get(storeKey, options)) !== undefined) await raiseFormatLevel(kv, featureFormatLevel, options);
+  if ((await kv.get(storeKey, options)) !== undefined) await raiseFormatLevel(kv, formatLevel, options);
 }
 
 export async function readFormatLevel(kv: Kv, options: CallOptions = {}): Promise<number> {

@@ -15,7 +15,7 @@ import {
   layoutKey,
 } from './records/layout-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from './records/volume-entry.ts';
-import { asRead, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import { absent, asRead, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
 
 /** An upper bound for the number of placement classes, which no store reaches. */
 const maxClasses = 100;
@@ -69,13 +69,18 @@ export async function changePlacement(kv: Kv, change: PlacementChange, options: 
     put.push({ key: volumeKey(after.id), value: volumeCodec.encode(after) });
   }
   for (const { before, after } of change.layouts) {
-    expect.push(asRead(layoutKey(after.classId), before));
+    expect.push(before === undefined ? absent(layoutKey(after.classId)) : sameEpoch(before));
     put.push(
       { key: layoutKey(after.classId), value: layoutCodec.encode(after) },
       { key: epochKey(after.classId), value: epochValue(after) },
     );
   }
   return (await kv.commit({ expect, put }, options)).committed;
+}
+
+/** Every change of a layout raises its epoch. Expecting the whole layouts would double the size of a commit. */
+function sameEpoch({ record }: Stored<ClassLayout>): Expectation {
+  return { kind: 'value', key: epochKey(record.classId), value: epochValue(record) };
 }
 
 /** Removes a volume that no layout contains. Does nothing if it was removed before. */
@@ -87,7 +92,7 @@ export async function removeVolumeEntry(kv: Kv, id: VolumeId, options: CallOptio
   const isUsed = copysets.some((copyset) => copyset.includes(id));
   const isRemoved =
     !isUsed &&
-    (await kv.commit({ expect: [unchanged(stored), ...layouts.map(unchanged)], delete: [stored.key] }, options))
+    (await kv.commit({ expect: [unchanged(stored), ...layouts.map(sameEpoch)], delete: [stored.key] }, options))
       .committed;
   if (!isRemoved) throw new CopysetError('conflict', `Volume ${id} is still in use. Try again.`);
 }

@@ -1,12 +1,22 @@
 /** The repair queue: blocks with missing copies. An entry stays in the catalog until the block is repaired. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { allRepairs, type RepairRecord, repairCodec, repairKey } from './records/repair-entry.ts';
 import { asRead, readRecord, type Scanned, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 export type RepairEntry = { readonly name: BlockName; readonly classId: number; readonly volumes: readonly VolumeId[] };
+
+/**
+ * Whether the entry is only about a coded block that could not be decoded. An aborted PUT leaves such blocks, so they
+ * count in `status` only if the search for lost objects finds a reference. A writer or reader that queues the block
+ * names volumes, and thereby ends this state.
+ */
+export function mayBeGarbage({ classId, volumes }: RepairEntry): boolean {
+  return isCodedClass(classId) && volumes.length === 0;
+}
 
 /**
  * Adds entries in batches. They are valid even if no object ever refers to their blocks. If a block is in the queue
@@ -83,8 +93,9 @@ export async function updateRepair(
   await kv.commit({ expect: [unchanged(entry)], put: [putOf({ ...entry.record, volumes })] }, options);
 }
 
+/** Counts the entries, except those that may be garbage. */
 export async function countQueuedRepairs(kv: Kv, options: CallOptions = {}): Promise<number> {
   let count = 0;
-  for await (const _ of scanRepairQueue(kv, options)) count += 1;
+  for await (const { record } of scanRepairQueue(kv, options)) if (!mayBeGarbage(record)) count += 1;
   return count;
 }

@@ -12,6 +12,7 @@ import type { WriteOrigin } from '../../base/notifications.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
+import { earliestDateMs } from './checkpoints/file-dates.ts';
 import { type EventCause, eventPuts, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
@@ -168,10 +169,13 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
+  const isJudged = bucket.checkpointRules !== undefined && !request.version.isDeleteMarker;
+  const earliestMs = isJudged ? await earliestDateMs(kv, bucket, request.version.key, options) : 0;
   const stamp = stamps.next(current?.record.stamp);
   const version: VersionRecord = {
     ...request.version,
-    ...stamp,
+    stamp: stamp.stamp,
+    modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
     ...request.place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: stamps.origin,

@@ -133,6 +133,11 @@ export class Cluster {
     return new CopysetError('not_serving', `the clock of node ${this.name} is far from those of the other nodes`);
   }
 
+  /** The time after which a node that is down is given up. */
+  get lostAfterMs(): number {
+    return this.#options.lostAfterMs ?? defaultNodeLostAfterMs;
+  }
+
   get absences(): readonly Absence[] {
     return this.#lostNodes?.absences ?? [];
   }
@@ -221,9 +226,9 @@ export class Cluster {
 
   /** Starts the job that gives up lost nodes, applies new zones and racks, and finds copied volumes. */
   #watchNodes(): void {
-    const { clock, log, lostAfterMs = defaultNodeLostAfterMs } = this.#options;
+    const { clock, log } = this.#options;
     const { storage, volumes } = this.#whenStarted();
-    const lostNodes = new LostNodes({ storage, membership: this.#membership, clock, log }, lostAfterMs);
+    const lostNodes = new LostNodes({ storage, membership: this.#membership, clock, log }, this.lostAfterMs);
     const round = async (signal: AbortSignal) => {
       await lostNodes.round({ signal });
       if (volumes.isCoordinator()) await applyLabels(storage, this.nodes, { signal });

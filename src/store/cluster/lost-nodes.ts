@@ -16,9 +16,11 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
+import { mostCopies } from '../layout/layout.ts';
 import { classesInUse, planRemoval } from '../maintenance/removal-plan.ts';
 import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
+import { codeObstacle } from '../replica/core/code-fit.ts';
 import { haveLastCopies } from '../replica/core/last-copies.ts';
 import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
@@ -46,10 +48,13 @@ export type NodeCounts = {
   readonly engines?: number;
   /** The nodes with disks that are down. Those that were given up count until an operator forgets them. */
   readonly down: number;
+  /** Why the disks that are up are too few for an erasure code. */
+  readonly ofCodes?: string | undefined;
 };
 
 /** Returns the end of a sentence that says why no node may be given up, if there is a reason. */
-export function obstacleInCounts({ copies, remaining, engines = 0, down }: NodeCounts): string | undefined {
+export function obstacleInCounts({ copies, remaining, engines = 0, down, ofCodes }: NodeCounts): string | undefined {
+  if (ofCodes !== undefined) return ofCodes;
   if (remaining < copies) return `${counted(remaining, 'node is', 'nodes are')} too few for ${copies} copies`;
   return 4 * down > remaining - engines + down ? 'more than a quarter of the nodes are down' : undefined;
 }
@@ -94,7 +99,12 @@ export class LostNodes {
     const countNodes = (volumes: readonly RegisteredVolume[]) =>
       new Set(volumes.map(({ entry }) => storage.registry.nodeOf?.(entry.id))).size;
     const counts = {
-      copies: Math.max(...layouts.map(({ copies }) => copies)),
+      copies: mostCopies(layouts),
+      ofCodes: codeObstacle(layouts, {
+        before: storage.registry.all().map(({ entry }) => entry),
+        after: usable.map(({ entry }) => entry),
+        crowding: 'any',
+      }),
       remaining: countNodes(usable),
       engines: countNodes(usable) - countNodes(usable.filter(({ entry }) => !isUrl(entry.path))),
       down: down.filter(([, disks]) => disks.some((disk) => this.#isMissed(disk))).length,

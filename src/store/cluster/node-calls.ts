@@ -4,6 +4,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { Finding, JobProgress } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
+import type { TeamUsage } from '../../clients/admin/teams.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
 /** Succeeds if the callee counts the caller as a member of its site. */
@@ -53,6 +54,8 @@ export type NodeReport = {
   /** The volumes in storage engines that the node is opening. Older releases omit this and the next field. */
   readonly opening?: readonly VolumeId[];
   readonly unlisted?: readonly UnlistedVolume[];
+  /** The usage of the last minute. Older releases omit this. */
+  readonly teams?: readonly TeamUsage[];
   readonly keys?: KeyReport | undefined;
   /** The IP addresses of the node's machine. */
   readonly addresses?: readonly string[];

@@ -2,11 +2,12 @@
  * Makes this process a node of the site whose catalog is at a given URL: opens the database and the node port, and
  * joins.
  */
+
 import { hostname } from 'node:os';
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
-import { type Address, address as addressType } from '../../base/config/value.ts';
+import { type Address, address as addressType, managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { newId, type ProcessId } from '../../base/ids.ts';
@@ -27,6 +28,7 @@ import { loadRootKey } from '../storage/directory/root-key.ts';
 import type { NodeLabels } from '../storage/failure-domain.ts';
 import { addFirstVolumes, openOrCreateStore, prepareDirectory, updateCatalog } from '../storage/prepare-node.ts';
 import type { OpenStore, StoreSettings } from '../storage/prepare-store.ts';
+import { withSiteKey } from '../storage/site/site-key.ts';
 import { openDirectReader } from '../storage/volumes/volume-drivers.ts';
 import { Cluster } from './cluster.ts';
 import { type ClusterKeys, openClusterKeys } from './cluster-secret.ts';
@@ -56,6 +58,8 @@ export type NodeOptions = NodeSettings &
     readonly url: string;
     readonly own: DirectoryOptions;
     readonly rootKey?: AccessKey | undefined;
+    /** Only a site with managed etcd has one. */
+    readonly siteKey?: string | undefined;
     /** The address of the S3 API, and its certificate if it uses TLS. */
     readonly listen: Address;
     readonly tls?: object | undefined;
@@ -91,6 +95,8 @@ export async function openNode(
   call: CallOptions,
   environment = realEnvironment,
 ): Promise<OpenStore & { readonly cluster: Cluster }> {
+  if (given.url === managedCatalog && given.siteKey === undefined)
+    throw new CopysetError('request.invalid', 'only `copyset serve` can run a node whose catalog is `managed`');
   const options = { ...given, ...environment };
   const own = { ...options.own, isShared: true };
   const { clock, random, log, memory } = own;
@@ -103,7 +109,8 @@ export async function openNode(
   const { listener, address } = await listen(options, { ...transport, callee: process });
   stack.defer(() => listener.close());
   const member = await join({ ...options, own }, { database, process, address, key }, call);
-  const { joined, directory, store, dataKey, secret } = member;
+  const { joined, directory, store, dataKey } = member;
+  const secret = options.siteKey === undefined ? member.secret : withSiteKey(member.secret, options.siteKey);
   options.onWaiting(undefined);
   const connect = ({ name, lease, heartbeat }: NodeState) => {
     const address = addressType.read(heartbeat.address ?? '') ?? { host: '', port: -1 };
@@ -177,8 +184,8 @@ async function waitForDatabase(options: Starting, call: CallOptions): Promise<Da
     try {
       return await options.openDatabase(url, own.path);
     } catch (error) {
-      if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
-      onWaiting(`The catalog does not answer: ${error.message}`);
+      if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
+      onWaiting(error.code === 'not_serving' ? error.message : `The catalog does not answer: ${error.message}`);
       await options.systemClock.sleep(retryMs, call);
     }
   }
@@ -253,6 +260,6 @@ async function join(
 }
 
 /** The first label of the host name. It leaves room for a suffix that tells the nodes of one machine apart. */
-function defaultName(): string {
+export function defaultName(): string {
   return /[A-Za-z0-9][\w-]{0,57}/.exec(hostname())?.[0] ?? 'node1';
 }

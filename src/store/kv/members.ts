@@ -29,9 +29,17 @@ export type DatabaseMembers = {
    * - `unknown`: it has a synchronous standby, but a tool that the driver cannot see must replace a server that fails.
    */
   readonly redundancy: 'none' | 'quorum' | 'unknown';
+  /** Only if Copyset runs this etcd. The fields are those of `ManagedMembers` in the admin API. */
+  readonly managed?: { readonly voters: number; readonly wantedVoters: number; readonly change?: string | undefined };
 };
 
 /** Returns the host of `host:port` or `[host]:port`. */
 export function hostOf(address: string): string {
   return address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
 }
+
+/**
+ * When etcd's leader dies, the calls that were sent to it hang. This timeout is half of the catalog's lease
+ * (catalog/lease.ts), which leaves enough time to renew the lease through the next leader.
+ */
+export const etcdTimeoutMs = 2_000;

@@ -14,7 +14,7 @@ import { type Exchange, hole, Placement } from './placement.ts';
 import { combinedRank, fits, minBy, type SpreadTree } from './spread-tree.ts';
 
 /** The radix for `combinedRank`. It is larger than any surplus or overlap that is used as a rank. */
-const radix = 8 * partitionCount;
+const radix = 16 * partitionCount;
 
 export type AdjustInput = {
   readonly tree: SpreadTree;

@@ -18,6 +18,16 @@ export function flatVolume(number: number, weight = 1): LayoutVolume {
   return { id: volumeId(number), weight, domain: ['site', 'zone', 'rack', `node-${number}`, 'disk'] };
 }
 
+/** Returns volumes of equal weight, numbered from 1, on nodes that have these numbers of disks. */
+export function volumesOnNodes(disksPerNode: readonly number[]): LayoutVolume[] {
+  const nodes = disksPerNode.flatMap((disks, node) => new Array<string>(disks).fill(`node-${node + 1}`));
+  return nodes.map((node, at) => ({
+    id: volumeId(at + 1),
+    weight: 1,
+    domain: ['site', 'zone', 'rack', node, `disk-${at + 1}`],
+  }));
+}
+
 export type ClusterChange = {
   readonly kind: 'add' | 'lose' | 'drain';
   readonly at: number;

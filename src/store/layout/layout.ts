@@ -3,8 +3,11 @@
  * copysets. There is one table per placement class, with an epoch that increases with every change. plan-layout.ts
  * computes it.
  */
+
 import type { ClassId } from '../../base/block-address.ts';
 import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
+import { counted } from '../../base/counted.ts';
+import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 
@@ -29,15 +32,33 @@ export type LayoutVolume = {
  */
 export type PlacementRule = readonly { readonly kind: string; readonly copies: number }[];
 
-/**
- * The volumes of a copyset, indexed by slot. With erasure coding, the slot is the fragment index. For full copies, the
- * order has no meaning.
- */
+/** The volumes of a partition. The order says nothing about fragments: a coded class has `Slot`s for that. */
 export type Copyset = readonly VolumeId[];
+
+/** One position in a copyset. Its volume and its earlier volumes together are its *holders*. */
+export type Slot = {
+  /** The volume to which writes go. Undefined stands for a *hole*, for which the class has no volume. */
+  readonly volume: VolumeId | undefined;
+  /** While the slot moves, its earlier volumes or holes, newest first. They differ from `volume`. */
+  readonly earlier: readonly (VolumeId | undefined)[];
+  /** The last volume that had the slot when it left the class. It may return with its fragments. */
+  readonly vacatedBy?: VolumeId;
+};
+
+/** What only the layout of a coded class has. The code itself is part of the class id. */
+export type CodedSlots = {
+  /** The kind of disks that the class uses. Undefined stands for all disks. */
+  readonly kind: string | undefined;
+  /** The k+m slots of each partition. */
+  readonly slots: readonly (readonly Slot[])[];
+};
 
 export type ClassLayout = {
   readonly classId: ClassId;
+  /** The number of volumes that a block should be on. For a coded class, that is k+m. */
   readonly copies: number;
+  /** Only a coded class has this. Its `copysets`, `partitions` and `moving` are derived from it, without the holes. */
+  readonly coded?: CodedSlots | undefined;
   /** The placement rule. Without a rule, copies can be on volumes of any kind. */
   readonly rule?: PlacementRule | undefined;
   readonly epoch: number;
@@ -85,7 +106,52 @@ export function planOf({ epoch, plannedEpoch = epoch }: ClassLayout): number {
 /** The layout after the move of these partitions is complete. */
 export function withoutMoving(layout: ClassLayout, partitions: ReadonlySet<number>): ClassLayout {
   const moving = new Map([...layout.moving].filter(([partition]) => !partitions.has(partition)));
-  return { ...layout, epoch: layout.epoch + 1, plannedEpoch: planOf(layout), moving };
+  const next = { ...layout, epoch: layout.epoch + 1, plannedEpoch: planOf(layout), moving };
+  if (layout.coded === undefined) return next;
+  const slots = layout.coded.slots.map((row, partition) =>
+    partitions.has(partition) ? row.map((slot) => ({ ...slot, earlier: [] })) : row,
+  );
+  return { ...next, coded: { ...layout.coded, slots } };
+}
+
+/** The slots of a partition. Whole copies are alike, so each of their slots has all volumes that are being left. */
+export function slotsOfPartition(layout: ClassLayout, partition: number): readonly Slot[] {
+  if (layout.coded !== undefined) return layout.coded.slots[partition] as readonly Slot[];
+  const current = copysetOfPartition(layout, partition);
+  const earlier = layout.moving.get(partition)?.filter((id) => !current.includes(id)) ?? [];
+  return current.map((volume) => ({ volume, earlier }));
+}
+
+/** The volumes that may have what belongs into the slot, newest first. */
+export function holdersOfSlot({ volume, earlier }: Slot): VolumeId[] {
+  return [volume, ...earlier].filter((id) => id !== undefined);
+}
+
+/** Builds the layout of a coded class from its slots. */
+export function codedLayout(
+  head: Pick<ClassLayout, 'classId' | 'epoch' | 'plannedEpoch'>,
+  coded: CodedSlots,
+): ClassLayout {
+  const moving = new Map<number, Copyset>();
+  for (const [partition, row] of coded.slots.entries()) {
+    if (row.every(({ earlier }) => earlier.length === 0)) continue;
+    const previous = row.flatMap(({ volume, earlier }) => (earlier.length > 0 ? earlier : [volume]));
+    moving.set(partition, [...new Set(previous.filter((id) => id !== undefined))]);
+  }
+  const table = tableOf(coded.slots.map((row) => row.flatMap(({ volume }) => volume ?? [])));
+  return { ...head, copies: coded.slots[0]?.length ?? 0, coded, ...table, moving };
+}
+
+/** Builds the tables of a layout, in which each distinct copyset is listed only once. */
+export function tableOf(copysetByPartition: readonly Copyset[]): Pick<ClassLayout, 'copysets' | 'partitions'> {
+  const indexOf = new Map<string, number>();
+  const copysets: Copyset[] = [];
+  const partitions = copysetByPartition.map((copyset) => {
+    const index = indexOf.get(copyset.join()) ?? copysets.push(copyset) - 1;
+    indexOf.set(copyset.join(), index);
+    return index;
+  });
+  return { copysets, partitions };
 }
 
 const anywhere = 'any';
@@ -107,4 +173,17 @@ export function parseRule(text: string): PlacementRule {
 
 export function printRule(rule: PlacementRule | undefined = []): string {
   return rule.length === 0 ? anywhere : rule.map(({ kind, copies }) => `${kind}=${copies}`).join();
+}
+
+/** Names a class for operators, such as `4+2`, `8+3 on hdd` or `nvme=1 with 3 copies`. */
+export function printClass({ classId, copies, rule, coded }: ClassLayout): string {
+  const code = codeOfClass(classId);
+  if (code !== undefined) return coded?.kind === undefined ? printCode(code) : `${printCode(code)} on ${coded.kind}`;
+  const amount = counted(copies, 'copy', 'copies');
+  return rule === undefined ? amount : `${printRule(rule)} with ${amount}`;
+}
+
+/** The most whole copies that one of the classes has. Unlike fragments, each of them needs its own node. */
+export function mostCopies(layouts: readonly ClassLayout[]): number {
+  return Math.max(1, ...layouts.flatMap(({ coded, copies }) => (coded === undefined ? copies : [])));
 }

@@ -9,18 +9,34 @@
  * 3. Move as little data as possible from the previous layout.
  * 4. Use many different copysets, so that many volumes take part in a repair.
  */
+
 import { assert } from '../../base/assert.ts';
 import type { ClassId } from '../../base/block-address.ts';
 import { partitionCount } from '../../base/block-name.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import { type Random, seededRandom, shuffled } from '../../base/random.ts';
 import { adjustPlacement } from './adjust-placement.ts';
-import { type ClassLayout, type Copyset, copysetOfPartition, type LayoutVolume, type PlacementRule } from './layout.ts';
-import { type PlanningInput, planningInput } from './planning-input.ts';
+import { firstSlots, nextSlots, withReturnedVolumes } from './assign-slots.ts';
+import {
+  type ClassLayout,
+  type Copyset,
+  codedLayout,
+  copysetOfPartition,
+  type LayoutVolume,
+  type PlacementRule,
+  slotsOfPartition,
+  tableOf,
+} from './layout.ts';
+import { codedPlanningInput, type PlanningInput, planningInput } from './planning-input.ts';
 import type { SpreadTree } from './spread-tree.ts';
 
 export type PlanLayoutInput = {
   readonly classId: ClassId;
+  /** For a coded class, this is k+m. */
   readonly copies: number;
+  /** The kind of disks that a coded class records. The caller passes only volumes of that kind. */
+  readonly kind?: string | undefined;
   /** The placement rule. The default is the rule of `previous`. */
   readonly rule?: PlacementRule | undefined;
   /** The volumes, in any order. The caller leaves out draining volumes. A volume with weight zero gets no data. */
@@ -37,19 +53,36 @@ export function planLayout(input: PlanLayoutInput): ClassLayout {
     previous === undefined || (previous.copies === copies && previous.epoch < epoch),
     'a later layout of one class',
   );
-  const known = planningInput(copies, input.volumes, previous, rule);
-  const rows = previous === undefined ? firstPlacement(known, seededRandom(classId)) : placeAgain(known, previous);
+  const start = previous && withReturnedVolumes(previous, usableIds(input));
+  const known = isCodedClass(classId)
+    ? codedPlanningInput(copies, input.volumes, start)
+    : planningInput(copies, input.volumes, start, rule);
+  const rows = start === undefined ? firstPlacement(known, seededRandom(classId)) : placeAgain(known, start);
   const table = tableOf(rows.map((row) => row.map((index) => (known.volumes[index] as LayoutVolume).id)));
   const ruled = rule === undefined ? {} : { rule };
   return withPrevious({ classId, copies, ...ruled, epoch, ...table, moving: new Map() }, input);
 }
 
 /** Returns the copysets of `planned` as the successor of `previous`, with the moves that lead there. */
-export function withPrevious(
-  planned: ClassLayout,
-  { previous, epoch }: Pick<PlanLayoutInput, 'previous' | 'epoch'>,
-): ClassLayout {
+export function withPrevious(planned: ClassLayout, input: PlanLayoutInput): ClassLayout {
+  if (isCodedClass(planned.classId)) return withSlots(planned, input);
+  const { previous, epoch } = input;
   return { ...planned, epoch, moving: previous === undefined ? new Map() : movingFrom(previous, planned) };
+}
+
+function withSlots(planned: ClassLayout, input: PlanLayoutInput): ClassLayout {
+  const { classId, copies, epoch, previous, kind = previous?.coded?.kind } = input;
+  const usable = usableIds(input);
+  const slots = Array.from({ length: partitionCount }, (_, partition) => {
+    const members = copysetOfPartition(planned, partition);
+    if (previous === undefined) return firstSlots(members, copies);
+    return nextSlots(slotsOfPartition(previous, partition), members, usable);
+  });
+  return codedLayout({ classId, epoch }, { kind, slots });
+}
+
+function usableIds({ volumes }: PlanLayoutInput): Set<VolumeId> {
+  return new Set(volumes.filter(({ weight }) => weight > 0).map(({ id }) => id));
 }
 
 function placeAgain(input: PlanningInput, previous: ClassLayout): readonly (readonly number[])[] {
@@ -57,18 +90,6 @@ function placeAgain(input: PlanningInput, previous: ClassLayout): readonly (read
   const hasData = (partition: number, volume: number) =>
     placesOf(previous, partition).includes((volumes[volume] as LayoutVolume).id);
   return adjustPlacement({ ...input, hasData });
-}
-
-/** Builds the tables of a layout, in which each distinct copyset is listed only once. */
-function tableOf(copysetByPartition: readonly Copyset[]): Pick<ClassLayout, 'copysets' | 'partitions'> {
-  const indexOf = new Map<string, number>();
-  const copysets: Copyset[] = [];
-  const partitions = copysetByPartition.map((copyset) => {
-    const index = indexOf.get(copyset.join()) ?? copysets.push(copyset) - 1;
-    indexOf.set(copyset.join(), index);
-    return index;
-  });
-  return { copysets, partitions };
 }
 
 /**

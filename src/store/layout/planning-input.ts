@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { type ClassLayout, copysetOfPartition, type LayoutVolume, type PlacementRule } from './layout.ts';
 import { hole } from './placement.ts';
-import { type SpreadTree, spreadTree } from './spread-tree.ts';
+import { codedSpreadTree, type SpreadTree, spreadTree } from './spread-tree.ts';
 
 export type PlanningInput = {
   /** The volumes with a weight above zero, sorted by id. Other tables refer to a volume by its index in this list. */
@@ -28,7 +28,19 @@ export function planningInput(
   rule: PlacementRule | undefined = previous?.rule,
 ): PlanningInput {
   const volumes = usableVolumes(given);
-  const tree = spreadTree(volumes, copies, rule);
+  return inputWithTree(volumes, spreadTree(volumes, copies, rule), previous);
+}
+
+export function codedPlanningInput(
+  fragments: number,
+  given: readonly LayoutVolume[],
+  previous?: ClassLayout,
+): PlanningInput {
+  const volumes = usableVolumes(given);
+  return inputWithTree(volumes, codedSpreadTree(volumes, fragments), previous);
+}
+
+function inputWithTree(volumes: readonly LayoutVolume[], tree: SpreadTree, previous?: ClassLayout): PlanningInput {
   const numberOf = new Map(volumes.map((volume, index) => [volume.id, index]));
   const before = Array.from({ length: partitionCount }, (_, partition) => {
     const old = previous === undefined ? [] : copysetOfPartition(previous, partition);

@@ -77,6 +77,16 @@ export function spreadTree(
   return { size, groups, paths };
 }
 
+/**
+ * Builds the tree for a coded class. Its fragments are spread over disks and nodes first, and only then over racks and
+ * zones. Otherwise a node that is alone in its rack would get more fragments than a block can lose.
+ */
+export function codedSpreadTree(volumes: readonly LayoutVolume[], fragments: number): SpreadTree {
+  const size = Math.min(fragments, volumes.length);
+  const firstLevels = [domainLevels.indexOf('disk'), domainLevels.indexOf('node')];
+  return evenTree(volumes, size, widestLevelOf(volumes, size), firstLevels);
+}
+
 type Part = { readonly inside: readonly number[]; size: number };
 
 /** The volumes of each kind in the rule, then all others, with the number of copies that they store. */
@@ -99,8 +109,16 @@ function divideByKind(volumes: readonly LayoutVolume[], copies: number, rule: Pl
   return [...named, others];
 }
 
-/** Builds the tree for spreading `size` members evenly. `level` is the narrowest level whose domains count. */
-function evenTree(volumes: readonly LayoutVolume[], size: number, level: SpreadLevel): SpreadTree {
+/**
+ * Builds the tree for spreading `size` members evenly. `level` is the narrowest level whose domains count, and
+ * `firstLevels` take precedence over the wider ones.
+ */
+function evenTree(
+  volumes: readonly LayoutVolume[],
+  size: number,
+  level: SpreadLevel,
+  firstLevels: readonly SpreadLevel[] = [],
+): SpreadTree {
   const nested = nestedDomains(volumes, Math.min(level + 1, domainLevels.length));
   const paths = volumes.map((_, volume) =>
     [...nested.keys()].filter((index) => nested[index]?.volumes.includes(volume)),
@@ -108,7 +126,8 @@ function evenTree(volumes: readonly LayoutVolume[], size: number, level: SpreadL
   const groups = nested.map(({ parent, volumes: inside }) => {
     const here = new Set(inside);
     const countWhere = (shunned: boolean) =>
-      bestSet(paths, size, (volume) => here.has(volume) === shunned).filter((volume) => here.has(volume)).length;
+      bestSet(paths, size, firstLevels, (volume) => here.has(volume) === shunned).filter((volume) => here.has(volume))
+        .length;
     return { parent, volumes: inside, min: countWhere(true), max: countWhere(false) };
   });
   return { size, groups, paths };
@@ -134,14 +153,22 @@ function nestedDomains(volumes: readonly LayoutVolume[], depth: number): Domain[
 
 /**
  * Builds one optimal copyset greedily. Each step picks the volume with the fewest domains that are already in use, and
- * then the volume whose domains have the fewest members. Shunned volumes lose ties.
+ * then the volume whose domains have the fewest members. The members at `firstLevels` count before both. Shunned
+ * volumes lose ties.
  */
-function bestSet(paths: SpreadTree['paths'], size: number, isShunned: (volume: number) => boolean): number[] {
+function bestSet(
+  paths: SpreadTree['paths'],
+  size: number,
+  firstLevels: readonly SpreadLevel[],
+  isShunned: (volume: number) => boolean,
+): number[] {
   const members: number[] = [];
   const counts: number[] = [];
   const cost = (volume: number) => {
     const crowd = (paths[volume] as readonly number[]).map((group) => counts[group] ?? 0);
-    return combinedRank(64, [crowd.filter((count) => count > 0).length, ...crowd, Number(isShunned(volume))]);
+    // A path begins with the root, which is no level.
+    const first = firstLevels.map((level) => crowd[level + 1] ?? 0);
+    return combinedRank(32, [...first, crowd.filter((count) => count > 0).length, ...crowd, Number(isShunned(volume))]);
   };
   for (let left = [...paths.keys()]; members.length < size; left = left.filter((volume) => !members.includes(volume))) {
     const next = minBy(left, cost) as number;

@@ -20,7 +20,7 @@ import type { Storage } from '../storage/storage.ts';
 import { looksUnmounted, refuseMissingDisk, volumeAnswerTimeoutMs } from '../storage/volumes/volumes.ts';
 import { measureVolumes, weighNewVolumes } from '../storage/weights.ts';
 import type { Duties } from './duties.ts';
-import { chooseJournalVolumes } from './journal-monitor.ts';
+import { chooseJournalVolumes, journalsWanted } from './journal-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
 
 /**
@@ -82,7 +82,8 @@ export async function adoptVolume(
   if (before?.state === 'retired') {
     throw new CopysetError(
       'volume.retired',
-      `volume ${known.id} was retired after a failed sync; empty the directory to add it as a new volume`,
+      `volume ${known.id} was retired, by an operator or after a failed sync. Keep its files until ` +
+        '`copyset status` reports no lost data; then empty the directory to add it as a new volume',
     );
   }
   try {
@@ -218,7 +219,9 @@ export async function removeVolume(
       (registered) => registered.entry.id !== entry.id && carriers.includes(registered.entry.id),
     );
     await catalog.moveJournals(
-      (chooseJournalVolumes(registry, carriers) ?? others).map((registered) => registered.entry),
+      (chooseJournalVolumes(registry, carriers, journalsWanted(storage)) ?? others).map(
+        (registered) => registered.entry,
+      ),
     );
   }
   await removeVolumeEntry(storage.repair.kv, entry.id, options);

@@ -61,6 +61,8 @@ export type BackgroundJobs = {
   readonly checkVolumes: () => void;
   /** Scrubs the journals now, at full speed. */
   scrubJournals(job: JobControl): Promise<void>;
+  /** Gives the catalog the journals that it should have, as far as there are disks for them. */
+  readonly maintainJournals: (call: CallOptions) => Promise<void>;
   stop(): Promise<void>;
 };
 
@@ -154,6 +156,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     wakeRepair,
     checkVolumes,
     scrubJournals: (job) => journalScrubber.scrub(job),
+    maintainJournals: ({ signal }) => maintainJournals({ storage, catalog, log }, signal),
     stop: async () => {
       await Promise.all(started.map((job) => job.stop()));
       await recordLast(positions, log);

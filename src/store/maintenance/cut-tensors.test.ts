@@ -361,3 +361,10 @@ describe('a cut before the commit', () => {
     expect(site.cuts).toMatchObject([{ when: 'commit', error: { code: 'timeout' } }]);
   });
 });
+
+test('a file that another job cuts at the same time is no failure', async () => {
+  const store = await start();
+  await store.upload('model', model);
+  expect(await store.cutWith(store.round)).toBe(false);
+  expect(await store.isCut('model', model)).toBe(true);
+});

@@ -1,11 +1,14 @@
 import { describe, expect, it } from 'vitest';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
+import { parseCode } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { VolumeState } from '../catalog/records/volume-entry.ts';
+import { classWithCode } from '../replica/coded-classes.ts';
 import { type RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import { entryOf } from '../storage/prepare-store.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
-import { chooseJournalVolumes } from './journal-monitor.ts';
+import { chooseJournalVolumes, journalsWanted } from './journal-monitor.ts';
 
 function registryWith(states: Readonly<Record<string, VolumeState | 'away'>>): RegisteredVolume[] {
   const registry = new VolumeRegistry();
@@ -40,6 +43,23 @@ describe('the volumes with journals', () => {
 
   it('stay the same if there is no replacement', () => {
     expect(chooseJournalVolumes(registryWith({ a: 'lost', b: 'active', c: 'active', d: 'away' }), now)).toBeUndefined();
+  });
+
+  it('grow to five for the code 4+2', async () => {
+    const { kv, repair, registry } = await startMemoryStorage({ volumes: 6 });
+    await repair.layouts.current(await classWithCode(kv, { code: parseCode('4+2') }));
+    const first = idsOf(registry.all().slice(0, 3)) ?? [];
+    expect(chooseJournalVolumes(registry.all(), first, journalsWanted(repair))).toHaveLength(5);
+  });
+
+  it('shrink again when disks are drained, but only to three or more that work', () => {
+    const choose = (c: VolumeState | 'away') => {
+      const registry = registryWith({ a: 'active', b: 'active', c, d: 'draining', e: 'draining' });
+      return idsOf(chooseJournalVolumes(registry, idsOf(registry) ?? [], 5));
+    };
+    expect(choose('active')).toEqual(['a', 'b', 'c']);
+    expect(choose('away')).toBeUndefined();
+    expect(choose('draining')).toBeUndefined();
   });
 
   it('are always in different failure domains', () => {

@@ -88,7 +88,9 @@ test('a hanging journal is read again soon, and a requested scrub reports the pr
   const found: Finding[] = [];
   const told: Pick<JobControl, 'expect' | 'advance'> = { expect: () => undefined, advance: () => undefined };
   const { signal } = new AbortController();
-  await machine.until(scrubbing.scrub({ ...told, signal, find: (finding) => found.push(finding) }));
+  await machine.until(
+    scrubbing.scrub({ ...told, signal, waitFor: () => undefined, find: (finding) => found.push(finding) }),
+  );
   expect(found[0]).toEqual({ where: '/disk0/log-000000000000002', problem: expect.any(String) as unknown });
   await pass(600_000);
   expect(paces).toHaveLength(3);

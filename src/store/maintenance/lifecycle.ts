@@ -16,7 +16,7 @@ import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
-import { type Expiry, expireUpload, expireVersion, isPermanent } from '../catalog/lifecycle/expire.ts';
+import { type Expiry, expireUpload, expireVersion, isPermanent, removalsAtOnce } from '../catalog/lifecycle/expire.ts';
 import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
 import { isActive } from '../catalog/lifecycle/rules.ts';
 import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from '../catalog/records/bucket.ts';
@@ -50,16 +50,14 @@ const minPassPauseMs = 3_600_000;
 const pausePerPassTime = 9;
 /** A site that has just started may still learn that it is no longer the home of a bucket. */
 const settleMs = 15_000;
-/** Concurrent removals share syncs. In a bucket with a quota, many of them would conflict on its counters. */
-const removalsAtOnce = { plain: 64, withQuota: 4 };
 
-type StartOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & {
+export type RuleJobOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & {
   readonly storage: Storage;
   readonly duties: Duties;
   readonly date: StoreDate;
 };
 
-export function startLifecycle({ storage, duties, date, log, metrics }: StartOptions): BackgroundJob {
+export function startLifecycle({ storage, duties, date, log, metrics }: RuleJobOptions): BackgroundJob {
   const context = { ...storage.context, clock: date.steady };
   const passes = new LifecyclePasses({ context, log, metrics });
   // An old copy of the catalog may have rules that were removed since.
@@ -70,6 +68,12 @@ export function startLifecycle({ storage, duties, date, log, metrics }: StartOpt
 
 export function hasActiveRules(bucket: BucketRecord): bucket is BucketRecord & { readonly lifecycle: Lifecycle } {
   return bucket.lifecycle?.rules.some(isActive) === true;
+}
+
+/** Whether the state of the bucket lets rules delete in it, in a process that has run for `uptimeMs`. */
+export function mayApplyRules(bucket: BucketRecord, uptimeMs: number): boolean {
+  if (bucket.restore !== undefined || (bucket.sites?.hold ?? bucket.sites?.dropped) !== undefined) return false;
+  return !isReplicated(bucket) || uptimeMs >= settleMs;
 }
 
 type Progress = { -readonly [Field in keyof LifecyclePass]: LifecyclePass[Field] };
@@ -112,8 +116,7 @@ export class LifecyclePasses {
   }
 
   #isReady(bucket: BucketRecord): boolean {
-    if (bucket.restore !== undefined || (bucket.sites?.hold ?? bucket.sites?.dropped) !== undefined) return false;
-    return !isReplicated(bucket) || this.#options.context.clock.monotonicMs() - this.#startedMs >= settleMs;
+    return mayApplyRules(bucket, this.#options.context.clock.monotonicMs() - this.#startedMs);
   }
 
   /** Returns the pass to continue or to begin, or undefined if none is due. */
@@ -202,7 +205,7 @@ export class LifecyclePasses {
       if (isPermanent(bucket.record, due)) pass.deletedBytes += due.version.bytes;
       this.#count(due.kind);
     };
-    const atOnce = removalsAtOnce[bucket.record.quotaBytes === undefined ? 'plain' : 'withQuota'];
+    const atOnce = removalsAtOnce(bucket.record);
     await eachBounded(dueInSlice(), { atOnce, maxBytes: MiB, bytesOf: () => 1 }, expire, { signal });
     pass.after = scan.lastKey ?? pass.after;
     return scan.isComplete;

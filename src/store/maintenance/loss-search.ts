@@ -1,10 +1,10 @@
 /**
- * Finds the objects that cannot be read, because one of their blocks has no intact copy.
+ * Finds the objects that cannot be read, because one of their blocks has no intact copy or too few fragments.
  *
  * Repair works from the volumes' lists of blocks, so it never sees a block whose volumes are all gone. Only the catalog
  * knows that block. Reading the whole catalog is expensive, so the search runs only while a loss is possible: when at
- * least as many volumes, on as many nodes, are unavailable as some bucket has copies, when repair has found a block
- * that it cannot read, or when the catalog is an old copy.
+ * least as many volumes, on as many nodes, are unavailable as some bucket has copies (m+1 with a code), when repair has
+ * found a block that it cannot read, or when the catalog is an old copy.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -17,7 +17,10 @@ import type { Change, Revision } from '../kv/kv.ts';
 import { copysetOf } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark.ts';
 import { walkContent } from '../object/content/manifest.ts';
-import { hasCopy, isAnywhere } from '../replica/readability.ts';
+import { areEnough, lackingVolumes } from '../replica/core/listed-block.ts';
+import { slotsNeeded } from '../replica/core/spare.ts';
+import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
+import { hasCopy, isStored } from '../replica/readability.ts';
 import type { Storage } from '../storage/storage.ts';
 
 const changesPerPage = 500;
@@ -61,30 +64,40 @@ export async function findMissingSince(
 
 /**
  * Finds the copies that are missing from `volumes`, among all blocks on any volume, and then the blocks that no volume
- * has. Moving partitions are skipped, because the repair job handles them.
+ * has. Moving partitions of copies are skipped, because the repair job handles them. Those of a code are not, because
+ * `status` counts each of their fragments unless the queue says that it is missing.
  */
 export async function* findMissing(
   storage: Storage,
   volumes: ReadonlySet<VolumeId>,
   options: CallOptions,
 ): AsyncGenerator<RepairEntry> {
-  const { inventory, layouts } = storage.repair;
-  for await (const { address, holders } of inventory.scan({ from: 0, to: partitionCount }, options)) {
-    const layout = await layouts.current(address.classId, options);
-    if (layout.moving.has(partitionOf(address.name))) continue;
-    const lacking = copysetOf(layout, address.name).filter((id) => volumes.has(id) && !holders.includes(id));
-    if (lacking.length > 0) yield { ...address, volumes: lacking };
+  const { inventory, layouts, registry } = storage.repair;
+  // A slot that is being rebuilt does not count in `status` anyway, and all its blocks would flood the queue.
+  const isCompared = ({ holders, earlier }: WantedSlot) =>
+    holders.some((id) => volumes.has(id)) && earlier.every((id) => id !== undefined && registry.isAvailable(id));
+  for await (const { address, stored } of inventory.scan({ from: 0, to: partitionCount }, options)) {
+    const layout = await layouts.find(address.classId, options);
+    if (layout === undefined || (layout.coded === undefined && layout.moving.has(partitionOf(address.name)))) continue;
+    const isEmpty = (slot: WantedSlot) =>
+      !stored.some((each) => each.address.fragment === slot.address.fragment && slot.holders.includes(each.volume));
+    const empty = wanted(layout, address.name).filter((slot) => isCompared(slot) && isEmpty(slot));
+    const lacking = lackingVolumes(empty, stored);
+    // A block with too few fragments is garbage, unless `findLost` finds a reference to it.
+    if (lacking.length > 0 && areEnough(stored)) yield { ...address, volumes: lacking };
   }
   yield* findLost(storage, options);
 }
 
-/** Finds the blocks that objects and parts refer to and that no volume has. Reads the whole catalog. */
+/**
+ * Finds the blocks that objects and parts refer to and that have no copy or too few fragments. Reads the whole catalog.
+ */
 export async function* findLost(storage: Storage, options: CallOptions): AsyncGenerator<RepairEntry> {
   const { kv, layouts } = storage.repair;
   const lostOf = async function* (content: Content): AsyncGenerator<RepairEntry> {
     for await (const address of blocksIn(storage, content, options)) {
       const layout = await layouts.current(address.classId, options);
-      if (!(await isAnywhere(storage, layout, address, options)))
+      if (!(await isStored(storage, layout, address, options)))
         yield { ...address, volumes: copysetOf(layout, address.name) };
     }
   };
@@ -134,7 +147,7 @@ export async function* blocksIn(
   yield* manifests;
 }
 
-/** Returns those of `volumes` that should have the block but do not, or undefined if its whole copyset lacks it. */
+/** Returns those of `volumes` that should have the block but do not, or undefined if its copyset cannot restore it. */
 async function volumesWithout(
   { repair: { layouts, registry } }: Storage,
   volumes: ReadonlySet<VolumeId>,
@@ -142,15 +155,17 @@ async function volumesWithout(
   options: CallOptions,
 ): Promise<VolumeId[] | undefined> {
   const layout = await layouts.current(address.classId, options);
-  const copyset = copysetOf(layout, address.name);
-  const isOn = async (id: VolumeId) => {
+  const slots = wanted(layout, address.name);
+  const isFilled = async ({ volume: id, address: own }: WantedSlot) => {
+    if (id === undefined) return false;
     const volume = volumes.has(id) || !registry.isOffline(id) ? registry.volume(id) : undefined;
-    return volume && hasCopy(volume, address, options);
+    return volume && hasCopy(volume, own, options);
   };
-  const checked = copyset.filter((id) => volumes.has(id));
-  const isThere = await Promise.all(checked.map(isOn));
+  const checked = slots.filter(({ volume }) => volume !== undefined && volumes.has(volume));
+  const isThere = await Promise.all(checked.map(isFilled));
   const lacking = checked.filter((_, at) => isThere[at] === false);
   if (lacking.length === 0) return [];
-  const isElsewhere = await Promise.all(copyset.filter((id) => !lacking.includes(id)).map(isOn));
-  return isElsewhere.every((there) => there === false) ? undefined : lacking;
+  const isElsewhere = await Promise.all(slots.filter((slot) => !lacking.includes(slot)).map(isFilled));
+  if (isElsewhere.filter((there) => there !== false).length < slotsNeeded(address.classId)) return undefined;
+  return lacking.flatMap(({ volume }) => volume ?? []);
 }

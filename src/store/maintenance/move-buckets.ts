@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
@@ -6,6 +7,7 @@ import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../storage/storage.ts';
+import { MoveGate } from './move-gate.ts';
 import { pace } from './repair-throttle.ts';
 
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
@@ -45,10 +47,11 @@ async function moveBucket(storage: Storage, bucket: string, job: JobControl): Pr
     if (left > 0) await storage.repair.clock.sleep(retryMs, job);
     else if (unreadable > 0) {
       for (const { key, problem } of problems) job.find({ where: `s3://${bucket}/${key}`, problem });
-      const objects = unreadable === 1 ? '1 object has' : `${unreadable} objects have`;
       throw new CopysetError(
         'block.unavailable',
-        `${objects} no intact copy and stayed where they were. Upload them again, or reconnect missing volumes.`,
+        `${counted(unreadable, 'object')} could not be read intact and did not move. Repair restores what it can, ` +
+          'and the move tries again every minute. Reconnect missing volumes, and upload again only what ' +
+          '`copyset object lost` still lists.',
       );
     }
   }
@@ -70,6 +73,7 @@ async function findMove(
 function progressOf(storage: Storage, job: JobControl): MoveProgress {
   const { clock } = storage.repair;
   const throttle = createThrottle(storage, job);
+  const gate = new MoveGate(storage.repair);
   const full = new Set<VolumeId>();
   let fullSinceMs: number | undefined;
   let leftBytes = 0;
@@ -82,8 +86,14 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       leftBytes -= bytes;
       fullSinceMs = undefined;
       full.clear();
+      gate.count(bytes);
       job.advance(bytes);
       await throttle();
+    },
+    mustWait: async (classId) => {
+      const obstacle = await gate.obstacle(classId, job);
+      job.waitFor(obstacle);
+      return obstacle !== undefined;
     },
     onFull: (error) => {
       const { volumes = [] } = error.details as { readonly volumes?: readonly VolumeId[] };

@@ -1,11 +1,12 @@
 /** Works out what would happen if some volumes left the layouts together, and whether the store can do without them. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { readPlacement } from '../catalog/placement.ts';
-import { classOf } from '../catalog/records/bucket.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { bucketsByClass } from '../catalog/used-classes.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
 import { previewLayouts } from '../replica/change-volumes.ts';
 import { estimateSizes, type PartitionSize } from '../replica/partition-sizes.ts';
@@ -60,8 +61,10 @@ export async function planRemoval(
   return { layouts: planned.filter(({ classId }) => used.has(classId)), incoming, overfull };
 }
 
-/** The placement classes of all buckets, or the default class if there are no buckets. */
+/** The placement classes in which buckets may have data, or the default class if there are no buckets. */
 export async function classesInUse({ repair, context }: Storage, call: CallOptions): Promise<ReadonlySet<number>> {
   const buckets = await listBuckets(repair.kv, call);
-  return new Set(buckets.length === 0 ? [context.bucketDefaults.copies] : buckets.map(classOf));
+  return new Set(
+    buckets.length === 0 ? [context.bucketDefaults.copies] : (await bucketsByClass(repair.kv, buckets, call)).keys(),
+  );
 }

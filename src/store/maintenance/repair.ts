@@ -11,8 +11,10 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { classOf } from '../catalog/records/bucket.ts';
-import { countQueuedRepairs } from '../catalog/repair-queue.ts';
-import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
+import { mayBeGarbage, scanRepairQueue } from '../catalog/repair-queue.ts';
+import type { ClassLayout } from '../layout/layout.ts';
+import { lackingVolumes } from '../replica/core/listed-block.ts';
+import { wanted } from '../replica/core/wanted.ts';
 import type { InventoryItem } from '../replica/inventory.ts';
 import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
@@ -31,16 +33,23 @@ export type RepairShare = {
  * The known number of blocks with fewer than M good copies: those in the repair queue, and those of moving partitions.
  */
 export async function countUnderReplicated(storage: Storage, signal: AbortSignal): Promise<number> {
-  const queued = await countQueuedRepairs(storage.repair.kv, { signal });
-  return queued + (await countGaps(storage, signal));
+  const layouts = await storage.layouts.loadAll({ signal });
+  const short = new Set(layouts.filter(isShort).map(({ classId }) => classId));
+  let [ofShortClasses, ofOthers] = [0, 0];
+  for await (const { record } of scanRepairQueue(storage.repair.kv, { signal })) {
+    if (mayBeGarbage(record)) continue;
+    if (short.has(record.classId)) ofShortClasses += 1;
+    else ofOthers += 1;
+  }
+  // In a class with too few volumes, every block is a gap, whether it is queued or not.
+  return ofOthers + Math.max(ofShortClasses, await countGaps(storage, layouts, signal));
 }
 
 /**
  * Counts blocks of moving partitions that are missing on a volume of their copyset. Classes without blocks are skipped.
  * In a large store, the number is estimated from a sample.
  */
-async function countGaps(storage: Storage, signal: AbortSignal): Promise<number> {
-  const layouts = await storage.layouts.loadAll({ signal });
+async function countGaps(storage: Storage, layouts: readonly ClassLayout[], signal: AbortSignal): Promise<number> {
   const used = new Set((await listBuckets(storage.repair.kv, { signal })).map(classOf));
   const short = layouts.filter((layout) => used.has(layout.classId) && isShort(layout)).map(({ classId }) => classId);
   let gaps = 0;
@@ -49,11 +58,11 @@ async function countGaps(storage: Storage, signal: AbortSignal): Promise<number>
     const moving = new Set(classes.flatMap((layout) => [...layout.moving.keys()]));
     const partitions = isUsed && short.length > 0 ? new Set(Array(partitionCount).keys()) : moving;
     let found = 0;
-    const visit = ({ address, holders }: InventoryItem) => {
+    const visit = ({ address, stored }: InventoryItem) => {
       const layout = classes.find(({ classId }) => classId === address.classId);
       if (layout === undefined) return;
       const partition = partitionOf(address.name);
-      const isLacking = copysetOfPartition(layout, partition).some((id) => !holders.includes(id));
+      const isLacking = lackingVolumes(wanted(layout, address.name), stored).length > 0;
       if (short.includes(address.classId) || (layout.moving.has(partition) && isLacking)) found += 1;
     };
     const listed = await storage.repair.inventory.sample(partitions, visit, { signal });
@@ -73,7 +82,8 @@ export function isShort(layout: ClassLayout): boolean {
 /** Whether any partition moves or any block is in the repair queue. */
 export async function hasWork(storage: Storage, signal: AbortSignal): Promise<boolean> {
   const layouts = await storage.layouts.loadAll({ signal });
-  return layouts.some(({ moving }) => moving.size > 0) || (await countQueuedRepairs(storage.repair.kv, { signal })) > 0;
+  if (layouts.some(({ moving }) => moving.size > 0)) return true;
+  return (await scanRepairQueue(storage.repair.kv, { signal }).next()).done !== true;
 }
 
 /**

@@ -21,6 +21,8 @@ import { findLost } from './missing-copies.ts';
 type ScrubScope = {
   /** The only volume to verify. */
   readonly only?: VolumeId | undefined;
+  /** Gives every coded block the full check, instead of a share of them. */
+  readonly deep?: boolean | undefined;
   /** Limits the scrub to this node's share of the work. */
   readonly duties?: Pick<Duties, 'isCoordinator'>;
 };
@@ -46,7 +48,9 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
   job.expect(usages.reduce((sum, { liveBytes }) => sum + liveBytes, 0));
   await Promise.all(
     targets.map(async (volume) => {
-      const { findings, cutShort } = await scrubVolume(storage.repair, volume, paced(storage, pace, job), job);
+      const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
+      const options = { signal: job.signal, fullCheck } as const;
+      const { findings, cutShort } = await scrubVolume(storage.repair, volume, paced(storage, pace, job), options);
       for (const finding of findings) job.find(toFinding(finding));
       if (cutShort === undefined) await recordScrub(storage, volume.id, job);
       else job.find(unverified(volume.id, cutShort));
@@ -60,7 +64,7 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
 
 const lostPerBatch = 1_000;
 
-/** Queues the blocks that no volume has. They appear in no volume's list, so only the catalog can reveal them. */
+/** Queues the blocks in use that have no copy, or too few fragments. Only the catalog can reveal them. */
 export async function enqueueLost(storage: Storage, options: CallOptions): Promise<void> {
   const { kv, clock } = storage.repair;
   const batch: RepairEntry[] = [];
@@ -119,10 +123,11 @@ async function findReferenced(
 async function recordScrub({ registry, repair: { kv, clock } }: Storage, id: VolumeId, job: JobControl): Promise<void> {
   const scrubbedAtMs = Math.floor(clock.wallMs());
   const registered = registry.get(id);
-  if (registered !== undefined) registered.entry = { ...registered.entry, scrubbedAtMs };
+  const scrubs = (registered?.entry.scrubs ?? 0) + 1;
+  if (registered !== undefined) registered.entry = { ...registered.entry, scrubbedAtMs, scrubs };
   const stored = await readRecord(kv, volumeCodec, volumeKey(id), job);
   if (stored === undefined) return;
-  const value = volumeCodec.encode({ ...stored.record, scrubbedAtMs });
+  const value = volumeCodec.encode({ ...stored.record, scrubbedAtMs, scrubs });
   await kv.commit({ expect: [unchanged(stored)], put: [{ key: stored.key, value }] }, job);
 }
 

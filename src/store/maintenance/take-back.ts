@@ -15,7 +15,7 @@ import type { Storage } from '../storage/storage.ts';
 import type { Volume } from '../volume/volume.ts';
 import { isBack } from './adopt.ts';
 import type { Duties } from './duties.ts';
-import { stateOnReturn } from './volume-monitor.ts';
+import { noteReturn, stateOnReturn } from './volume-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
 
 export type TakeBackOptions = {
@@ -116,7 +116,7 @@ export class TakeBack {
       throw error;
     }
     for (const { registered, entry } of members) {
-      registered.isOffline = false;
+      noteReturn(registered);
       log.warn('Lost volume has returned and is used again.', { volume: entry.id, path: entry.path });
     }
   }

@@ -12,6 +12,7 @@ import { setVolumeState } from '../replica/change-volumes.ts';
 import { movePartitions } from '../replica/move-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
+import { chooseJournalVolumes } from './journal-monitor.ts';
 import { isLost, stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
 
 const { signal } = new AbortController();
@@ -68,6 +69,18 @@ async function count(storage: MemoryStorage): Promise<number> {
 }
 
 describe('the volume monitor', () => {
+  it('lets a disk that has returned take a journal, but not one whose reads fail', () =>
+    keep(async ({ first, fail, pass }) => {
+      fail(gone);
+      await pass(1_000);
+      fail(undefined);
+      await pass(1_000);
+      expect(chooseJournalVolumes([first], [])).toHaveLength(1);
+      first.isUnreliable = true;
+      await pass(1_000);
+      expect(chooseJournalVolumes([first], [])).toBeUndefined();
+    }));
+
   it('marks a volume as lost if it is offline for too long, not earlier', () =>
     keep(async ({ first, lost, fail, pass }) => {
       fail(gone);

@@ -156,7 +156,7 @@ export class VolumeMonitor {
     // A volume counts as lost only when the catalog says so. Until then, it can recover.
     const after = onVolumeCheck(neverLost, before, check);
     this.#seen.set(id, { health: after, addedAtMs });
-    if (registered.isOffline && after.state === 'ok' && registered.volume) forgetBacklog(registered.volume);
+    if (registered.isOffline && after.state === 'ok') noteReturn(registered);
     registered.isOffline = after.state === 'silent' || after.state === 'gone';
     if (after.state === 'ok') this.#withLastCopies.delete(id);
     else registered.isUnreliable = true;
@@ -301,4 +301,13 @@ export class VolumeMonitor {
       this.#options.log.warn('Lost volume could not be closed.', { volume: registered.entry.id, error }),
     );
   }
+}
+
+/** Forgets the outage of a volume that answers again. */
+export function noteReturn(registered: RegisteredVolume): void {
+  registered.isOffline = false;
+  if (registered.volume !== undefined) forgetBacklog(registered.volume);
+  // An unreliable disk gets no journal, and in an idle store, no read or write would show that it works again.
+  const isLocalDisk = !registered.isOnOtherNode && !isUrl(registered.entry.path);
+  if (isLocalDisk && registered.pendingWrites === 0) registered.isUnreliable = false;
 }

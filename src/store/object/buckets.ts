@@ -2,19 +2,22 @@
  * Creates and changes buckets, and lists their content page by page: objects, versions and open uploads.
  */
 
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { codeOfClass, isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import type { BucketChangeOptions } from '../../base/notifications.ts';
 import { changedOwners, noOwners } from '../../clients/hub/format/owners.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
-import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
+import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
+import { changedRules } from '../catalog/checkpoints/rules.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
-import { allowFeatures } from '../catalog/format-level.ts';
+import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
-import { type BucketRecord, bucketKey } from '../catalog/records/bucket.ts';
+import { type BucketRecord, bucketKey, classOf } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
@@ -48,7 +51,8 @@ export async function createBucket(
   // Some clients create a bucket before each upload, and expect to hear that it exists.
   if ((await context.kv.get(bucketKey(name), request)) === undefined) refuseReservedName(name);
   const copies = request.set?.copies ?? context.bucketDefaults.copies;
-  const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set };
+  const coded = request.classId === undefined ? {} : codedPlacement(request.classId);
+  const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set, ...coded };
   checkOptions(context, options);
   const { modifiedAtMs: createdAtMs } = context.stamps.next();
   const { lifecycle, tags, acl, ownership } = request;
@@ -77,7 +81,7 @@ export async function changeBucket(
   name: string,
   request: BucketChangeOptions & { readonly change: BucketChange },
 ): Promise<BucketInfo> {
-  const { options: set, hubOwners, ...rest } = request.change;
+  const { options: set, hubOwners, checkpointRules, ...rest } = request.change;
   checkDocuments(rest);
   checkLifecycleSize(rest);
   if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
@@ -85,16 +89,27 @@ export async function changeBucket(
   if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
   const change = (bucket: BucketRecord) => {
     const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
-    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners });
-    const named = { ...rest, ...owners };
+    const rules = checkpointRules && { checkpointRules: changedRules(bucket, checkpointRules) };
+    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners, ...rules });
+    const named = { ...rest, ...owners, ...rules };
     // An option counts only if its value changes, so that a replica accepts a request which repeats a shared option.
     const isShared = sharedFields.some(
       (field) => field in named || (field in (set ?? {}) && changed[field] !== bucket[field]),
     );
     if (isShared) requireHome(bucket);
+    if (changed.writeQuorum !== bucket.writeQuorum && isCodedClass(classOf(bucket)))
+      throw new CopysetError(
+        'request.invalid',
+        `bucket ${name} has no write quorum to set, because it has an erasure code`,
+      );
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
+  if (checkpointRules !== undefined && 'put' in checkpointRules) {
+    // The level cannot be lowered again, so a rule that will be refused must not raise it.
+    change((await findBucket(context.kv, name, request)).record);
+    await allowFormatLevel(context.kv, checkpointFormatLevel, request);
+  }
   const changed = await changeBucketRecord(context.kv, name, change, request);
   if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
   return bucketInfo(changed);
@@ -136,6 +151,12 @@ function checkDocuments({ policy = '', cors = '', publicAccessBlock = '' }: Buck
 /** The default write quorum is a majority of the copies, and at least 2 if there are two or more copies. */
 export function defaultQuorum(copies: number): number {
   return copies === 1 ? 1 : Math.max(2, Math.floor(copies / 2) + 1);
+}
+
+/** Returns the fields of a coded bucket's record. Edges of older releases need valid copies and a valid quorum. */
+export function codedPlacement(classId: number): BucketPlacement {
+  const copies = present(codeOfClass(classId), 'the code of the class').parity + 1;
+  return { classId, copies, writeQuorum: defaultQuorum(copies) };
 }
 
 function checkOptions({ limits }: ObjectContext, options: Omit<BucketOptions, 'md5Etags'>): void {

@@ -1,11 +1,12 @@
 /** Serves a GET of an unencrypted object. Its data can be sent directly from the files of the volumes. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isCopysetError } from '../../base/errors.ts';
-import { haveSameBlocks, type VersionRecord, versionCodec } from '../catalog/records/version.ts';
-import { readRecord } from '../catalog/stored.ts';
+import type { VersionRecord } from '../catalog/records/version.ts';
+import { findMovedVersion } from './content/moved-version.ts';
 import { paceDownload } from './content/pace-download.ts';
 import { readContent, readPieces, readWhole } from './content/read-content.ts';
 import type { ObjectContext } from './context.ts';
+import { planOf, type ReadPlan } from './read-plan.ts';
 import type { ObjectInfo, ObjectPath, ObjectReader, Piece } from './store.ts';
 
 type ReaderOptions = CallOptions &
@@ -46,6 +47,11 @@ export class ContentReader implements ObjectReader {
     return piece;
   }
 
+  plan(): ReadPlan | undefined {
+    const recordKey = this.#recordKey;
+    return recordKey && planOf(this.#path.bucket, { record: this.#record, recordKey, range: this.range });
+  }
+
   #paced<T extends Piece>(read: (...args: Parameters<typeof readContent>) => AsyncIterable<T>) {
     const readPart = ({ from, to }: ObjectReader['range']) => {
       const window = { from, to, bucket: this.#path.bucket, hasBegun: from > this.range.from };
@@ -54,17 +60,11 @@ export class ContentReader implements ObjectReader {
     return paceDownload(this.#context, this.range, readPart, (error) => this.#findNewBlocks(error));
   }
 
-  /**
-   * A version gets other blocks when it is moved or cut at its tensors, and a long download can outlast the old ones.
-   * Resolves with true if that has happened, and the download can go on with the new blocks.
-   */
   async #findNewBlocks(error: unknown): Promise<boolean> {
-    if (this.#recordKey === undefined || !isCopysetError(error, 'block.unavailable')) return false;
-    const stored = await readRecord(this.#context.kv, versionCodec, this.#recordKey, { signal: this.#signal });
-    const [old, now] = [this.#record, stored?.record];
-    if (now?.etag !== old.etag || now.modifiedAtMs !== old.modifiedAtMs || haveSameBlocks(now, old)) return false;
-    this.#record = now;
-    return true;
+    const reading = { record: this.#record, recordKey: this.#recordKey, signal: this.#signal };
+    const moved = await findMovedVersion(this.#context, reading, error);
+    this.#record = moved ?? this.#record;
+    return moved !== undefined;
   }
 
   get #window() {

@@ -17,6 +17,8 @@ import type { BlockStore } from '../replica/block-store.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { HashSlot } from './content/hash-shares.ts';
 import type { ManifestNodes } from './content/manifest.ts';
+import type { WritePace } from './limits/contract.ts';
+import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
 import type { BucketOptions, ObjectPath } from './store.ts';
@@ -77,6 +79,9 @@ export type ObjectContext = {
   readonly memory: BodyMemory;
   /** Limits how many bytes of large blocks are transferred at the same time. */
   readonly turns: Turns;
+  readonly teamLimiter: TeamLimiter;
+  /** Set for a request whose team has a limit on writes. */
+  readonly pace?: WritePace | undefined;
   /** Set for a client's request that can order hashing without sending the bytes. */
   readonly acquireHashSlot?: ((options: CallOptions) => Promise<HashSlot>) | undefined;
   /** The pool of read buffers. */
@@ -85,6 +90,8 @@ export type ObjectContext = {
   readonly digestThreads?: DigestThreads | undefined;
   /** Prefetches data for sequential readers. If this is undefined, nothing is prefetched. */
   readonly readAhead?: ReadAhead | undefined;
+  /** Whether content must be read from the volumes. A cache can keep a wrong fragment's bytes after its repair. */
+  readonly skipsCaches?: boolean;
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
   readonly nodes?: ManifestNodes | undefined;
   /** Without them, only SSE-C encrypts objects. */

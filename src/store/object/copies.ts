@@ -10,6 +10,7 @@ import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../../base/async/turns.ts';
 import { hex } from '../../base/bytes.ts';
 import { encryptedBytes } from '../../base/encryption/chunks.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
@@ -18,6 +19,7 @@ import type { Content, VersionRecord } from '../catalog/records/version.ts';
 import { reserveId } from '../catalog/reserved-id.ts';
 import { maxAttempts } from '../catalog/stored.ts';
 import { announceWrite } from './announcement.ts';
+import { checkBlock, checkName } from './content/check-name.ts';
 import { checksumOfContent } from './content/checksums.ts';
 import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { isHubFile } from './content/content-id.ts';
@@ -218,6 +220,7 @@ async function shareContent(
   return { classId, blocks, manifest, manifestDepth };
 }
 
+/** Writes the source's blocks into the session's class. Rejects with `block.unavailable` if one is not intact. */
 export async function moveContent(
   context: ObjectContext,
   session: WriteSession,
@@ -225,9 +228,16 @@ export async function moveContent(
 ): Promise<Content> {
   const refs: BlockRef[] = [];
   for await (const { ref } of walkContent(context.blocks, source, options)) {
+    await context.pace?.pay(ref.bytes, options);
     using _memory = await context.memory.acquire(ref.bytes, options);
-    const bytes = await context.blocks.read({ name: ref.name, classId: source.classId }, options);
-    refs.push((await session.write([bytes], options)).ref);
+    const block = { name: ref.name, classId: source.classId };
+    // The write hashes the bytes anyway. Without a range, the read would do so, too.
+    const range = { from: 0, to: ref.bytes, of: ref.bytes };
+    const bytes = await context.blocks.read(block, { ...options, range, skipsTiers: true });
+    const written = await session.write([bytes], options);
+    // Wrong bytes only become garbage. The names also differ if the old one has another hash function.
+    if (written.ref.name !== ref.name) await checkName(context, block, bytes, options);
+    refs.push(written.ref);
   }
   return toContent(session, refs, { ...options, maxInlineBlocks: context.limits.maxInlineBlocks });
 }
@@ -290,13 +300,29 @@ async function withBody<T>(
   options: CallOptions,
 ): Promise<T> {
   const declaredBytes = range.to - range.from;
+  // The copy cannot give its memory back, so it pays in advance.
+  await context.pace?.pay(declaredBytes, options);
+  await checkFragments(context, { readable, range }, options);
   const reading = 2 * Math.max(1, await largestBlockBytes(context, { readable, range }, options));
   const writing = Math.max(1, Math.min(encryptedBytes(declaredBytes), 2 * encryptedBytes(blockBytes)));
   using _memory = await context.memory.acquire(Math.min(writing + reading, context.memory.maxBytes), options);
   const withMemory = (bytes: number) => ({ ...context, memory: memoryOf(context, bytes), turns: unlimitedTurns });
-  const buffers = copied(readPlain(withMemory(reading), readable, range, options));
+  const source = { ...withMemory(reading), skipsCaches: isCodedClass(readable.content.classId) };
+  const buffers = copied(readPlain(source, readable, range, options));
   const seal = async () => ({ checksum: undefined });
   return await write(withMemory(writing), { buffers, declaredBytes, md5: undefined, seal });
+}
+
+/** Rejects if a block in the range has a wrong fragment. Encrypted content is authenticated when it is read. */
+async function checkFragments(
+  context: ObjectContext,
+  { readable: { content, cipher }, range }: Pick<Rewrite, 'readable' | 'range'>,
+  options: CallOptions,
+): Promise<void> {
+  const { classId } = content;
+  if (!isCodedClass(classId) || cipher !== undefined) return;
+  for await (const { ref } of walkContent(context.blocks, content, { ...options, ...range }))
+    await checkBlock(context, { ...ref, classId }, options);
 }
 
 /**

@@ -2,7 +2,9 @@
  * An S3 request on its way from a replica to the bucket's home. The S3 API of the replica calls a `Forward` of `site`,
  * which carries the request to the home and calls the `Forward` of the S3 API there.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { ReadPlan } from './read-plan.ts';
 
 /** A piece of a body. The receiver calls `release` once, or `abandon` if something may still read the memory. */
 type Piece = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
@@ -22,6 +24,8 @@ export type ForwardedRequest = {
   /** Whether the client uses TLS. */
   readonly isSecure: boolean;
   readonly tlsVersion?: string | undefined;
+  /** The sender is an edge that can serve a body from a read plan. */
+  readonly acceptsPlan?: boolean | undefined;
   /** The receiving site sets this field if the sender is one of its edges. */
   readonly edge?: ForwardingEdge | undefined;
 };
@@ -30,8 +34,8 @@ export type ForwardedRequest = {
 export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: readonly string[] };
 
 export type ForwardOptions = CallOptions & {
-  /** The verified access key that is charged for the request. Without one, the client's address is charged. */
-  readonly key?: string | undefined;
+  /** The verified team that is charged for the request. Without one, the client's address is charged. */
+  readonly team?: string | undefined;
   /** If the home may have changed this bucket, the reply waits until this site has the change. */
   readonly changes?: string | undefined;
   /** The object in that bucket that the request names in its path or form. */
@@ -45,6 +49,8 @@ export type ForwardedReply = {
   readonly headers: Readonly<Record<string, string>>;
   /** The objects that the request has changed or judged. Even an empty list replaces `changedKey`. */
   readonly changedKeys?: readonly string[] | undefined;
+  /** If the reply has a plan, `body` is empty, and the headers describe the body that follows from the plan. */
+  readonly plan?: ReadPlan | undefined;
   /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
   readonly body: AsyncIterable<Piece>;
 };

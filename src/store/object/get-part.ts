@@ -3,12 +3,14 @@
  * verified: they count against the bucket's quota and are encrypted like its objects, but are neither listed nor
  * replicated.
  */
+
 import { CopysetError } from '../../base/errors.ts';
 import { partCodec, partKey } from '../catalog/records/part.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { paceDownload } from './content/pace-download.ts';
 import type { ObjectContext } from './context.ts';
 import { openContentKey } from './encryption/content-keys.ts';
+import { encryptionInfo } from './encryption/encryption.ts';
 import { readPlain } from './encryption/read-plain.ts';
 import { headersOf, resolveReadRange } from './info.ts';
 import type { GetOptions, ObjectInfo, ObjectReader } from './store.ts';
@@ -32,6 +34,7 @@ export async function getPart(context: ObjectContext, path: PartPath, options: G
     partBytes: [],
     tags: {},
     acl: 'private',
+    encryption: encryptionInfo(upload.record.encryption),
     versionId: undefined,
   };
   const range = resolveReadRange(options.range, info);

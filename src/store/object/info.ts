@@ -59,7 +59,8 @@ export function newObjectInfo(bucket: BucketRecord, version: VersionRecord): Obj
 const infoOfOnly = memoize((version: VersionRecord) => infoOf(version, undefined));
 const infoOfVersion = memoize((version: VersionRecord) => infoOf(version, versionIdOf(version)));
 
-function infoOf(version: VersionRecord, versionId: string | undefined): ObjectInfo {
+/** Describes a version without the record of its bucket. */
+export function infoOf(version: VersionRecord, versionId: string | undefined): ObjectInfo {
   return {
     key: version.key,
     bytes: version.bytes,

@@ -72,7 +72,7 @@ test('after a change of the rule, the objects move and stay readable, and the ol
   const holders = new Set<string>();
   for await (const block of storage.repair.inventory.scan({ from: 0, to: partitionCount })) {
     expect(block.address.classId).toBe(classId);
-    for (const id of block.holders) holders.add(storage.registry.get(id)?.entry.path ?? id);
+    for (const { volume: id } of block.stored) holders.add(storage.registry.get(id)?.entry.path ?? id);
   }
   expect(holders).toEqual(new Set(['memory:3', 'memory:4']));
   await expectReadable();

@@ -1,14 +1,14 @@
 /**
- * Moves a bucket's objects into the bucket's new placement class after its placement rule has changed. Each object is
- * read, verified and written to all volumes of its new copysets. A single commit then replaces its block references.
- * Until that commit, readers use the old copies, which garbage collection deletes later. An object therefore never has
- * fewer copies than before.
+ * Moves a bucket's objects into the bucket's new placement class after its rule, its copies or its erasure code have
+ * changed. Each object is read, verified and written to all volumes of its new copysets. A single commit then replaces
+ * its block references. Until that commit, readers use the old blocks, which garbage collection deletes later. An
+ * object is therefore always complete in one of the two classes.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { type CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import { type BucketRecord, classOf, fullQuorumOf } from '../catalog/records/bucket.ts';
 import type { MoveRecord } from '../catalog/records/move.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
@@ -31,10 +31,12 @@ export type MoveProgress = {
   onObject(bytes: number): Promise<void>;
   /** Called after each object for which there is no space. May throw to end the move. */
   onFull(error: CopysetError): void;
+  /** Asked before each object. If it resolves with true, the remaining objects are left for the next call. */
+  mustWait?(classId: number): Promise<boolean>;
 };
 
 export type MoveResult = {
-  /** Objects that could not be moved now, for example because a volume has no space. */
+  /** Objects that could not be moved now, for example because a volume has no space. At least 1 after a stop. */
   readonly left: number;
   /** The number of objects that have a block without any intact copy. Retrying these immediately would not help. */
   readonly unreadable: number;
@@ -52,29 +54,51 @@ export async function moveObjects(
   options: CallOptions = {},
 ): Promise<MoveResult> {
   const bucket = await bucketOf(context, move.record, options);
-  let [left, unreadable] = [0, 0];
-  const problems: { key: string; problem: string }[] = [];
-  if (bucket !== undefined) {
-    let bytes = 0;
-    for await (const { record } of scanMisplacedVersions(context, bucket, options)) bytes += record.bytes;
-    progress.expect(bytes);
-    const work = async (version: Stored<VersionRecord>) => {
-      const outcome = await moveVersion(context, bucket, version, options);
-      if (outcome === true) await progress.onObject(version.record.bytes);
-      else if (outcome === false) left += 1;
-      else if (outcome.code === 'disk.full') {
-        left += 1;
-        progress.onFull(outcome);
-      } else {
-        unreadable += 1;
-        if (problems.length < maxProblems) problems.push({ key: version.record.key, problem: outcome.message });
-      }
-    };
-    await eachBounded(scanMisplacedVersions(context, bucket, options), bounds, work, options);
-  }
+  const result =
+    bucket === undefined ? { left: 0, unreadable: 0, problems: [] } : await moveAll(context, bucket, progress, options);
   // If another object has been added to the old class in the meantime, the bucket's move record has changed. This
   // commit then fails, and the record remains for the next call.
-  if (left + unreadable === 0) await context.kv.commit({ expect: [unchanged(move)], delete: [move.key] }, options);
+  if (result.left + result.unreadable === 0)
+    await context.kv.commit({ expect: [unchanged(move)], delete: [move.key] }, options);
+  return result;
+}
+
+async function moveAll(
+  context: ObjectContext,
+  bucket: BucketRecord,
+  progress: MoveProgress,
+  options: CallOptions,
+): Promise<MoveResult> {
+  let [left, unreadable] = [0, 0];
+  const problems: { key: string; problem: string }[] = [];
+  if (await progress.mustWait?.(classOf(bucket))) return { left: 1, unreadable, problems };
+  let bytes = 0;
+  for await (const { record } of scanMisplacedVersions(context, bucket, options)) bytes += record.bytes;
+  progress.expect(bytes);
+  let isReplaced = false;
+  const work = async (version: Stored<VersionRecord>) => {
+    const outcome = await moveVersion(context, bucket, version, options);
+    isReplaced ||= outcome === 'replaced';
+    if (outcome === true) await progress.onObject(version.record.bytes);
+    else if (outcome === false || outcome === 'replaced') left += 1;
+    else if (outcome.code === 'disk.full') {
+      left += 1;
+      progress.onFull(outcome);
+    } else {
+      unreadable += 1;
+      if (problems.length < maxProblems) problems.push({ key: version.record.key, problem: outcome.message });
+    }
+  };
+  const untilStopped = async function* () {
+    for await (const version of scanMisplacedVersions(context, bucket, options)) {
+      if (isReplaced || (await progress.mustWait?.(classOf(bucket)))) {
+        left += 1;
+        return;
+      }
+      yield version;
+    }
+  };
+  await eachBounded(untilStopped(), bounds, work, options);
   return { left, unreadable, problems };
 }
 
@@ -106,18 +130,22 @@ async function* scanMisplacedVersions(
 /**
  * Moves one version and returns true on success. Returns false if the move must be tried again, which includes the case
  * that the version was changed or deleted in the meantime. Returns an error if there is no space or if a block has no
- * intact copy.
+ * intact copy, and `replaced` if the bucket has been given yet another class.
  */
 async function moveVersion(
   context: ObjectContext,
   bucket: BucketRecord,
   version: Stored<VersionRecord>,
   options: CallOptions,
-): Promise<boolean | CopysetError> {
-  const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.copies });
+): Promise<boolean | 'replaced' | CopysetError> {
+  const session = new WriteSession(context, { classId: classOf(bucket), quorum: fullQuorumOf(bucket) });
   try {
     const content = await moveContent(context, session, { source: version.record, options });
-    return await session.commit((guard) => changeContent(context.kv, { version, content, guard }, options), options);
+    // Another node may already have finished a later move. Nothing would then bring this version back.
+    const current = await findBucket(context.kv, bucket.name, options);
+    if (classOf(current.record) !== classOf(bucket)) return 'replaced';
+    const change = { version, content, expect: [unchanged(current)] };
+    return await session.commit((guard) => changeContent(context.kv, { ...change, guard }, options), options);
   } catch (error) {
     throwIfBug(error);
     if (isCopysetError(error, 'request.aborted', 'closed')) throw error;

@@ -5,6 +5,7 @@ import { findBucket, listBucketPage, listBuckets, removeBucket } from '../catalo
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
+import { checkpointCalls } from './checkpoints.ts';
 import { completeUpload } from './complete-upload.ts';
 import { HashShares } from './content/hash-shares.ts';
 import type { ObjectContext } from './context.ts';
@@ -17,7 +18,9 @@ import { abortUpload, createUpload, listUploadParts, uploadPart } from './upload
 
 export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
-    requester === undefined ? context : { ...context, memory: context.memory.forRequester(requester) };
+    requester === undefined
+      ? context
+      : { ...context, memory: context.memory.forRequester(requester), pace: context.teamLimiter.paceOf(requester) };
   const hashShares = new HashShares(context.clock);
   const chargingHashes = ({ requester }: Charged): ObjectContext => ({
     ...charging({ requester }),
@@ -25,6 +28,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   });
   return {
     ...appLocks(context),
+    ...context.teamLimiter.calls,
+    ...checkpointCalls(context),
     createBucket: (name, options = {}) => createBucket(context, name, options),
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),
     deleteBucket: (name, options) => removeBucket(context.kv, name, options),

@@ -70,7 +70,7 @@ export async function withSession<T>(
   work: (session: WriteSession, options: CallOptions) => Promise<T>,
   options: CallOptions & WithStandby,
 ): Promise<T> {
-  using limit = writeDeadline(context.clock, context.limits.requestDeadlineMs, options);
+  using limit = writeDeadline(context.clock, context.limits.requestDeadlineMs, options, context.pace);
   const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.writeQuorum });
   try {
     return await work(session, { signal: limit.signal });
@@ -245,7 +245,7 @@ export async function getObject(
   const reader = { info, range: resolveReadRange(options.range, info), record, signal: options.signal };
   return key === undefined
     ? new ContentReader(context, path, { ...reader, recordKey: version.key })
-    : decryptingReader(context, path, { ...reader, key });
+    : decryptingReader(context, path, { ...reader, recordKey: version.key, key });
 }
 
 export async function headObject(

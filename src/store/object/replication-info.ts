@@ -13,7 +13,7 @@ import {
   sitesOf,
 } from '../catalog/replicated.ts';
 import type { Scanned, Stored } from '../catalog/stored.ts';
-import type { Kv } from '../kv/kv.ts';
+import type { Kv, Revision } from '../kv/kv.ts';
 
 export type ReplicaOf = {
   /** The name of the home site. */
@@ -68,13 +68,23 @@ export function replicationOf(
 ): VersionReplication {
   const { home, self, replicas } = sites;
   const siteCount = 1 + replicas.length;
-  if (home !== self && !isWriter(sites)) return { status: 'REPLICA', durableIn: [home, self], siteCount };
-  const hasIt = (site: string) => site === self || (reports.get(site)?.record.revision ?? 0) >= revision;
-  const durableIn = sitesOf(sites).filter(hasIt);
+  const durableIn = sitesWith({ sites }, revision, reports);
+  if (home !== self && !isWriter(sites)) return { status: 'REPLICA', durableIn, siteCount };
   const writtenBy = siteNumberOf(record);
   const isOwn = writtenBy === sites.selfNumber || (writtenBy === 0 && home === self);
   if (isWriter(sites) && !isOwn) return { status: 'REPLICA', durableIn, siteCount };
   return { status: durableIn.length === siteCount ? 'COMPLETED' : 'PENDING', durableIn, siteCount };
+}
+
+/** Returns the sites that are known to have what this site has committed up to `revision`, with the home first. */
+export function sitesWith(
+  { sites }: Pick<ReplicatedBucket, 'sites'>,
+  revision: Revision,
+  reports: ReadonlyMap<string, Stored<LinkReport>>,
+): string[] {
+  const { home, self } = sites;
+  if (home !== self && !isWriter(sites)) return [home, self];
+  return sitesOf(sites).filter((site) => site === self || (reports.get(site)?.record.revision ?? 0) >= revision);
 }
 
 export function bucketSitesInfo(bucket: BucketRecord): BucketSitesInfo {

@@ -2,11 +2,13 @@
  * The contract through which a write sends its data to the bucket's standby before it commits.
  * features/sites/standby/ implements it and explains why. In a bucket without a standby, both methods return at once.
  */
+
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import type { Clock, Deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { Content } from '../catalog/records/version.ts';
+import type { WritePace } from './limits/contract.ts';
 
 export type SizedContent = Content & { readonly bytes: number };
 
@@ -28,11 +30,16 @@ export type WithStandby = { readonly toStandby?: StandbyTransfer | undefined };
 
 const minRecheckMs = 1_000;
 
-/** Creates the deadline of a write request. It does not run while the write waits for the standby. */
-export function writeDeadline(clock: Clock, ms: number, { signal, toStandby }: CallOptions & WithStandby): Deadline {
+/** Creates the deadline of a write request. It does not run while the write waits for the standby or for a limit. */
+export function writeDeadline(
+  clock: Clock,
+  ms: number,
+  { signal, toStandby }: CallOptions & WithStandby,
+  pace: WritePace | undefined,
+): Deadline {
   let excusedMs = 0;
   const expire = () => {
-    const extraMs = (toStandby?.waitedMs() ?? 0) - excusedMs;
+    const extraMs = (toStandby?.waitedMs() ?? 0) + (pace?.waitedMs() ?? 0) - excusedMs;
     excusedMs += extraMs;
     if (extraMs > 0) cancel = clock.timer(Math.max(minRecheckMs, extraMs), expire);
     else limit.abort(new CopysetError('timeout', `the request did not finish within ${ms} ms`));

@@ -37,6 +37,7 @@ import type { CannedAcl, ObjectOwnership } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
+import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind, ObjectChecksum } from '../../base/checksum.ts';
 import type { UploadId } from '../../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
@@ -51,8 +52,10 @@ import type { Completion } from './completion.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
+import type { LimitCalls } from './limits/contract.ts';
 import type { ObjectHeaders } from './object-headers.ts';
 import type { RangeRequest, ReadRange } from './ranges.ts';
+import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
 
@@ -118,6 +121,8 @@ export type BucketDocuments = {
 
 export type NewBucket = WithLifecycle & {
   readonly set?: Partial<BucketOptions>;
+  /** The coded placement class of the bucket, which must exist. It replaces the copies and the write quorum. */
+  readonly classId?: number | undefined;
   readonly tags?: Tags | undefined;
   readonly acl?: CannedAcl | undefined;
   readonly ownership?: ObjectOwnership | undefined;
@@ -141,6 +146,7 @@ export type BucketChange = WithLifecycle & {
   readonly encryption?: BucketEncryption | undefined;
   readonly notifications?: readonly NotificationRule[] | undefined;
   readonly hubOwners?: OwnersChange;
+  readonly checkpointRules?: CheckpointRuleChange;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 
@@ -221,6 +227,8 @@ export type ObjectReader = {
    * `buffers` or `pieces` instead. The result is a promise only if the data must first be read from a volume.
    */
   readonly whole: () => Awaitable<Piece> | undefined;
+  /** Describes the data, so that an edge can read it instead. It reads nothing, and only the main thread has it. */
+  readonly plan?: () => ReadPlan | undefined;
 };
 
 export type ListQuery = {
@@ -310,7 +318,7 @@ export type CopySource = ObjectPath &
 /** Checks the source; if it throws or rejects, the copy fails with that error. */
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
-export type ObjectStore = AppLocks & ServerCalls & ObjectCalls;
+export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & LimitCalls & ServerCalls & ObjectCalls;
 
 type ObjectCalls = {
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;

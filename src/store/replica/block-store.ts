@@ -6,6 +6,7 @@
  * - `write` resolves when W copies in W failure domains are durable, counting only volumes that confirmed in this call.
  *   Before the first write of a block, the caller takes the block out of the trash (catalog/trash.ts). A volume that
  *   already has the block keeps its copy, even a damaged one, unless the option `replace` is set.
+ * - In a coded class, `write` follows the rules of core/write-set.ts instead. A quorum of k+m waits for all fragments.
  * - `read` resolves with verified bytes or rejects; `readNow` returns verified bytes or undefined. If a copy is
  *   damaged, both methods use another copy and add the block to the repair queue.
  * - Errors: `write.not_durable`, `read_only`, `disk.full`, `block.unavailable`.
@@ -29,6 +30,8 @@ export type WrittenBlock = {
   /** Returns the members of the copyset that have no copy yet. The list shrinks as slow writes finish. */
   readonly missing: () => readonly VolumeId[];
   readonly copyset: Copyset;
+  /** For a coded block: the volume of each fragment, or undefined for a hole. */
+  readonly slots?: readonly (VolumeId | undefined)[] | undefined;
   /** Whether a volume already had the block. */
   readonly wasPresent: boolean;
   /**
@@ -65,10 +68,19 @@ export type BlockStore = {
   waitReason(classId: ClassId): 'disks' | 'network';
   /** The number of volumes over which the blocks of this class are spread; at least 1. */
   volumeCount(classId: ClassId): number;
-  /** Reads the whole block or a range of it. With `skipsTiers`, the read neither uses nor changes the cache tiers. */
+  /**
+   * Cuts a range where its bytes pass from one fragment to the next. Reading these ranges one by one saves a copy, and
+   * lets each be a file range. The range stays whole if it may need decoding, or if the block has no large fragments.
+   */
+  storedRanges(block: BlockLocation, range: ByteRange): readonly ByteRange[];
+  /**
+   * Reads the whole block or a range of it. With `skipsTiers`, the read neither uses nor changes the cache tiers.
+   * Without a range, fragments are also compared with the block's name. A wrong one is left out and queued for repair.
+   * With `skipsTiers` and `mayBeGone`, a missing copy is not reported, because the block may have been collected.
+   */
   read(
     block: BlockLocation,
-    options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean },
+    options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean; readonly mayBeGone?: boolean },
   ): Promise<Uint8Array>;
   /**
    * Works like `read`, for a caller that prefers a file range. A local copy is then verified in the page cache, which

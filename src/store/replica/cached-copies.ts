@@ -15,6 +15,7 @@ import type { Copyset } from '../layout/layout.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import { type BlockSource, loadBlockRange, type RecentChecksums, type ResidentReader } from '../volume/read-block.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
+import type { CodingState } from './coded/coding-state.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
 /** The chunks [first, end) of a block that has `of` chunks in total. */
@@ -189,6 +190,7 @@ export type ReadContext = {
   readonly verified: VerifiedPlaces;
   readonly resident: ResidentReader;
   readonly checksums: RecentChecksums;
+  readonly coding: CodingState;
   /** Called for a copy that is damaged, or missing although the layout expects it. */
   readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
   readonly onFailure: (id: VolumeId, error: CopysetError) => void;

@@ -3,6 +3,7 @@
  * placement classes. A volume is declared lost even if too few failure domains remain; `status` then shows what cannot
  * be repaired.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -10,9 +11,10 @@ import { changePlacement, type Placement, readPlacement } from '../catalog/place
 import { kindOf, type VolumeEntry, type VolumeState } from '../catalog/records/volume-entry.ts';
 import type { Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { type ClassLayout, type PlacementRule, printRule } from '../layout/layout.ts';
+import { type ClassLayout, type CodedSlots, type PlacementRule, printClass, printRule } from '../layout/layout.ts';
 import type { PlanLayoutInput } from '../layout/plan-layout.ts';
 import type { Volume } from '../volume/volume.ts';
+import { takesFragments } from './core/code-fit.ts';
 import { LayoutPlanner } from './layout-planner.ts';
 import type { RegisteredVolume, VolumeRegistry } from './volume-registry.ts';
 
@@ -25,6 +27,11 @@ export const replicaClasses: readonly number[] = [1, 2, 3, 4, 5];
 const firstRuledClass = 16;
 /** The number of rules is limited because every change to the volumes plans and commits all layouts together. */
 const maxRules = 8;
+/**
+ * The limit for rules and codes together. A layout takes three of the 100 operations of a commit. With more classes,
+ * `volumesPerChange` volumes would not fit, and a lost node could never be given up.
+ */
+const maxAddedClasses = 10;
 const maxAttempts = 16;
 /** Each volume takes two operations of a commit, and the layouts need the rest. */
 export const volumesPerChange = 25;
@@ -88,26 +95,53 @@ type ClassRule = Pick<ClassLayout, 'copies'> & { readonly rule: PlacementRule };
  */
 export function classWithRule(kv: Kv, { copies, rule }: ClassRule, options: CallOptions = {}): Promise<number> {
   if (rule.length === 0) return Promise.resolve(copies);
+  const choose: ClassChoice = async (_volumes, layouts) => {
+    const ruled = layouts.filter((layout) => layout.rule !== undefined);
+    const same = ruled.find((layout) => layout.copies === copies && printRule(layout.rule) === printRule(rule));
+    if (same !== undefined) return same;
+    if (ruled.length >= maxRules) throw tooMany(`${maxRules} placement rules`, ruled);
+    requireRoomForClass(layouts);
+    return { classId: firstRuledClass + ruled.length, copies, rule };
+  };
+  return ensureClass(kv, choose, options);
+}
+
+/** Throws `precondition_failed` if a change of volumes would not fit into a commit with one more layout. */
+export function requireRoomForClass(layouts: readonly ClassLayout[]): void {
+  const added = layouts.filter(isAddedClass);
+  if (added.length >= maxAddedClasses) throw tooMany(`${maxAddedClasses} erasure codes and placement rules`, added);
+}
+
+function tooMany(limit: string, known: readonly ClassLayout[]): CopysetError {
+  return new CopysetError(
+    'precondition_failed',
+    `a store has at most ${limit}, because each change of its volumes plans all of them anew. ` +
+      `Choose one that it has, even if no bucket uses it now: ${known.map(printClass).join('; ')}`,
+  );
+}
+
+function isAddedClass({ classId }: ClassLayout): boolean {
+  return !replicaClasses.includes(classId);
+}
+
+type ClassChoice = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]) => Promise<PlacementClass>;
+
+/**
+ * Returns the id of the class that `choose` returns, and gives it a layout if it has none. All other layouts then get a
+ * new epoch too, so that a concurrent change of volumes cannot overlook the new class.
+ */
+export function ensureClass(kv: Kv, choose: ClassChoice, options: CallOptions): Promise<number> {
   const planner = new LayoutPlanner();
   return retryOnConflict(async () => {
     const before = await readPlacement(kv, options);
-    const ruled = before.layouts.map(({ record }) => record).filter((layout) => layout.rule !== undefined);
-    const same = ruled.find((layout) => layout.copies === copies && printRule(layout.rule) === printRule(rule));
-    if (same !== undefined) return same.classId;
-    if (ruled.length >= maxRules) {
-      const known = ruled.map((layout) => `${printRule(layout.rule)} with ${layout.copies} copies`).join('; ');
-      throw new CopysetError(
-        'precondition_failed',
-        `a store has at most ${maxRules} placement rules, because each change of its volumes plans all of them anew. ` +
-          `Choose one that it has, even if no bucket uses it now: ${known}`,
-      );
-    }
-    const classId = firstRuledClass + ruled.length;
-    const layouts = successors(
-      before,
-      await planner.plan(planInputs(before, [], [{ classId, copies, rule }]), options),
+    const known = before.layouts.map(({ record }) => record);
+    const chosen = await choose(
+      before.volumes.map(({ record }) => record),
+      known,
     );
-    return (await changePlacement(kv, { volumes: [], layouts }, options)) ? classId : undefined;
+    if (known.some(({ classId }) => classId === chosen.classId)) return chosen.classId;
+    const layouts = successors(before, await planner.plan(planInputs(before, [], [chosen]), options));
+    return (await changePlacement(kv, { volumes: [], layouts }, options)) ? chosen.classId : undefined;
   });
 }
 
@@ -123,7 +157,9 @@ async function retryOnConflict<T>(change: () => Promise<T | undefined>): Promise
 }
 
 type PlannedLayout = { readonly before: Stored<ClassLayout> | undefined; readonly after: ClassLayout };
-type PlacementClass = Pick<ClassLayout, 'classId' | 'copies' | 'rule'>;
+type PlacementClass = Pick<ClassLayout, 'classId' | 'copies' | 'rule'> & {
+  readonly coded?: Pick<CodedSlots, 'kind'> | undefined;
+};
 
 function successors({ layouts }: Placement, planned: readonly ClassLayout[]): PlannedLayout[] {
   return planned.map((after) => ({ before: layouts.find(({ record }) => record.classId === after.classId), after }));
@@ -135,16 +171,17 @@ function planInputs(
   added: readonly PlacementClass[] = [],
 ): PlanLayoutInput[] {
   const byId = new Map([...before.volumes.map(({ record }) => record), ...changed].map((entry) => [entry.id, entry]));
-  const volumes = [...byId.values()]
-    .filter(({ state }) => state === 'active')
-    .map((entry) => ({ id: entry.id, weight: entry.weight, domain: entry.domain, kind: kindOf(entry) }));
+  const active = [...byId.values()].filter(({ state }) => state === 'active');
   const plain = replicaClasses.map((copies): PlacementClass => ({ classId: copies, copies }));
-  const ruled = before.layouts.map(({ record }) => record).filter(({ rule }) => rule !== undefined);
-  return [...plain, ...ruled, ...added].map(({ classId, copies, rule }) => {
+  const others = before.layouts.map(({ record }) => record).filter(isAddedClass);
+  return [...plain, ...others, ...added].map(({ classId, copies, rule, coded }) => {
+    const volumes = active
+      .filter((entry) => coded === undefined || takesFragments(entry, coded.kind))
+      .map((entry) => ({ id: entry.id, weight: entry.weight, domain: entry.domain, kind: kindOf(entry) }));
     const stored = before.layouts.find(({ record }) => record.classId === classId);
     const previous = stored === undefined ? {} : { previous: stored.record };
     const epoch = (stored?.record.epoch ?? 0) + 1;
-    return { classId, copies, rule, volumes, epoch, ...previous };
+    return { classId, copies, rule, kind: coded?.kind, volumes, epoch, ...previous };
   });
 }
 

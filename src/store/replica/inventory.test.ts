@@ -1,12 +1,14 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { partitionOf } from '../../base/block-name.ts';
+import { nameBlock, partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
+import { codedClassId } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { type SealedBlock, sealBlock } from '../volume/stored-form.ts';
+import { encodeBlock } from './coded/codec.ts';
 import { BlockInventory, type InventoryItem, mergeLists } from './inventory.ts';
 import { VolumeRegistry } from './volume-registry.ts';
 
@@ -18,6 +20,8 @@ const blocks: readonly SealedBlock[] = Array.from({ length: 40 }, (_, index) =>
 
 /** A random subset of the blocks on each volume. */
 const holdings = fc.array(fc.subarray([...blocks.keys()]), { maxLength: 4 });
+
+const holdersOf = ({ stored }: InventoryItem) => stored.map(({ volume }) => volume);
 
 function entryOf(id: VolumeId): VolumeEntry {
   const domain = ['site', 'zone', 'rack', 'node', id] as const;
@@ -49,9 +53,9 @@ test('a scan yields each block once, in order, with its volumes and latest write
         const ids = holders.map((volume) => volume.toString(16).padStart(16, '0'));
         return [{ address: block.address, holders: ids, newestWriteMs: 1000 + Math.max(...holders) }];
       });
-      expect(found.map(({ address, holders, newestWriteMs }) => ({ address, holders, newestWriteMs }))).toEqual(
-        expected,
-      );
+      expect(
+        found.map((item) => ({ address: item.address, holders: holdersOf(item), newestWriteMs: item.newestWriteMs })),
+      ).toEqual(expected);
     }),
     { numRuns: 300 },
   );
@@ -88,7 +92,7 @@ test('merges pages of any length without missing or duplicate items', () => {
         const holders = lists.flatMap(({ indices }, volume) => (indices.includes(index) ? [`v${volume}`] : []));
         return holders.length === 0 ? [] : [{ index, holders }];
       });
-      expect(merged.map(({ newestWriteMs, holders }) => ({ index: newestWriteMs, holders }))).toEqual(expected);
+      expect(merged.map((item) => ({ index: item.newestWriteMs, holders: holdersOf(item) }))).toEqual(expected);
     }),
   );
 });
@@ -109,5 +113,20 @@ test('a sample has all blocks of the partitions that it reports, and ends when i
       expect(listed.size === wanted.length ? seen.length < 3_100 : Math.abs(seen.length - 3_000) < 100).toBe(true);
     }),
     { numRuns: 10 },
+  );
+});
+
+test('a scan yields all fragments of a block together, even if a page ends between them', async () => {
+  const code = { data: 2, parity: 2 };
+  const registry = await registryWith([[], []]);
+  for (let index = 0; index < 340; index++) {
+    const pieces = [utf8(`${index}`)];
+    const block = { name: nameBlock(pieces, 'blake3'), classId: codedClassId(code) };
+    for (const [at, fragment] of (await encodeBlock(code, block, pieces)).entries())
+      await registry.answering()[at === 1 ? 1 : 0]?.put(fragment);
+  }
+  const items = await Array.fromAsync(new BlockInventory(registry, systemClock).scan({ from: 0, to: 1024 }));
+  expect(items.map(({ stored }) => stored.map(({ address }) => address.fragment).join())).toEqual(
+    Array(340).fill('1,3,4,2'),
   );
 });

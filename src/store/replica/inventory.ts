@@ -3,16 +3,21 @@
  * collector, repair and the count of under-replicated blocks use it.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { addressBefore, type BlockAddress, compareAddresses } from '../../base/block-address.ts';
+import { addressBefore, type BlockAddress, compareAddresses, compareBlocks } from '../../base/block-address.ts';
 import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
+import type { StoredAt } from './core/listed-block.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type InventoryItem = {
+  /** The address of the whole block, also in a coded class. */
   readonly address: BlockAddress;
-  readonly holders: readonly VolumeId[];
+  /** The block's copies or fragments. During and after a move, one volume can have several fragments. */
+  readonly stored: readonly StoredAt[];
+  /** The size of one copy, or the mean size of the fragments. */
   readonly storedBytes: number;
   /** Time of the latest write of any copy. */
   readonly newestWriteMs: number;
@@ -136,19 +141,21 @@ class VolumeList implements ListedPage {
     return this.#volume.id;
   }
 
-  /** Loads the next page if the current one is used up. */
+  /** Loads the next page if the current one has no block left that it lists completely. */
   async fill(options: CallOptions): Promise<void> {
-    if (this.isLast || this.stats.length > 0) return;
+    const [first] = this.stats;
+    if (this.isLast || (first !== undefined && listsAllOf(this, first.address))) return;
     const { from, to } = this.#partitions;
     const only = to - from === 1 ? { partition: from } : {};
     const page = await this.#volume.list({ after: this.#after, limit: pageSize, ...only }, options);
-    this.stats = page.filter(({ address }) => partitionOf(address.name) < to);
-    this.isLast = page.length < pageSize || this.stats.length < page.length;
+    const inRange = page.filter(({ address }) => partitionOf(address.name) < to);
+    this.stats = [...this.stats, ...inRange];
+    this.isLast = page.length < pageSize || inRange.length < page.length;
     this.#after = page.at(-1)?.address;
   }
 
   dropUpTo(last: BlockAddress): void {
-    const left = this.stats.findIndex(({ address }) => compareAddresses(address, last) > 0);
+    const left = this.stats.findIndex(({ address }) => compareBlocks(address, last) > 0);
     this.stats = left < 0 ? [] : this.stats.slice(left);
   }
 }
@@ -162,12 +169,10 @@ export type ListedPage = {
 
 /**
  * Merges the volumes' pages into one item per block, in address order. It stops at the first block for which a later
- * page could list another copy.
+ * page could list another copy or fragment.
  */
 export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
-  const ends = lists.filter(({ isLast }) => !isLast).map(({ stats }) => stats.at(-1)?.address);
-  const isComplete = (address: BlockAddress) =>
-    ends.every((end) => end !== undefined && compareAddresses(address, end) <= 0);
+  const isComplete = (address: BlockAddress) => lists.every((list) => listsAllOf(list, address));
   const cursors = lists.map(({ id, stats }) => ({ id, stats, at: 0 }));
   const items: InventoryItem[] = [];
   for (
@@ -175,19 +180,30 @@ export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
     first !== undefined && isComplete(first.address);
     first = findLowestAddress(cursors)
   ) {
-    const { address, storedBytes } = first;
-    const holders: VolumeId[] = [];
-    let newestWriteMs = 0;
+    const address = { ...first.address, fragment: 0 };
+    const stored: StoredAt[] = [];
+    let [newestWriteMs, totalBytes] = [0, 0];
     for (const cursor of cursors) {
-      const stat = cursor.stats[cursor.at];
-      if (stat === undefined || compareAddresses(stat.address, address) !== 0) continue;
-      holders.push(cursor.id);
-      newestWriteMs = Math.max(newestWriteMs, stat.writtenAtMs);
-      cursor.at += 1;
+      let stat = cursor.stats[cursor.at];
+      while (stat !== undefined && compareBlocks(stat.address, address) === 0) {
+        stored.push({ volume: cursor.id, address: stat.address });
+        newestWriteMs = Math.max(newestWriteMs, stat.writtenAtMs);
+        totalBytes += stat.storedBytes;
+        cursor.at += 1;
+        stat = cursor.stats[cursor.at];
+      }
     }
-    items.push({ address, holders, storedBytes, newestWriteMs });
+    items.push({ address, stored, storedBytes: Math.ceil(totalBytes / stored.length), newestWriteMs });
   }
   return items;
+}
+
+/** Whether later pages have nothing of the block. A page can end between two fragments of its last block. */
+function listsAllOf({ stats, isLast }: ListedPage, block: BlockAddress): boolean {
+  const end = stats.at(-1)?.address;
+  if (isLast || end === undefined) return isLast;
+  const order = compareBlocks(block, end);
+  return order < 0 || (order === 0 && !isCodedClass(block.classId));
 }
 
 function findLowestAddress(cursors: readonly { readonly stats: readonly BlockStat[]; readonly at: number }[]) {

@@ -2,7 +2,9 @@
  * Caches the layouts and reads them again when the epoch in the catalog may have changed. An outdated layout is
  * harmless: a commit fails if the epoch has changed, and a read that finds nothing refreshes the layout.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { readClasses, readEpoch, readLayout } from '../catalog/placement.ts';
 import { epochValue } from '../catalog/records/layout-entry.ts';
@@ -22,6 +24,12 @@ export class Layouts {
   /** Returns the cached layout, or reads it the first time. */
   async current(classId: number, options: CallOptions = {}): Promise<ClassLayout> {
     return this.#known.get(classId) ?? this.refresh(classId, options);
+  }
+
+  /** Works like `current`, for a class that a volume lists. A restored catalog may have no layout for it. */
+  async find(classId: number, options: CallOptions = {}): Promise<ClassLayout | undefined> {
+    const exists = this.#known.has(classId) || (await readEpoch(this.#kv, classId, options)) !== undefined;
+    return exists ? this.current(classId, options) : undefined;
   }
 
   known(classId: number): ClassLayout | undefined {
@@ -45,7 +53,12 @@ export class Layouts {
     if (known !== undefined && epoch !== undefined && known.epoch >= epoch) return known;
     const stored = await readLayout(this.#kv, classId, options);
     if (stored === undefined)
-      throw new CopysetError('read_only', `there is no layout for ${classId} copies: add volumes first`);
+      throw new CopysetError(
+        'read_only',
+        isCodedClass(classId)
+          ? `there is no layout for the coded class ${classId}`
+          : `there is no layout for ${classId} copies: add volumes first`,
+      );
     return this.#learn(stored.record);
   }
 

@@ -179,7 +179,7 @@ describe('after a layout change', () => {
     const raced = (await Array.fromAsync(storage.repair.inventory.scan({ from: 0, to: 1024 }))).find(
       ({ address }) => !blocks.some(({ name }) => name === address.name),
     );
-    expect(raced?.holders).toEqual(
+    expect(raced?.stored.map(({ volume }) => volume)).toEqual(
       expect.arrayContaining([...(await copysetNow(storage, raced?.address as BlockAddress))]),
     );
   });

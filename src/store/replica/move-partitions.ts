@@ -4,6 +4,7 @@
  *
  * 1. The block lists of its old and new volumes are compared, and missing copies are created. Copies that exist
  *    already are fenced, because a delete may have been decided while their volume was outside the copyset.
+ *    move-fragments.ts does the same for a coded class.
  * 2. When no copy is missing, the end of the move is committed as a new epoch, and reads stop using the old copyset.
  *
  * A concurrent write that used the old layout notices the new epoch when it commits, and checks its placement again.
@@ -17,12 +18,16 @@ import type { VolumeId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
 import { changePlacement, readClasses } from '../catalog/placement.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
+import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { maxAttempts, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type ClassLayout, copysetOfPartition, planOf, withoutMoving } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
+import { lackingVolumes } from './core/listed-block.ts';
 import { type PartitionMove, planMoves } from './core/move-plan.ts';
+import { wanted } from './core/wanted.ts';
 import type { BlockInventory, InventoryItem } from './inventory.ts';
+import { type BlockMove, type MovingBlock, moveFragments } from './move-fragments.ts';
 import { estimateSizes, type PartitionSizes } from './partition-sizes.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
 
@@ -141,7 +146,7 @@ class MovePass {
 
   /** Creates the missing copies. Returns the layouts in which the partition's copyset now has all blocks. */
   async #fill({ partition, layouts, target }: PartitionMove, share: Semaphore): Promise<ClassLayout[]> {
-    const { registry, inventory } = this.#context;
+    const { registry, inventory, kv, read } = this.#context;
     const holdersIn = (layout: ClassLayout) => [
       ...copysetOfPartition(layout, partition),
       ...(layout.moving.get(partition) ?? []),
@@ -158,10 +163,13 @@ class MovePass {
     const copy = async (item: InventoryItem) => {
       const layout = layouts.find(({ classId }) => classId === item.address.classId);
       if (layout === undefined) return;
-      const lacking = copysetOfPartition(layout, partition).filter((id) => !item.holders.includes(id));
+      const lacking = lackingVolumes(wanted(layout, item.address.name), item.stored);
       // Only the pass that ends a move has to fence the blocks that need no new copy.
       if (!complete.has(layout) && !lacking.some((id) => listed.includes(id))) return;
-      if (!(await this.#copy(item, target, share))) complete.delete(layout);
+      const { outcome, lacking: volumes = [] } = await this.#copy({ layout, item }, target, share);
+      if (outcome === 'unfinished') complete.delete(layout);
+      if (outcome === 'undecodable' && complete.has(layout))
+        await enqueueRepairs(kv, [{ ...item.address, volumes }], read.clock.wallMs(), this.#call);
     };
     const volumes = listed.flatMap((id) => registry.volume(id) ?? []);
     if (layouts.every(({ classId }) => this.#wasEmpty(classId, partition, volumes))) return [...complete];
@@ -170,22 +178,19 @@ class MovePass {
     return [...complete];
   }
 
-  /** Returns whether the block's copyset is complete. `onUnit` holds back further blocks for as long as it runs. */
-  async #copy({ address, storedBytes }: InventoryItem, volume: VolumeId, share: Semaphore): Promise<boolean> {
+  /** Moves one block within the limits on memory. `onUnit` holds back further blocks for as long as it runs. */
+  async #copy(block: MovingBlock, volume: VolumeId, share: Semaphore): Promise<BlockMove> {
     const { clock } = this.#context.read;
+    const { storedBytes } = block.item;
     const minBytes = perVolume.bytes / (2 * perVolume.blocks);
     using _ = await share.acquire(Math.min(share.capacity, Math.max(minBytes, storedBytes)), this.#call);
     const startedMs = clock.monotonicMs();
-    const repair = () => repairBlock(this.#context, address, { ...this.#call, verify: false });
-    const result = await this.#memory
-      .use(Math.min(maxBytes, storedBytes), repair, this.#call)
-      .catch((error: unknown) => {
-        if (!cannotRepairNow(error)) throw error;
-      });
-    const ok = result?.unrepaired.length === 0;
-    if (ok && result.written.length === 0) return true;
-    await this.#onUnit({ bytes: result?.bytes ?? 0, ok, volume, tookMs: clock.monotonicMs() - startedMs });
-    return ok;
+    const memoryBytes = Math.min(maxBytes, storedBytes * (block.layout.coded === undefined ? 1 : block.layout.copies));
+    const moved = await this.#memory.use(memoryBytes, () => moveBlock(this.#context, block, this.#call), this.#call);
+    const ok = moved.outcome === 'placed';
+    if (!ok || moved.writes > 0)
+      await this.#onUnit({ bytes: moved.bytes, ok, volume, tookMs: clock.monotonicMs() - startedMs });
+    return moved;
   }
 
   /** In a small store, the sample has listed every partition, and most are empty. */
@@ -214,6 +219,17 @@ class MovePass {
     if (arrivals.length === 0) return;
     const committed = await commitArrivals(this.#context, arrivals, this.#call);
     this.#arrived += committed;
+  }
+}
+
+async function moveBlock(context: MoveContext, block: MovingBlock, call: CallOptions): Promise<BlockMove> {
+  try {
+    if (block.layout.coded !== undefined) return await moveFragments(context, block, call);
+    const { unrepaired, written, bytes } = await repairBlock(context, block.item.address, { ...call, verify: false });
+    return { outcome: unrepaired.length === 0 ? 'placed' : 'unfinished', writes: written.length, bytes };
+  } catch (error) {
+    if (!cannotRepairNow(error)) throw error;
+    return { outcome: 'unfinished', writes: 0, bytes: 0 };
   }
 }
 

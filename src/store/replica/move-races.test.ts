@@ -45,7 +45,7 @@ function moveTo(copyset: Copyset): Promise<void> {
   return changeLayout((previous) => {
     const { plannedEpoch: _, copysets, partitions, ...rest } = previous;
     const table = { copysets: [...copysets, copyset], partitions: partitions.with(partition(), copysets.length) };
-    return withPrevious({ ...rest, ...table }, { previous, epoch: previous.epoch + 1 });
+    return withPrevious({ ...rest, ...table }, { ...rest, volumes: [], previous, epoch: previous.epoch + 1 });
   });
 }
 

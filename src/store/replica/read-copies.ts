@@ -10,7 +10,7 @@ import { type Deadline, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
-import { readBlockChunks, readBlockRange, readWholeBlock } from '../volume/read-block.ts';
+import { readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { loadCopy, placeMarker } from './cached-copies.ts';
@@ -35,6 +35,8 @@ export type ReadRequest = CallOptions & {
   readonly blockBytes?: number | undefined;
   /** Verify the whole block against its name, not only against checksums, because it will be copied. */
   readonly byName?: boolean;
+  /** Return the whole stored form, for a caller that needs its header. */
+  readonly asStored?: boolean;
   /** Leave the range in the page cache if the volume can do that. The result is then `leftInPageCache`. */
   readonly prefersPageCache?: boolean | undefined;
   /** The volumes on which a missing copy is an error. Other volumes may lack the block, for example during a move. */
@@ -128,7 +130,9 @@ async function timeOvertakenRead(
   limit.abort(raceIsOver);
 }
 
-function expectedBytes({ range, blockBytes }: ReadRequest): number | undefined {
+type ReadKind = Pick<ReadRequest, 'range' | 'blockBytes' | 'byName'>;
+
+function expectedBytes({ range, blockBytes }: ReadKind): number | undefined {
   return range === undefined ? blockBytes : range.to - range.from;
 }
 
@@ -140,8 +144,7 @@ function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest):
     if (registered?.volume === undefined) return [];
     const { speed, volume } = registered;
     const inFlight = speed.running.size;
-    const isDueForRetry = !registered.isOffline && nowMs - speed.askedAtMs >= retryUnreliableMs;
-    const isUnreliable = registered.isUnreliable && !isDueForRetry;
+    const isUnreliable = isAvoided(registered, nowMs);
     // A volume in a storage engine is as far from its owner as from any other node.
     const isOnOtherNode = registered.isOnOtherNode || (registry.nodeOf !== undefined && volume.isInEngine === true);
     const latencyMs = speed.expectedMs(expectedBytes(request), nowMs);
@@ -149,10 +152,16 @@ function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest):
   });
 }
 
+/** Whether reads should try other volumes first. `nowMs` is the monotonic time. */
+export function isAvoided({ isUnreliable, isOffline, speed }: RegisteredVolume, nowMs: number): boolean {
+  const isDueForRetry = !isOffline && nowMs - speed.askedAtMs >= retryUnreliableMs;
+  return isUnreliable && !isDueForRetry;
+}
+
 type Hedge = { readonly asked: VolumeId; readonly next: VolumeId | undefined };
 
 /** Calls `onDue` when the next volume should be asked too. Returns a function that cancels this. */
-function armHedge(context: ReadContext, request: ReadRequest, hedge: Hedge, onDue: () => void): () => void {
+export function armHedge(context: ReadContext, request: ReadKind, hedge: Hedge, onDue: () => void): () => void {
   const { clock } = context;
   const [bytes, startedMs] = [expectedBytes(request), clock.monotonicMs()];
   const check = () => {
@@ -229,16 +238,20 @@ async function readVerified(
   context: ReadContext,
   volume: Volume,
   address: BlockAddress,
-  { range, byName = false, prefersPageCache = false, signal }: ReadRequest,
+  { range, byName = false, asStored = false, prefersPageCache = false, signal }: ReadRequest,
 ): Promise<Uint8Array> {
   const { verified, checksums } = context;
   if (byName) return readWholeBlock(volume, address, { signal });
+  if (asStored) return readStored(volume, address, { signal });
   if (range === undefined) return readBlockChunks(volume, address, { signal });
   if (prefersPageCache && (await loadCopy(context, volume, address, { range, signal }))) return leftInPageCache;
   const mark = placeMarker(verified, volume, address);
   const bytes = await (isWhole(range)
     ? readBlockChunks(volume, address, { signal })
     : readBlockRange(volume, address, range, { signal, checksums, payloadBytes: range.of }));
+  // A wrong fragment can have any size, whatever its checksums say.
+  if (address.fragment > 0 && bytes.byteLength !== range.to - range.from)
+    throw new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id} has the wrong size`);
   mark(range);
   return bytes;
 }

@@ -1,15 +1,22 @@
 /**
- * Answers whether a block can be read, now or without certain volumes. Callers need not know that one intact copy is
- * enough. survival.ts answers what may still fail.
+ * Answers whether a block can be read, now or without certain volumes. Callers need not know whether that takes one
+ * copy or k fragments. survival.ts answers what may still fail.
  */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
-import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
+import { type ClassLayout, copysetOf, holdersOf, type Slot } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
+import { rebuildFragments } from './coded/check-block.ts';
+import { findFragments, seemsDecodable } from './coded/find-fragments.ts';
 import type { VolumeFacts } from './core/last-copies.ts';
+import { areEnough, type StoredAt } from './core/listed-block.ts';
+import { settledSlots, slotsNeeded, spare } from './core/spare.ts';
+import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import type { ScrubContext } from './scrub.ts';
 import { type RegisteredVolume, type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
@@ -18,7 +25,7 @@ import { type RegisteredVolume, type VolumeRegistry, withVolumeTimeout } from '.
 export type ReplicaState = {
   readonly registry: VolumeRegistry;
   readonly layouts: Layouts;
-  readonly repair: Pick<ScrubContext, 'kv' | 'clock' | 'registry'>;
+  readonly repair: Pick<ScrubContext, 'kv' | 'clock' | 'registry' | 'layouts' | 'read'>;
   /**
    * The blocks for which the last repair found no intact copy, on this node and on the others. Each entry is a class
    * id, a space and a block name.
@@ -26,7 +33,7 @@ export type ReplicaState = {
   readonly unreadable: { own: ReadonlySet<string>; elsewhere: ReadonlySet<string> };
 };
 
-/** Whether an available volume has the block, and repair has not found it unreadable. The block is not read. */
+/** Whether the available volumes have the block, and repair has not found it unreadable. It is rarely read. */
 export async function seemsIntact(
   state: ReplicaState,
   { name, classId }: Pick<BlockAddress, 'name' | 'classId'>,
@@ -34,17 +41,38 @@ export async function seemsIntact(
 ): Promise<boolean> {
   const { own, elsewhere } = state.unreadable;
   const block = `${classId} ${name}`;
-  if (own.has(block) || elsewhere.has(block)) return false;
-  return isAnywhere(state, await state.layouts.current(classId, options), { name, classId, fragment: 0 }, options);
+  const address = { name, classId, fragment: 0 };
+  const wasUnreadable = own.has(block) || elsewhere.has(block);
+  const layout = await state.layouts.current(classId, options);
+  if (layout.coded === undefined) return !wasUnreadable && isStored(state, layout, address, options);
+  const hasEnough =
+    (await isStored(state, layout, address, options)) || (await seemsDecodable(state.repair, address, options));
+  if (!hasEnough) return false;
+  // Repair may have seen only the first fragments of a PUT, which has since been completed or repeated.
+  return !wasUnreadable || canDecode(state, address, options);
 }
 
-/** Whether any available volume has a copy of the block. The copy is not verified, so it may be corrupt. */
-export async function isAnywhere(
-  { repair: { registry, clock } }: ReplicaState,
+async function canDecode({ repair }: ReplicaState, address: BlockAddress, options: CallOptions): Promise<boolean> {
+  try {
+    await rebuildFragments(repair, address, options);
+    return true;
+  } catch (error) {
+    if (isCopysetError(error, 'block.unavailable')) return false;
+    throw error;
+  }
+}
+
+/**
+ * Whether the available volumes have a copy of the block, or k fragments. They are not verified, and may be corrupt.
+ */
+export async function isStored(
+  state: ReplicaState,
   layout: ClassLayout,
   address: BlockAddress,
   options: CallOptions,
 ): Promise<boolean> {
+  const { registry, clock } = state.repair;
+  if (layout.coded !== undefined) return areEnough(await fragmentsOn(state, registry.answering(), address, options));
   const holders = holdersOf(layout, address.name);
   for (const id of [...holders, ...registry.others(holders)]) {
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
@@ -54,17 +82,41 @@ export async function isAnywhere(
   return false;
 }
 
+/** Returns at least k fragments of the block if the volumes have them, and otherwise all that they have. */
+async function fragmentsOn(
+  { layouts, repair: { clock, read } }: ReplicaState,
+  volumes: readonly Volume[],
+  block: BlockAddress,
+  { signal }: CallOptions,
+): Promise<readonly StoredAt[]> {
+  const lookUps = wanted(await layouts.current(block.classId, { signal }), block.name).flatMap(({ holders, address }) =>
+    volumes
+      .filter(({ id }) => holders.includes(id))
+      .map(async (volume) => {
+        const has = withVolumeTimeout(clock, { signal }, (call) => hasCopy(volume, address, call));
+        return (await has.catch(throwIfBug)) ? [{ volume: volume.id, address }] : [];
+      }),
+  );
+  const inSlots = (await Promise.all(lookUps)).flat();
+  throwIfAborted(signal);
+  return areEnough(inSlots) ? inSlots : (await findFragments(read, block, { signal, volumes })).found;
+}
+
 export async function hasCopy(volume: Volume, address: BlockAddress, options: CallOptions): Promise<boolean> {
   return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
 }
 
-/** Whether `leaving` has the only copies of the block. A volume there that does not answer is assumed to have one. */
+/**
+ * Whether `leaving` has the only copies of the block, or fragments that it cannot do without. A volume there that does
+ * not answer is assumed to have one.
+ */
 export async function isOnlyOn(
   state: ReplicaState,
   leaving: readonly RegisteredVolume[],
   address: BlockAddress,
   options: CallOptions,
 ): Promise<boolean> {
+  if (isCodedClass(address.classId)) return hasNeededFragments(state, leaving, address, options);
   const copyset = copysetOf(await state.layouts.current(address.classId, options), address.name);
   const holding = state.registry.holding().map(({ entry }) => entry.id);
   for (const id of new Set([...copyset, ...holding])) {
@@ -73,6 +125,24 @@ export async function isOnlyOn(
   }
   for (const each of leaving) if ((await lookUp(state, each, address, options)) !== 'absent') return true;
   return false;
+}
+
+async function hasNeededFragments(
+  state: ReplicaState,
+  leaving: readonly RegisteredVolume[],
+  block: BlockAddress,
+  { signal }: CallOptions,
+): Promise<boolean> {
+  const { registry, read } = state.repair;
+  const isAmong = (list: readonly RegisteredVolume[], { id }: Volume) => list.some(({ entry }) => entry.id === id);
+  const holding = registry.holding();
+  const staying = registry.answering().filter((volume) => isAmong(holding, volume) && !isAmong(leaving, volume));
+  const left = await fragmentsOn(state, staying, block, { signal });
+  if (areEnough(left)) return false;
+  const volumes = registry.answering().filter((volume) => isAmong(leaving, volume));
+  const { found, silent } = await findFragments(read, block, { signal, volumes });
+  const isUnique = ({ address }: StoredAt) => !left.some((each) => each.address.fragment === address.fragment);
+  return volumes.length < leaving.length || silent.length > 0 || found.some(isUnique);
 }
 
 /** Asks a volume for a block. The result is `unknown` if the volume is closed, is offline or does not answer. */
@@ -102,7 +172,7 @@ export function volumesAway({ registry }: ReplicaState): VolumeId[] {
   return registry.all().flatMap(({ entry, volume, isOffline }) => (volume === undefined || isOffline ? entry.id : []));
 }
 
-/** Returns the placement classes in which some block may have all its copies on the volumes that are `away`. */
+/** Returns the placement classes in which some block may be unreadable without the volumes that are `away`. */
 export async function classesAtRisk(
   state: ReplicaState,
   away: readonly VolumeId[],
@@ -111,7 +181,15 @@ export async function classesAtRisk(
   const { nodeOf = String } = state.registry;
   const countNodes = (ids: readonly VolumeId[]) => new Set(ids.map(nodeOf)).size;
   const nodesAway = countNodes(away);
+  const mayLackFragments = (slots: readonly Slot[], needed: number) => {
+    if (spare(slots, { needed, counts: (id) => !away.includes(id) }) < 0) return true;
+    // Lost volumes have left the layout, so any of them may have had a slot here.
+    const settled = settledSlots(slots.flatMap(({ volume }) => volume ?? []));
+    return away.length > slots.length - needed && nodesAway > spare(settled, { needed, domainOf: nodeOf });
+  };
   const mayBeAway = (layout: ClassLayout) => {
+    if (layout.coded !== undefined)
+      return layout.coded.slots.some((slots) => mayLackFragments(slots, slotsNeeded(layout.classId)));
     const holders = [...layout.copysets, ...layout.moving.values()];
     return (layout.copysets[0]?.length ?? 0) <= away.length && holders.some((ids) => countNodes(ids) <= nodesAway);
   };

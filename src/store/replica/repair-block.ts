@@ -6,12 +6,14 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
+import { checkCodedBlock } from './coded/check-block.ts';
 import type { Layouts } from './layouts.ts';
 import { readCopies } from './read-copies.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
@@ -56,13 +58,14 @@ export function cannotRepairNow(error: unknown): boolean {
 
 /**
  * Rewrites the missing and damaged copies of a block. If there is no good copy to read, it rejects with an error for
- * which `cannotRepairNow` is true.
+ * which `cannotRepairNow` is true. A coded block always gets the full check.
  */
 export async function repairBlock(
   context: RepairContext,
   address: BlockAddress,
   options: RepairOptions,
 ): Promise<RepairResult> {
+  if (isCodedClass(address.classId)) return checkCodedBlock(context, address, options);
   const layout = await context.layouts.current(address.classId, options);
   const checks = await Promise.all(
     copysetOf(layout, address.name).map((id) => checkCopy(context, address, { ...options, id })),

@@ -1,16 +1,19 @@
 /**
  * Works through the repair queue. An entry belongs to the node of its first volume that lacks a copy and is available.
- * Blocks that are down to one copy come first.
+ * Blocks with the fewest spare copies or fragments come first.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
+import { codeOfClass, isCodedClass, spaceFactor } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { RepairRecord } from '../catalog/records/repair-entry.ts';
-import { dequeueRepair, scanRepairQueue, updateRepair } from '../catalog/repair-queue.ts';
+import { dequeueRepair, mayBeGarbage, scanRepairQueue, updateRepair } from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { copysetOf, holdersOf } from '../layout/layout.ts';
+import { seemsDecodable } from './coded/find-fragments.ts';
+import { slotsNeeded } from './core/spare.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
 
 export type RepairQueueContext = RepairContext & { readonly kv: Kv };
@@ -30,8 +33,8 @@ export type RepairQueueReport = {
 type QueuedRepair = {
   readonly entry: Stored<RepairRecord>;
   readonly target: VolumeId | undefined;
-  /** Whether the block has at most one copy that is available. */
-  readonly isUrgent: boolean;
+  /** How many more of its available copies or fragments the block can lose; at least 0. */
+  readonly spare: number;
 };
 
 /** The entries of the queue that this process should repair now. */
@@ -44,11 +47,12 @@ export async function* ownRepairs(context: RepairQueueContext, options: QueueOpt
     const available = copyset.filter((id) => registry.isAvailable(id));
     const lacking = available.filter((id) => volumes.includes(id));
     // Trying would only read the good copies again, for every block that was written while a node was down.
-    const isForDownNode = (id: VolumeId) => copyset.includes(id) && registry.get(id)?.isOnOtherNode === true;
-    if (lacking.length === 0 && volumes.length > 0 && volumes.every(isForDownNode)) continue;
+    const isAwaited = (id: VolumeId) =>
+      copyset.includes(id) && (isCodedClass(classId) || registry.get(id)?.isOnOtherNode === true);
+    if (lacking.length === 0 && volumes.length > 0 && volumes.every(isAwaited)) continue;
     const target = lacking[0] ?? available[0];
     if (target === undefined || isOwn(target))
-      yield { entry, target, isUrgent: available.length - lacking.length <= 1 };
+      yield { entry, target, spare: Math.max(0, available.length - lacking.length - slotsNeeded(classId)) };
   }
 }
 
@@ -75,17 +79,26 @@ export async function processRepairQueue(
       ...(bytes === 'unreadable' && { unreadable: entry.record }),
     });
   };
-  const urgentFirst = async function* () {
-    let hasOthers = false;
-    for await (const queued of ownRepairs(context, options)) {
-      if (queued.isUrgent) yield queued;
-      else hasOthers = true;
-    }
-    if (hasOthers) for await (const queued of ownRepairs(context, options)) if (!queued.isUrgent) yield queued;
-  };
-  const bytesOf = () => repairBounds.maxBytes / repairBounds.atOnce;
-  await eachBounded(urgentFirst(), { ...repairBounds, bytesOf }, repair, call);
+  await eachBounded(urgentFirst(context, options), { ...repairBounds, bytesOf: estimateMemory }, repair, call);
   return report;
+}
+
+/** Reads the queue once for each number of spares that occurs, because it may be too long to be sorted in memory. */
+async function* urgentFirst(context: RepairQueueContext, options: QueueOptions): AsyncGenerator<QueuedRepair> {
+  for (let spare = 0; Number.isFinite(spare); ) {
+    let next = Number.POSITIVE_INFINITY;
+    for await (const queued of ownRepairs(context, options)) {
+      if (queued.spare === spare) yield queued;
+      else if (queued.spare > spare) next = Math.min(next, queued.spare);
+    }
+    spare = next;
+  }
+}
+
+/** An entry does not have the size of its block, so this assumes the usual size, with all fragments. */
+function estimateMemory({ entry }: QueuedRepair): number {
+  const code = codeOfClass(entry.record.classId);
+  return (repairBounds.maxBytes / repairBounds.atOnce) * (code === undefined ? 1 : spaceFactor(code));
 }
 
 /**
@@ -98,6 +111,8 @@ async function repairEntry(
   options: CallOptions,
 ): Promise<number | 'unreadable' | undefined> {
   const address = { name: entry.record.name, classId: entry.record.classId, fragment: 0 };
+  // The full check would read the remains of an aborted PUT in every pass, and fence them against the collector.
+  if (mayBeGarbage(entry.record) && !(await seemsDecodable(context.read, address, options))) return 'unreadable';
   try {
     // The entry may be about a newer copyset than the cached one, and the move to it may have passed the block already.
     const layout = await context.layouts.refresh(address.classId, options);
@@ -106,9 +121,11 @@ async function repairEntry(
     const copyset = copysetOf(layout, address.name);
     const isLacking = (id: VolumeId) =>
       copyset.includes(id) && !unchecked.includes(id) ? unrepaired.includes(id) : entry.record.volumes.includes(id);
+    const lacking = holdersOf(layout, address.name).filter(isLacking);
+    // A block that was decoded waits for the volumes that did not answer, so that it is not read in every pass.
+    const volumes = mayBeGarbage({ ...address, volumes: lacking }) ? unchecked : lacking;
     // If the layout has changed during the repair, the result is about other volumes.
-    if (context.layouts.known(address.classId) === layout)
-      await updateRepair(context.kv, entry, holdersOf(layout, address.name).filter(isLacking), options);
+    if (context.layouts.known(address.classId) === layout) await updateRepair(context.kv, entry, volumes, options);
     return undefined;
   } catch (error) {
     if (isCopysetError(error, 'block.unavailable')) return 'unreadable';

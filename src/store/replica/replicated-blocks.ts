@@ -1,9 +1,13 @@
-/** The replicated block store. It finds each block's copyset in the layout, and writes and reads the copies. */
+/**
+ * The block store. It finds each block's copyset in the layout, and writes and reads the copies. The fragments of a
+ * coded class are written and read in coded/.
+ */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { deadline } from '../../base/clock.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -11,7 +15,7 @@ import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
-import { type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
+import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions, Volume } from '../volume/volume.ts';
 import type {
   BlockLocation,
@@ -23,6 +27,12 @@ import type {
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { fileRangeOfCopy, readCopyNow, verifyCopyNow } from './cached-copies.ts';
+import { findFragments } from './coded/find-fragments.ts';
+import { codeOf, cutAtFragments, parityBytes } from './coded/fragments.ts';
+import { needsNoDecoding, placeInFragment, readByName, readCoded } from './coded/read-coded.ts';
+import { slowSlots } from './coded/slot-health.ts';
+import { writeCoded } from './coded/write-coded.ts';
+import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
@@ -36,7 +46,7 @@ export type ReplicatedBlocksOptions = {
   readonly hash: NameHash;
 };
 
-type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'>;
+type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'> & { readonly mayBeGone?: boolean };
 
 /** After this long, reading and writing a block with a quorum is faster than waiting for a slow volume. */
 const keepTimeoutMs = 250;
@@ -77,6 +87,8 @@ export class ReplicatedBlocks implements BlockStore {
   async write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {
     const { name, classId } = block.address;
     const layout = this.#layouts.known(classId) ?? (await this.#layouts.refresh(classId, options));
+    if (isCodedClass(classId))
+      return writeCoded({ write: this.#write, coding: this.#read.coding }, layout, block, options);
     const copyset = copysetOf(layout, name);
     const { outcome, buffersReleased } = writeCopies(this.#write, block, {
       ...options,
@@ -88,7 +100,18 @@ export class ReplicatedBlocks implements BlockStore {
     return { ...written, ref: { name, bytes: block.payloadBytes }, classId, copyset, buffersReleased };
   }
 
-  read(block: BlockLocation, options: CallOptions & { readonly range?: ByteRange } = {}): Promise<Uint8Array> {
+  storedRanges(block: BlockLocation, range: ByteRange): readonly ByteRange[] {
+    const layout = isCodedClass(block.classId) ? this.#layouts.known(block.classId) : undefined;
+    if (layout === undefined || !needsNoDecoding(this.#read, layout, block)) return [range];
+    const code = codeOf(block.classId);
+    const bytes = parityBytes(code, range.of);
+    if (bytes < chunkBytes) return [range];
+    // Only the read of a whole block may always be hedged.
+    const slow = slowSlots(this.#read, wanted(layout, block.name), { bytes });
+    return slow.some(({ address }) => address.fragment <= code.data) ? [range] : cutAtFragments(code, range);
+  }
+
+  read(block: BlockLocation, options: Omit<ReadOptions, 'prefersPageCache'> = {}): Promise<Uint8Array> {
     return this.#readAnyCopy(block, options);
   }
 
@@ -104,6 +127,8 @@ export class ReplicatedBlocks implements BlockStore {
   }
 
   async #readAnyCopy(block: BlockLocation, options: ReadOptions): Promise<Uint8Array> {
+    if (isCodedClass(block.classId))
+      return readCoded({ layouts: this.#layouts, read: this.#contextFor(options) }, block, options);
     const before = this.#layouts.known(block.classId) ?? (await this.#layouts.refresh(block.classId, options));
     try {
       return await this.#readBy(before, block, options);
@@ -120,20 +145,35 @@ export class ReplicatedBlocks implements BlockStore {
   #readBy(
     layout: ClassLayout,
     block: BlockLocation,
-    { signal, range, prefersPageCache, fromAny = false }: ReadOptions & { readonly fromAny?: boolean },
+    {
+      signal,
+      range,
+      prefersPageCache,
+      mayBeGone = false,
+      fromAny = false,
+    }: ReadOptions & { readonly fromAny?: boolean },
   ): Promise<Uint8Array> {
     const placed = holdersOf(layout, block.name);
     const owedOn = layout.moving.has(partitionOf(block.name)) ? [] : placed;
     const lastResort = fromAny ? this.#read.registry.others(placed) : [];
     const holders = [...placed, ...lastResort];
     const request = { signal, range, prefersPageCache, blockBytes: block.bytes, holders, lastResort, owedOn };
-    return readCopies(this.#read, addressOf(block), request);
+    return readCopies(this.#contextFor({ mayBeGone }), addressOf(block), request);
+  }
+
+  #contextFor({ mayBeGone }: ReadOptions): ReadContext {
+    if (mayBeGone !== true) return this.#read;
+    const onBadCopy: ReadContext['onBadCopy'] = (id, address, error) => {
+      if (error.code !== 'block.missing') this.#read.onBadCopy(id, address, error);
+    };
+    return { ...this.#read, onBadCopy };
   }
 
   fileRange(block: BlockLocation, range: ByteRange, { verifies = false } = {}): OpenFileRange | undefined {
     const layout = this.#layouts.known(block.classId);
-    if (layout === undefined) return undefined;
-    const [address, request] = [addressOf(block), { holders: holdersOf(layout, block.name), range }];
+    const request = layout && placeOf(layout, block, range);
+    if (request === undefined) return undefined;
+    const { address } = request;
     const fileRange = () => fileRangeOfCopy(this.#read, address, request);
     return fileRange() ?? (verifies && verifyCopyNow(this.#read, address, request) ? fileRange() : undefined);
   }
@@ -141,19 +181,29 @@ export class ReplicatedBlocks implements BlockStore {
   readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {
     const layout = this.#layouts.known(block.classId);
     if (layout === undefined) return undefined;
-    return readCopyNow(this.#read, addressOf(block), { holders: holdersOf(layout, block.name), range });
+    // A caller that went on to a missing fragment would read the earlier ones a second time, to decode it.
+    if (isCodedClass(block.classId) && !needsNoDecoding(this.#read, layout, block)) return undefined;
+    const request = placeOf(layout, block, range);
+    return request && readCopyNow(this.#read, request.address, request);
   }
 
   async confirm(ref: BlockRef, options: ConfirmOptions): Promise<WrittenBlock> {
+    const { classId, signal } = options;
+    const pieces = isCodedClass(classId)
+      ? await readByName({ layouts: this.#layouts, read: this.#read }, { ...ref, classId }, { signal })
+      : [await this.#readCopyByName(ref, options)];
+    const written = await this.write(sealNamed(ref.name, pieces, classId), options);
+    return { ...written, ref };
+  }
+
+  async #readCopyByName(ref: BlockRef, options: ConfirmOptions): Promise<Uint8Array> {
     const layout = await this.#layouts.current(options.classId, options);
     const holders = new Set([...holdersOf(layout, ref.name), ...(options.alsoOn ?? [])]);
-    const bytes = await readCopies(this.#read, addressOf({ name: ref.name, classId: options.classId }), {
+    return readCopies(this.#read, addressOf({ name: ref.name, classId: options.classId }), {
       signal: options.signal,
       byName: true,
       holders: [...holders],
     });
-    const written = await this.write(sealNamed(ref.name, [bytes], options.classId), options);
-    return { ...written, ref };
   }
 
   async keep(ref: BlockRef, { classId, signal }: CallOptions & { readonly classId: number }) {
@@ -164,13 +214,23 @@ export class ReplicatedBlocks implements BlockStore {
     const answersSoon = (id: VolumeId) => registry.isAvailable(id) && registry.get(id)?.isUnreliable === false;
     if (copyset.length < layout.copies || !copyset.every(answersSoon)) return undefined;
     using limit = deadline(clock, keepTimeoutMs, 'asking the volumes for a block', { signal });
-    const [address, call] = [addressOf({ name: ref.name, classId }), { signal: limit.signal, keep: true }];
+    const call = { signal: limit.signal, keep: true };
+    const places = wanted(layout, ref.name);
     const copies = await Promise.all(
-      copyset.map(async (id) => registry.volume(id)?.stat(address, call).catch(throwIfBug)),
+      places.map(async ({ volume: id, address }) => id && registry.volume(id)?.stat(address, call).catch(throwIfBug)),
     );
     throwIfAborted(signal);
     if (copies.includes(undefined)) return undefined;
-    return { ref, classId, copyset, wasPresent: true, missing: () => [], buffersReleased: Promise.resolve(true) };
+    const slots = layout.coded && places.map(({ volume }) => volume);
+    return {
+      ref,
+      classId,
+      copyset,
+      slots,
+      wasPresent: true,
+      missing: () => [],
+      buffersReleased: Promise.resolve(true),
+    };
   }
 
   guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {
@@ -179,6 +239,8 @@ export class ReplicatedBlocks implements BlockStore {
 
   isPlaced(block: WrittenBlock): boolean {
     const layout = this.#layouts.known(block.classId);
+    if (layout?.coded !== undefined)
+      return wanted(layout, block.ref.name).every(({ volume }, index) => volume === block.slots?.[index]);
     const now = layout && copysetOf(layout, block.ref.name);
     return now === block.copyset || (now !== undefined && sameVolumes(now, block.copyset));
   }
@@ -194,10 +256,18 @@ export class ReplicatedBlocks implements BlockStore {
 
   async purge(block: BlockLocation, tokens: DeleteTokens, options: CallOptions = {}): Promise<boolean> {
     const { clock } = this.#write;
-    await tryOnEachVolume([...tokens], options, ([volume, token]) =>
-      withVolumeTimeout(clock, options, (call) => volume.delete(addressOf(block), { ...call, token })),
-    );
+    await tryOnEachVolume([...tokens], options, async ([volume, token]) => {
+      for (const address of await this.#addressesOn(volume, block, options))
+        await withVolumeTimeout(clock, options, (call) => volume.delete(address, { ...call, token }));
+    });
     return true;
+  }
+
+  /** The addresses of the block that the volume may have. After moves, those can be any of its fragments. */
+  async #addressesOn(volume: Volume, block: BlockLocation, { signal }: CallOptions): Promise<BlockAddress[]> {
+    if (!isCodedClass(block.classId)) return [addressOf(block)];
+    const { found } = await findFragments(this.#read, block, { signal, volumes: [volume] });
+    return found.map(({ address }) => address);
   }
 }
 
@@ -213,6 +283,12 @@ async function tryOnEachVolume<T>(
 
 function addressOf(block: BlockLocation): BlockAddress {
   return { name: block.name, classId: block.classId, fragment: 0 };
+}
+
+/** Says where a range is stored in one piece. Returns undefined if it spans several fragments. */
+function placeOf(layout: ClassLayout, block: BlockLocation, range: ByteRange) {
+  if (isCodedClass(block.classId)) return placeInFragment(layout, block, range);
+  return { address: addressOf(block), holders: holdersOf(layout, block.name), range };
 }
 
 function sameVolumes(left: Copyset, right: Copyset): boolean {

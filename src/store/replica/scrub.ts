@@ -1,10 +1,12 @@
 /**
  * Finds damage before the last good copy is lost.
  *
- * 1. Every copy on a volume is read and verified. Bad copies go to the repair queue.
+ * 1. Every copy on a volume is read and verified. Bad copies go to the repair queue. A fragment cannot be
+ *    compared with the block's name alone, so some coded blocks also get the full check (scrub-fragments.ts).
  * 2. The volumes' block lists are compared with the layout to find missing copies. The caller decides which of these
  *    copies are still needed.
- * 3. A copy outside the block's copyset is deleted once all copies inside the copyset have been verified.
+ * 3. A copy outside the block's copyset is deleted once all copies inside the copyset have been verified. The same
+ *    goes for a fragment outside its slot, but not while the copyset has a hole.
  *
  * Two nodes with different layouts may each want to delete the copies that the other one relies on. So a node first
  * takes its delete tokens, and then calls `stat` with `keep` on the copies that it relies on. That makes their volumes
@@ -19,12 +21,15 @@ import { isMisdated } from '../../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
-import { copysetOf, holdersOf } from '../layout/layout.ts';
+import type { ClassLayout } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
+import { areEnough, extrasOf, lackingVolumes, type StoredAt } from './core/listed-block.ts';
+import { wanted } from './core/wanted.ts';
 import type { InventoryItem } from './inventory.ts';
 import type { MoveContext } from './move-partitions.ts';
 import { cannotRepairNow, type OnUnit, repairBlock } from './repair-block.ts';
+import { type FullCheckShare, isDueForFullCheck, replaceWrongFragments } from './scrub-fragments.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
 
 export type ScrubContext = MoveContext & {
@@ -48,16 +53,22 @@ export async function scrubVolume(
   context: ScrubContext,
   volume: Volume,
   onUnit: OnUnit,
-  options: CallOptions = {},
+  { fullCheck, ...options }: CallOptions & { readonly fullCheck?: FullCheckShare } = {},
 ): Promise<VolumeReport> {
   const findings: ScrubFinding[] = [];
   try {
     for await (const stat of listCopies(context, volume, options)) {
+      const layout = await context.layouts.find(stat.address.classId, options);
+      if (layout === undefined) continue;
       const problem = await verifyCopy(context, { volume, stat }, options);
       if (problem !== undefined)
         findings.push({ volume: volume.id, name: stat.address.name, problem: problem.message });
       if (problem !== undefined && problem.code !== 'format.unknown_version')
         await enqueueRepairs(context.kv, [{ ...stat.address, volumes: [volume.id] }], context.clock.wallMs(), options);
+      const here = { volume: volume.id, address: stat.address };
+      if (problem === undefined && isDueForFullCheck(context, layout, here, fullCheck))
+        for (const id of await replaceWrongFragments(context, stat.address, options))
+          findings.push({ volume: id, name: stat.address.name, problem: 'the fragment does not match its block' });
       await onUnit({ bytes: stat.storedBytes, ok: problem === undefined });
     }
     return { findings, cutShort: undefined };
@@ -108,17 +119,19 @@ async function verifyCopy(
   }
 }
 
-/** Compares the lists of the volumes with the layout and returns the missing copies. Ignores moving partitions. */
+/**
+ * Compares the lists of the volumes with the layout and returns the missing copies. Ignores moving partitions, and
+ * blocks with too few fragments: only the catalog can tell whether those are lost or garbage.
+ */
 export async function compareWithLayout(context: ScrubContext, options: CallOptions = {}): Promise<RepairEntry[]> {
   const missing: RepairEntry[] = [];
   for await (const item of context.inventory.scan({ from: 0, to: partitionCount }, options)) {
-    const layout = await context.layouts.current(item.address.classId, options);
-    if (layout.moving.has(partitionOf(item.address.name))) continue;
-    const copyset = copysetOf(layout, item.address.name);
-    const lacking = copyset.filter((id) => !item.holders.includes(id) && !context.registry.isOffline(id));
-    const extra = item.holders.filter((id) => !copyset.includes(id));
+    const layout = await context.layouts.find(item.address.classId, options);
+    if (layout === undefined || layout.moving.has(partitionOf(item.address.name)) || !areEnough(item.stored)) continue;
+    const slots = wanted(layout, item.address.name);
+    const lacking = lackingVolumes(slots, item.stored).filter((id) => !context.registry.isOffline(id));
     if (lacking.length > 0) missing.push({ ...item.address, volumes: lacking });
-    else if (extra.length > 0) await removeExtras(context, { item, extra }, options);
+    else await removeExtras(context, { item, extra: removable(layout, item) }, options);
   }
   return missing;
 }
@@ -134,39 +147,49 @@ export async function removeMovedCopies(
 ): Promise<void> {
   const hurried = { ...context, graceMs: Number.NEGATIVE_INFINITY };
   for await (const item of context.inventory.scanOf([volume], { from: 0, to: partitionCount }, options)) {
-    const layout = await context.layouts.current(item.address.classId, options);
-    if (holdersOf(layout, item.address.name).includes(volume.id)) continue;
-    await removeExtras(hurried, { item, extra: [volume.id] }, options);
+    const layout = await context.layouts.find(item.address.classId, options);
+    if (layout !== undefined) await removeExtras(hurried, { item, extra: removable(layout, item) }, options);
   }
+}
+
+/**
+ * What may be deleted if all slots are right. While a slot is a hole, an extra fragment may be the only one of its
+ * kind.
+ */
+function removable(layout: ClassLayout, { address, stored }: Pick<InventoryItem, 'address' | 'stored'>): StoredAt[] {
+  const slots = wanted(layout, address.name);
+  const isWhole = slots.length > 0 && slots.every(({ volume }) => volume !== undefined);
+  return isWhole && !layout.moving.has(partitionOf(address.name)) ? extrasOf(slots, stored) : [];
 }
 
 async function removeExtras(
   context: ScrubContext,
-  { item, extra }: { item: InventoryItem; extra: readonly VolumeId[] },
+  { item, extra }: { item: InventoryItem; extra: readonly StoredAt[] },
   options: CallOptions,
 ): Promise<void> {
   const { clock, registry } = context;
+  if (extra.length === 0) return;
   if (clock.wallMs() - item.newestWriteMs < context.graceMs && !isMisdated(item.newestWriteMs, clock)) return;
   const { address } = item;
   try {
-    const volumes = extra.map((id) => registry.volume(id)).filter((volume) => volume !== undefined);
-    const tokens = await Promise.all(
-      volumes.map(async (volume) => {
+    const deletes = await Promise.all(
+      extra.map(async (each) => {
+        const volume = registry.volume(each.volume);
+        if (volume === undefined) return [];
         const token = await withVolumeTimeout(clock, options, (call) => volume.deleteToken(call));
-        return { volume, token };
+        return [(call: CallOptions) => volume.delete(each.address, { ...call, token })];
       }),
     );
     const layout = await context.layouts.refresh(address.classId, options);
-    const copyset = copysetOf(layout, address.name);
-    if (layout.moving.has(partitionOf(address.name)) || extra.some((id) => copyset.includes(id))) return;
+    if (removable(layout, { address, stored: extra }).length < extra.length) return;
     const { unrepaired } = await repairBlock(context, address, { ...options, verify: true });
-    if (unrepaired.length > 0 || copyset.length === 0) return;
-    for (const id of copyset) {
-      const keep = async (call: CallOptions) => registry.volume(id)?.stat(address, { ...call, keep: true });
+    if (unrepaired.length > 0) return;
+    for (const slot of wanted(layout, address.name)) {
+      const volume = slot.volume && registry.volume(slot.volume);
+      const keep = async (call: CallOptions) => volume?.stat(slot.address, { ...call, keep: true });
       if ((await withVolumeTimeout(clock, options, keep)) === undefined) return;
     }
-    for (const { volume, token } of tokens)
-      await withVolumeTimeout(clock, options, (call) => volume.delete(address, { ...call, token }));
+    for (const remove of deletes.flat()) await withVolumeTimeout(clock, options, remove);
   } catch (error) {
     // After a temporary failure, the next scrub tries again to remove the extra copies.
     if (!cannotRepairNow(error) && !isCopysetError(error, 'volume.gone', 'volume.retired', 'disk.io', 'busy'))

@@ -1,22 +1,22 @@
-/** Calculates how many nodes, volumes, racks and zones may still fail, from the copies that a site really has. */
+/** Calculates how many nodes, volumes, racks and zones may still fail, from what a site has really stored. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { partitionOf } from '../../base/block-name.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { scanRepairQueue } from '../catalog/repair-queue.ts';
-import { type ClassLayout, type Copyset, copysetOf, domainLevels } from '../layout/layout.ts';
+import { type Copyset, domainLevels } from '../layout/layout.ts';
+import { settledSlots, slotsNeeded, spare } from './core/spare.ts';
 import { isQuorum, startWriteSet } from './core/write-set.ts';
 import type { ReplicaState } from './readability.ts';
+import { completeRows, type IncompleteBlocks, type Row } from './stored-slots.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
-/** A placement class that some bucket uses. */
-type UsedClass = { readonly classId: number; readonly writeQuorum: number };
+/** A placement class that some bucket uses. It has no write quorum if only reads matter. */
+type UsedClass = { readonly classId: number; readonly writeQuorum?: number };
+type WriteTarget = Required<UsedClass> & { readonly copyset: Copyset };
+type DomainOf = (id: VolumeId) => string | undefined;
 
 type Level = (typeof domainLevels)[number];
-
-/** The queue is in the order of block names, which are hashes. So its first entries are a fair sample. */
-const maxQueueEntries = 5_000;
 
 /** A node that accepts the requests of clients. It cannot use the disks of the nodes that it does not reach. */
 export type ServingNode = { readonly name: string; readonly cannotReach: readonly string[] };
@@ -25,59 +25,59 @@ export type SurvivalQuestion = {
   readonly serving: readonly ServingNode[];
   /** Nodes that count as down although they may be up. */
   readonly without?: readonly string[];
+  /** Volumes that were restored from an old copy. Their fragments count again when the missing ones are known. */
+  readonly restored?: readonly string[];
+  readonly incomplete: IncompleteBlocks;
 };
 
 /** A count is negative if too much has failed already, and undefined if the site has only one such domain. */
 export async function survivalOf(
   state: ReplicaState,
-  { classes, serving, without = [] }: SurvivalQuestion & { readonly classes: readonly UsedClass[] },
+  question: SurvivalQuestion & { readonly classes: readonly UsedClass[] },
   call: CallOptions,
 ) {
+  const { classes, serving, incomplete, without = [], restored = [] } = question;
   const { registry, layouts } = state;
   // A volume in S3 or HDFS survives the failure of the node that has it open.
   const nodeOf = (id: VolumeId) => (isUrl(registry.get(id)?.entry.path ?? '') ? undefined : registry.get(id)?.node);
-  const available = (ids: Copyset, missed: readonly string[]) =>
-    ids.filter((id) => registry.isAvailable(id) && !missed.includes(nodeOf(id) ?? ''));
-  const stored: Copyset[] = await incompleteCopysets(state, call);
-  const targets: { writable: Copyset; areEnough: (left: Copyset) => boolean }[] = [];
+  const reaches = (missed: readonly string[]) => (id: VolumeId) =>
+    registry.isAvailable(id) && !missed.includes(nodeOf(id) ?? '');
+  const holding = registry.holding().map(({ entry }) => entry.id);
+  const trusted = new Set(holding.filter((id) => !restored.includes(id)));
+  const stored = new Map<number, readonly Row[]>();
+  const targets: WriteTarget[] = [];
   for (const { classId, writeQuorum } of new Map(classes.map((each) => [JSON.stringify(each), each])).values()) {
     const layout = await layouts.current(classId, call);
-    stored.push(...holdersOfAll(layout));
-    for (const copyset of distinct(layout.copysets)) {
-      const writable = copyset.filter((id) => registry.get(id)?.isFull !== true);
-      targets.push({ writable, areEnough: writesSucceed(registry, copyset, writeQuorum) });
-    }
+    if (!stored.has(classId)) stored.set(classId, completeRows(layout).concat(incomplete.get(classId)?.rows ?? []));
+    if (writeQuorum === undefined) continue;
+    for (const copyset of distinct(layout.copysets)) targets.push({ classId, copyset, writeQuorum });
   }
-  const copies = distinct(stored);
+  const spareForReads = (domainOf: DomainOf, missed: readonly string[]) => {
+    const isReached = reaches(missed);
+    return least([...stored], ([classId, rows]) => {
+      const counts = (id: VolumeId) => isReached(id) && (trusted.has(id) || !isCodedClass(classId));
+      return least(rows, (row) => spare(row, { needed: slotsNeeded(classId), counts, domainOf }));
+    });
+  };
   const staying = serving
     .filter(({ name }) => !without.includes(name))
     .map(({ name, cannotReach }) => ({ name, cannotReach: [...cannotReach, ...without] }));
-  const domainOf = (id: VolumeId, level: Level) =>
-    registry
-      .get(id)
-      ?.entry.domain.slice(0, domainLevels.indexOf(level) + 1)
-      .join('/');
-  const count = (ids: Copyset, level: Level) => new Set(ids.map((id) => domainOf(id, level))).size;
-  const spareCopies = (level: Level, missed: readonly string[]) =>
-    least(copies, (copyset) => count(available(copyset, missed), level) - 1);
   const spareAt = (level: Level) => {
-    const holding = registry.holding().map(({ entry }) => entry.id);
-    if (count(holding, level) <= 1) return undefined;
-    const places = new Map(holding.map((id) => [nodeOf(id), domainOf(id, level)]));
+    const domainOf = domainsAt(registry, level);
+    if (new Set(holding.map(domainOf)).size <= 1) return undefined;
+    const places = new Map(holding.map((id) => [nodeOf(id), domainOf(id)]));
     return spareOfSite(
       staying,
-      (missed) => spareCopies(level, missed),
+      (missed) => spareForReads(domainOf, missed),
       (node) => places.get(node),
     );
   };
   return {
-    nodesForReads: spareOfSite(staying, (missed) =>
-      least(copies, (copyset) => spareNodes(available(copyset, missed), nodeOf, (left) => left.length > 0)),
-    ),
+    nodesForReads: spareOfSite(staying, (missed) => spareForReads(nodeOf, missed)),
     nodesForWrites: spareOfSite(staying, (missed) =>
-      least(targets, ({ writable, areEnough }) => spareNodes(available(writable, missed), nodeOf, areEnough)),
+      least(targets, (target) => spareForWrites(registry, target, target.copyset.filter(reaches(missed)), nodeOf)),
     ),
-    volumes: spareCopies('disk', without),
+    volumes: spareForReads(domainsAt(registry, 'disk'), without),
     racksForReads: spareAt('rack'),
     zonesForReads: spareAt('zone'),
   };
@@ -96,38 +96,43 @@ function spareOfSite(
 ): number {
   const best = new Map<string | undefined, number>();
   for (const alike of Map.groupBy(serving, ({ cannotReach }) => cannotReach.toSorted().join()).values()) {
-    const spare = spareWithout(alike[0]?.cannotReach ?? []);
+    const tolerated = spareWithout(alike[0]?.cannotReach ?? []);
     for (const domain of alike.map(({ name }) => domainOf(name)))
-      best.set(domain, Math.max(spare, best.get(domain) ?? -1));
+      best.set(domain, Math.max(tolerated, best.get(domain) ?? -1));
   }
   const descending = [...best.values()].toSorted((left, right) => right - left);
-  return Math.max(best.get(undefined) ?? -1, ...descending.map((spare, others) => Math.min(spare, others)));
+  return Math.max(best.get(undefined) ?? -1, ...descending.map((tolerated, others) => Math.min(tolerated, others)));
 }
 
 function least<Item>(items: readonly Item[], spareOf: (item: Item) => number): number {
   return items.reduce((fewest, item) => Math.min(fewest, spareOf(item)), Number.MAX_SAFE_INTEGER);
 }
 
-/** While a partition moves, some blocks are only on its old volumes and some only on its new ones. */
-function holdersOfAll({ copysets, moving }: ClassLayout): Copyset[] {
-  return [...copysets, ...[...moving.values()].filter((previous) => previous.length > 0)];
-}
-
-/** The copysets of the blocks in the repair queue, without the volumes that lack the block. */
-async function incompleteCopysets({ layouts, repair }: ReplicaState, call: CallOptions): Promise<Copyset[]> {
-  const found: Copyset[] = [];
-  for await (const { record } of scanRepairQueue(repair.kv, call)) {
-    const layout = await layouts.current(record.classId, call);
-    const previous = layout.moving.get(partitionOf(record.name)) ?? [];
-    const copysets = [copysetOf(layout, record.name), ...(previous.length > 0 ? [previous] : [])];
-    const holders = copysets.map((copyset) => copyset.filter((id) => !record.volumes.includes(id)));
-    if (found.push(...holders) >= maxQueueEntries) break;
-  }
-  return found;
-}
-
 function distinct(copysets: readonly Copyset[]): Copyset[] {
   return [...new Map(copysets.map((copyset) => [copyset.toSorted().join(), copyset])).values()];
+}
+
+function domainsAt(registry: VolumeRegistry, level: Level): DomainOf {
+  const depth = domainLevels.indexOf(level) + 1;
+  const domains = new Map(registry.all().map(({ entry }) => [entry.id, entry.domain.slice(0, depth).join('/')]));
+  return (id) => domains.get(id);
+}
+
+/** Returns how many nodes can fail so that writes to the copyset succeed. `working` has its volumes that answer. */
+function spareForWrites(
+  registry: VolumeRegistry,
+  { classId, copyset, writeQuorum }: WriteTarget,
+  working: Copyset,
+  nodeOf: DomainOf,
+): number {
+  const writable = working.filter((id) => registry.get(id)?.isFull !== true);
+  if (!isCodedClass(classId)) return spareNodes(writable, nodeOf, writesSucceed(registry, copyset, writeQuorum));
+  const disks = settledSlots([...new Map(writable.map((id) => [registry.domainOf(id), id])).values()]);
+  const needed = slotsNeeded(classId);
+  // One spare disk is enough only if every volume that works gets its fragment. A full one calls for a spare node.
+  if (writable.length === working.length || new Set(copyset.map(nodeOf)).size === 1)
+    return spare(disks, { needed: needed + 1, domainOf: nodeOf });
+  return Math.max(-1, spare(disks, { needed, domainOf: nodeOf }) - 1);
 }
 
 function writesSucceed(registry: VolumeRegistry, targets: Copyset, quorum: number): (left: Copyset) => boolean {

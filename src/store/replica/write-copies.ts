@@ -1,5 +1,6 @@
 /** Writes one block to all members of its copyset at once. The decisions are in core/write-set.ts. */
 import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
@@ -27,7 +28,20 @@ export type WriteContext = {
   readonly onFailure: (id: VolumeId, error: CopysetError) => void;
 };
 
-export type WriteRequest = PutOptions & { readonly targets: Copyset; readonly quorum: number };
+export type WriteRequest = PutOptions & {
+  readonly targets: Copyset;
+  readonly quorum: number;
+  /** With this, each target gets its fragment instead of the block. */
+  readonly coded?: {
+    readonly code: ErasureCode;
+    readonly fragmentFor: (id: VolumeId) => SealedBlock;
+    /** The size of all fragments. One unfinished put keeps them all in memory. */
+    readonly heldBytes: number;
+  };
+};
+
+/** A coded write that waits for a volume looks this often whether that volume was marked offline. */
+const decideAgainMs = 100;
 
 /** The result of a write. The list that `missing()` returns shrinks as slow copies finish. */
 export type WriteOutcome = {
@@ -49,23 +63,29 @@ export function writeCopies(
 ): { readonly outcome: Promise<WriteOutcome>; readonly buffersReleased: Promise<boolean> } {
   const { registry, clock } = context;
   const { targets, quorum, signal } = request;
-  let set = startWriteSet({ targets, quorum, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
+  const coded = request.coded && { code: request.coded.code, isOffline: (id: VolumeId) => registry.isOffline(id) };
+  let set = startWriteSet({ targets, quorum, coded, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
   let decision: WriteDecision = targets.length === 0 ? 'failed' : 'pending';
   const decided = Promise.withResolvers<void>();
   const answered = Promise.withResolvers<boolean>();
   const skipped = SkippedVolumes.find(context, set);
   const startedMs = clock.monotonicMs();
   let wasPresent = false;
+  const decide = () => {
+    if (decision === 'pending') decision = decideWrite(set);
+    if (decision !== 'pending') decided.resolve();
+    skipped?.reconsider(set, decision);
+  };
   const report = (event: WriteEvent) => {
     wasPresent ||= event.kind === 'present';
     set = onWriteEvent(set, event);
-    decision = decideWrite(set);
-    if (decision !== 'pending') decided.resolve();
+    decide();
     if (set.durable.size + set.failures.size === targets.length) answered.resolve(!wasGivenUp(set));
-    skipped?.reconsider(set, decision);
   };
   const finish = async () => {
-    if (decision === 'pending') await settlesWithin(decided.promise, volumeTimeoutMs, { clock, signal });
+    const stepMs = coded === undefined ? volumeTimeoutMs : decideAgainMs;
+    for (let waitedMs = 0; decision === 'pending' && waitedMs < volumeTimeoutMs; waitedMs += stepMs)
+      if (!(await settlesWithin(decided.promise, stepMs, { clock, signal }))) decide();
     if (decision === 'pending' || decision === 'failed') throw notDurable(set);
     const isPending = (id: VolumeId) => !set.durable.has(id) && !set.failures.has(id);
     const stragglers = () => targets.filter(isPending).flatMap((id) => registry.get(id) ?? []);
@@ -77,7 +97,8 @@ export function writeCopies(
   };
   if (targets.length === 0) answered.resolve(true);
   const { promise: movedOn, resolve: moveOn } = Promise.withResolvers<void>();
-  for (const id of targets) void writeCopy(context, block, { request, id, skipped, movedOn }).then(report);
+  for (const id of targets)
+    void writeCopy(context, request.coded?.fragmentFor(id) ?? block, { request, id, skipped, movedOn }).then(report);
   return { outcome: finish().finally(moveOn), buffersReleased: answered.promise };
 }
 
@@ -163,7 +184,7 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
     return { kind: 'failed', volume: id, error: new CopysetError('busy', `volume ${id} is stuck`) };
   registered.pendingWrites += 1;
   registered.pendingWriteBytes += block.payloadBytes;
-  const untrack = backlog.track(block.payloadBytes, write);
+  const untrack = backlog.track(request.coded?.heldBytes ?? block.payloadBytes, write);
   try {
     const startedMs = context.clock.monotonicMs();
     const kind = await volume.put(block, request);
@@ -198,10 +219,17 @@ function notDurable(set: WriteSet): CopysetError {
         : 'write.not_durable';
   const volumes = missingTargets(set);
   const reasons = volumes.map((id) => `${id}: ${set.failures.get(id)?.message ?? 'no answer yet'}`).join('; ');
-  const count =
-    set.durable.size < set.rule.quorum
-      ? `only ${set.durable.size} of the ${set.rule.quorum} copies that must be durable could be written`
-      : 'the copies that could be written are on too few nodes or disks';
-  const message = `${count} (${reasons || 'too few volumes'})`;
+  const message = `${shortfall(set)} (${reasons || 'too few volumes'})`;
   return new CopysetError(code, message, { cause: errors[0], details: { volumes: full.length > 0 ? full : volumes } });
+}
+
+function shortfall({ durable, rule: { quorum, coded } }: WriteSet): string {
+  if (coded !== undefined) {
+    const all = fragmentCount(coded.code);
+    const need = quorum >= all ? 'all are needed' : `${coded.code.data} must remain after another failure`;
+    return `only ${durable.size} of ${all} fragments could be written, but ${need}`;
+  }
+  return durable.size < quorum
+    ? `only ${durable.size} of the ${quorum} copies that must be durable could be written`
+    : 'the copies that could be written are on too few nodes or disks';
 }

@@ -64,7 +64,7 @@ export class CallBudget {
   }
 
   #memoryOf(queue: string) {
-    return this.#memory.forRequester({ key: queue, address: '' });
+    return this.#memory.forRequester({ key: queue, team: queue, address: '' });
   }
 
   /**

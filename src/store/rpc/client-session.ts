@@ -41,6 +41,7 @@ export type ClientSessionOptions = SocketTiming & {
 type PendingCall = Pick<CallFields, 'isBlockTransfer' | 'requestBytes'> & {
   readonly fields: Uint8Array;
   readonly request: readonly Uint8Array[];
+  readonly maxResponseBytes: number;
   readonly resolve: (response: Uint8Array) => void;
   readonly reject: (error: CopysetError) => void;
   readonly removeListener: () => void;
@@ -85,7 +86,7 @@ export class ClientSession {
 
   /** Throws `busy` or `request.too_large`. Before the session is ready, the call waits. */
   call(operation: string, request: readonly Uint8Array[], options: RpcCallOptions): Promise<Uint8Array> {
-    const { signal, queue = operation, isBlockTransfer = false } = options;
+    const { signal, queue = operation, isBlockTransfer = false, maxResponseBytes = maxMessageBytes } = options;
     const requestBytes = totalBytes(request);
     if (requestBytes > maxMessageBytes) {
       throw new CopysetError(
@@ -105,7 +106,17 @@ export class ClientSession {
     };
     signal?.addEventListener('abort', onAbort);
     const removeListener = () => signal?.removeEventListener('abort', onAbort);
-    const call = { fields, request, requestBytes, isBlockTransfer, resolve, reject, removeListener, isInvited: false };
+    const call = {
+      fields,
+      request,
+      requestBytes,
+      isBlockTransfer,
+      maxResponseBytes,
+      resolve,
+      reject,
+      removeListener,
+      isInvited: false,
+    };
     this.#calls.set(id, call);
     if (this.isReady) this.#announce(id, call);
     return promise;
@@ -210,7 +221,13 @@ export class ClientSession {
   }
 
   #responseSink({ id, bodyBytes }: FrameHead): BodySink | undefined {
-    if (!this.#calls.has(id)) return undefined;
+    const limit = this.#calls.get(id)?.maxResponseBytes;
+    if (limit === undefined) return undefined;
+    if (bodyBytes > limit) {
+      const message = `the response has ${bodyBytes} bytes, the limit is ${limit}`;
+      this.#take(id)?.reject(new CopysetError('request.too_large', message));
+      return undefined;
+    }
     const { memory } = this.#options;
     const into = memory.take(bodyBytes);
     const done = () => {

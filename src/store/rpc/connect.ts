@@ -12,6 +12,8 @@ export type ConnectOptions = {
   readonly address: RpcAddress;
   /** The secret of the site, at least 16 bytes. */
   readonly secret: Uint8Array;
+  /** Selects a service of the port; by default the node protocol. */
+  readonly identity?: string;
   /** The id of this process. */
   readonly caller: string;
   /** The id of the process that must answer. Any other process at that address refuses the connection. */
@@ -59,7 +61,7 @@ class SocketConnection implements RpcConnection {
     this.#options = {
       address,
       hello: { versions: options.versions ?? protocolVersions, caller, callee, blockConnections, encryptsBlocks },
-      startTls: tlsClient(options.secret),
+      startTls: tlsClient(options.secret, options.identity),
       memory: options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 }),
       silenceMs: options.silenceMs ?? defaultSilenceMs,
       clock: options.clock ?? systemClock,

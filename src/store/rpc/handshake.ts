@@ -3,10 +3,11 @@
  * site's secret (RFC 8446, section 2.2), so no certificates are needed. The caller then sends `Hello` and gets
  * `Welcome`.
  */
-import { hkdfSync } from 'node:crypto';
+import { constants, hkdfSync } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { CopysetError } from '../../base/errors.ts';
+import { closeOnError } from '../../base/tls-errors.ts';
 import { violation } from './frames.ts';
 
 export type VersionRange = { readonly min: number; readonly max: number };
@@ -60,7 +61,8 @@ export function commonVersion(caller: VersionRange, callee: VersionRange): numbe
   throw new CopysetError('unsupported', `it speaks the protocol versions ${ranges}; upgrade one release at a time`);
 }
 
-const identity = 'copyset-node';
+/** The TLS identity of the node protocol. Other services on the same port have their own. */
+export const nodeIdentity = 'copyset-node';
 /** OpenSSL uses SHA-256 for pre-shared keys that come from Node.js, so the cipher suite must use it too. */
 const tlsSettings = { minVersion: 'TLSv1.3', ciphers: 'TLS_AES_128_GCM_SHA256', ca: [] as string[] } as const;
 
@@ -73,7 +75,10 @@ function keyOf(secret: Uint8Array): Buffer {
  * Returns a function that starts TLS on a socket. `onSecure` learns whether the server has the secret. A server without
  * it can still complete the handshake with a certificate; only `isSessionReused` tells the two cases apart.
  */
-export function tlsClient(secret: Uint8Array): (socket: Socket, onSecure: (hasSecret: boolean) => void) => TLSSocket {
+export function tlsClient(
+  secret: Uint8Array,
+  identity = nodeIdentity,
+): (socket: Socket, onSecure: (hasSecret: boolean) => void) => TLSSocket {
   const psk = keyOf(secret);
   const secureContext = createSecureContext(tlsSettings);
   return (socket, onSecure) => {
@@ -85,15 +90,25 @@ export function tlsClient(secret: Uint8Array): (socket: Socket, onSecure: (hasSe
 
 /**
  * Returns a function that starts TLS on an accepted socket. The server has no certificate, so the handshake succeeds
- * and `onSecure` is called only for a client with the secret.
+ * and `onSecure` is called only for a client with the key of the service that `find` returns for its identity.
  */
-export function tlsServer(secret: Uint8Array): (socket: Socket, onSecure: (secure: TLSSocket) => void) => void {
-  const psk = keyOf(secret);
-  const secureContext = createSecureContext(tlsSettings);
-  const pskCallback = (_: unknown, name: string) => (name === identity ? psk : null);
+export function tlsServer<Service extends { readonly secret: Uint8Array | (() => Uint8Array) }>(
+  find: (identity: string) => Service | undefined,
+): (socket: Socket, onSecure: (secure: TLSSocket, service: Service) => void) => void {
+  // A session ticket would let a client name one identity, and resume the session of another one.
+  const secureContext = createSecureContext({ ...tlsSettings, secureOptions: constants.SSL_OP_NO_TICKET });
   return (socket, onSecure) => {
+    let named: string | undefined;
+    let service: Service | undefined;
+    const pskCallback = (_: unknown, identity: string) => {
+      // A client may offer several identities. Only the first one counts, so it is clear which key was proved.
+      named ??= identity;
+      service ??= find(named);
+      if (identity !== named || service === undefined) return null;
+      return keyOf(typeof service.secret === 'function' ? service.secret() : service.secret);
+    };
     const secure = new TLSSocket(socket, { isServer: true, secureContext, pskCallback } as TLSSocketOptions);
-    secure.on('error', () => secure.destroy());
-    secure.once('secure', () => (secure.isSessionReused() ? onSecure(secure) : secure.destroy()));
+    closeOnError(secure);
+    secure.once('secure', () => (secure.isSessionReused() && service ? onSecure(secure, service) : secure.destroy()));
   };
 }

@@ -227,7 +227,7 @@ describe('random frames', () => {
 
   test('from a callee never reach the caller as a bug', async () => {
     let seed = 0;
-    const startTls = tlsServer(testSecret);
+    const startTls = tlsServer(() => ({ secret: testSecret }));
     const answer = (secure: Socket) => {
       const random = seededRandom(seed);
       if (seed % 4 === 0) return void secure.resume().end(randomFrames(random, [welcome, error]));

@@ -1,12 +1,12 @@
 /**
  * The callee's end of rpc.ts over sockets. The first byte of a connection shows whether it uses TLS. A TLS connection
  * starts a session with `hello` or joins one with a ticket; a plain connection can only join. Until then a connection
- * gets no data, has a time limit, and is closed when a newer one needs its place.
+ * gets no data, has a time limit, and is closed when a newer one needs its place. One port can have several
+ * listeners, each with its own TLS identity and secret.
  */
 import { once } from 'node:events';
 import { chmod } from 'node:fs/promises';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
-import type { TLSSocket } from 'node:tls';
 import { assert } from '../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
@@ -25,6 +25,7 @@ import {
   commonVersion,
   type Hello,
   maxBlockConnections,
+  nodeIdentity,
   parseHello,
   protocolVersions,
   ticketBytes,
@@ -55,8 +56,10 @@ export type ListenOptions = {
 };
 
 export type RpcService = {
-  /** The secret of the site, at least 16 bytes. */
-  readonly secret: Uint8Array;
+  /** The TLS identity by which callers select this service; by default that of the node protocol. */
+  readonly identity?: string;
+  /** The secret of the site, at least 16 bytes, or a function that returns the current one. */
+  readonly secret: Uint8Array | (() => Uint8Array);
   readonly handlers: RpcHandlers;
   /** Decides whether a process that has the secret may connect. It is asked for each new session. */
   readonly mayConnect: (caller: string, options: CallOptions) => Promise<boolean>;
@@ -73,19 +76,39 @@ export type RpcListener = {
   close(): Promise<void>;
 };
 
+/** A bound address, whose listeners can come and go. */
+export type RpcPort = {
+  /** Closing the listener leaves the port open. */
+  listener(options: Omit<ListenOptions, 'listen'>): RpcListener;
+  /** Accepts no more connections. The sessions of a listener last until that is closed. */
+  close(): void;
+};
+
+type PortOptions = Pick<ListenOptions, 'listen' | 'silenceMs' | 'clock' | 'log'>;
+
 const defaultBudgetBytes = 128 * MiB;
 const drainMs = 1000;
 const maxSessions = 2048;
 
-/** Binds the address. Rejects with `already_exists` if it is in use, and with `request.invalid` for other failures. */
+/** Opens a port with one listener, which closes the port with itself. It rejects like `openRpcPort`. */
 export async function listenRpc(options: ListenOptions): Promise<RpcListener> {
+  const port = await bind(options);
+  return new SocketListener(port, { ...options, onClose: () => port.close() });
+}
+
+/** Binds the address. Rejects with `already_exists` if it is in use, and with `request.invalid` for other failures. */
+export function openRpcPort(options: PortOptions): Promise<RpcPort> {
+  return bind(options);
+}
+
+async function bind(options: PortOptions): Promise<SocketPort> {
   const { listen } = options;
   const server = createServer({ noDelay: true });
-  const listener = new SocketListener(server, options);
+  const port = new SocketPort(server, options);
   try {
     await once(server.listen(listen), 'listening');
     if ('path' in listen) await chmod(listen.path, 0o600);
-    return listener;
+    return port;
   } catch (cause) {
     server.close();
     const { code, message } = cause as NodeJS.ErrnoException;
@@ -95,36 +118,97 @@ export async function listenRpc(options: ListenOptions): Promise<RpcListener> {
 }
 
 type Ticket = { readonly session: ServerSession; readonly needsTls: boolean };
+type Served = RpcService & { readonly listener: SocketListener };
+type ListenerOptions = Omit<ListenOptions, 'listen'> & { readonly onClose?: () => void };
+
+class SocketPort implements RpcPort {
+  /** The services by their TLS identities. */
+  readonly services = new Map<string, Served>();
+  readonly tickets = new Map<string, Ticket>();
+  readonly #server: Server;
+  readonly #newcomers: Newcomers;
+  readonly #startTls = tlsServer((identity) => this.services.get(identity));
+
+  constructor(server: Server, { clock = systemClock, silenceMs = defaultSilenceMs, log = silentLog }: PortOptions) {
+    this.#server = server;
+    this.#newcomers = new Newcomers(clock, handshakeTimeoutMs({ clock, silenceMs }));
+    server.on('connection', (socket) => this.#accept(socket));
+    server.once('listening', () => server.on('error', (error) => log.warn('cannot accept a node', { error })));
+  }
+
+  get number(): number {
+    return (this.#server.address() as Partial<AddressInfo> | null)?.port ?? 0;
+  }
+
+  listener(options: ListenerOptions): RpcListener {
+    return new SocketListener(this, options);
+  }
+
+  close(): void {
+    this.#server.close();
+    this.#newcomers.closeAll();
+  }
+
+  #accept(socket: Socket): void {
+    // Errors need no handling here, because a `close` event follows each one.
+    socket.on('error', () => undefined);
+    if (this.services.size === 0) return void socket.destroy();
+    const newcomer = this.#newcomers.add(socket);
+    socket.once('data', (first: Buffer) => {
+      if (first[0] !== tlsHandshakeByte)
+        return this.#greet(FramedSocket.accepted(socket), newcomer, undefined).receive(first);
+      socket.pause().unshift(first);
+      this.#startTls(socket, (secure, service) => this.#greet(FramedSocket.encrypted(secure), newcomer, service));
+    });
+  }
+
+  /** Waits for the first frame. `service` is undefined unless the peer has proved that it has the secret. */
+  #greet(connection: FramedSocket, newcomer: Newcomer, service: Served | undefined): FramedSocket {
+    newcomer.becomes(connection, service !== undefined);
+    connection.onFrame = (head) => {
+      connection.onFrame = () => {
+        throw violation('a frame arrived before the welcome');
+      };
+      if (head.kind === frameKinds.hello && service !== undefined) {
+        const greeting = { connection, newcomer, service };
+        return jsonSink(head, (hello) => void service.listener.welcome(greeting, parseHello(hello)));
+      }
+      const key = hex(head.fields);
+      const ticket = head.kind === frameKinds.attach ? this.tickets.get(key) : undefined;
+      if (ticket === undefined || (ticket.needsTls && service === undefined)) throw violation('an invalid ticket');
+      this.tickets.delete(key);
+      newcomer.admit();
+      ticket.session.attach(connection);
+      return undefined;
+    };
+    return connection;
+  }
+}
 
 class SocketListener implements RpcListener {
-  readonly #server: Server;
-  readonly #options: ListenOptions;
+  readonly #port: SocketPort;
+  readonly #options: ListenerOptions;
   readonly #timing: SocketTiming;
   readonly #log: Log;
   readonly #budget: CallBudget;
   readonly #memory: ReadBufferPool;
-  readonly #newcomers: Newcomers;
   /** The sessions, each with a promise for its end. */
   readonly #sessions = new Map<ServerSession, Promise<void>>();
-  readonly #tickets = new Map<string, Ticket>();
-  #service: (RpcService & { readonly startTls: ReturnType<typeof tlsServer> }) | undefined;
+  #identity: string | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(server: Server, options: ListenOptions) {
+  constructor(port: SocketPort, options: ListenerOptions) {
     const { clock = systemClock, silenceMs = defaultSilenceMs, budgetBytes = defaultBudgetBytes } = options;
-    this.#server = server;
+    this.#port = port;
     this.#options = options;
     this.#timing = { clock, silenceMs };
     this.#log = options.log ?? silentLog;
     this.#budget = new CallBudget(budgetBytes, clock);
     this.#memory = options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 });
-    this.#newcomers = new Newcomers(this.#timing.clock, handshakeTimeoutMs(this.#timing));
-    server.on('connection', (socket) => this.#accept(socket));
-    server.once('listening', () => server.on('error', (error) => this.#log.warn('cannot accept a node', { error })));
   }
 
   get port(): number {
-    return (this.#server.address() as Partial<AddressInfo> | null)?.port ?? 0;
+    return this.#port.number;
   }
 
   get load(): RpcListener['load'] {
@@ -132,8 +216,11 @@ class SocketListener implements RpcListener {
   }
 
   serve(service: RpcService): void {
-    assert(this.#service === undefined, 'a listener has one service');
-    this.#service = { ...service, startTls: tlsServer(service.secret) };
+    const { identity = nodeIdentity } = service;
+    assert(this.#identity === undefined, 'a listener has one service');
+    assert(!this.#port.services.has(identity), 'an identity has one service');
+    this.#port.services.set(identity, { ...service, listener: this });
+    this.#identity = identity;
   }
 
   close(): Promise<void> {
@@ -142,49 +229,14 @@ class SocketListener implements RpcListener {
   }
 
   async #close(): Promise<void> {
-    this.#server.close();
-    this.#newcomers.closeAll();
+    if (this.#identity !== undefined) this.#port.services.delete(this.#identity);
+    this.#options.onClose?.();
     for (const session of this.#sessions.keys()) session.drain();
     await settlesWithin(Promise.all(this.#sessions.values()), drainMs, this.#timing);
     for (const session of this.#sessions.keys()) session.close(new CopysetError('closed', 'the node has stopped'));
   }
 
-  #accept(socket: Socket): void {
-    const service = this.#service;
-    // Errors need no handling here, because a `close` event follows each one.
-    socket.on('error', () => undefined);
-    if (service === undefined || this.#closing !== undefined) return void socket.destroy();
-    const newcomer = this.#newcomers.add(socket);
-    socket.once('data', (first: Buffer) => {
-      if (first[0] !== tlsHandshakeByte)
-        return this.#greet(FramedSocket.accepted(socket), newcomer, undefined).receive(first);
-      socket.pause().unshift(first);
-      service.startTls(socket, (secure: TLSSocket) => this.#greet(FramedSocket.encrypted(secure), newcomer, service));
-    });
-  }
-
-  /** Waits for the first frame. `service` is undefined unless the peer has proved that it has the secret. */
-  #greet(connection: FramedSocket, newcomer: Newcomer, service: RpcService | undefined): FramedSocket {
-    newcomer.becomes(connection, service !== undefined);
-    connection.onFrame = (head) => {
-      connection.onFrame = () => {
-        throw violation('a frame arrived before the welcome');
-      };
-      if (head.kind === frameKinds.hello && service !== undefined) {
-        return jsonSink(head, (hello) => void this.#welcome({ connection, newcomer, service }, parseHello(hello)));
-      }
-      const key = hex(head.fields);
-      const ticket = head.kind === frameKinds.attach ? this.#tickets.get(key) : undefined;
-      if (ticket === undefined || (ticket.needsTls && service === undefined)) throw violation('an invalid ticket');
-      this.#tickets.delete(key);
-      newcomer.admit();
-      ticket.session.attach(connection);
-      return undefined;
-    };
-    return connection;
-  }
-
-  async #welcome({ connection, newcomer, service }: Greeting, hello: Hello): Promise<void> {
+  async welcome({ connection, newcomer, service }: Greeting, hello: Hello): Promise<void> {
     const { callee, versions = protocolVersions } = this.#options;
     const { signal } = newcomer;
     try {
@@ -194,6 +246,7 @@ class SocketListener implements RpcListener {
         throw new CopysetError('access.denied', 'it does not count this process as a member of its site');
       }
       if (this.#sessions.size >= maxSessions) throw new CopysetError('busy', 'it has too many connections');
+      if (this.#closing !== undefined) throw new CopysetError('closed', 'it is stopping');
       signal.throwIfAborted();
       newcomer.admit();
       const welcome: Welcome = { version, ...this.#startSession(connection, service, hello) };
@@ -212,14 +265,14 @@ class SocketListener implements RpcListener {
     const tickets = Array.from({ length }, () => hex(systemRandom.bytes(ticketBytes)));
     const ended = Promise.withResolvers<void>();
     const onEnd = () => {
-      for (const ticket of tickets) this.#tickets.delete(ticket);
+      for (const ticket of tickets) this.#port.tickets.delete(ticket);
       this.#sessions.delete(session);
       ended.resolve();
     };
     const shared = { ...this.#timing, budget: this.#budget, memory: this.#memory, log: this.#log };
     const session = new ServerSession(connection, { ...shared, caller: hello.caller, handlers, onEnd });
     this.#sessions.set(session, ended.promise);
-    for (const ticket of tickets) this.#tickets.set(ticket, { session, needsTls });
+    for (const ticket of tickets) this.#port.tickets.set(ticket, { session, needsTls });
     return { tickets, encryptsBlocks: needsTls };
   }
 }

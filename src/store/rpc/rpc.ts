@@ -34,6 +34,8 @@ export type RpcCallOptions = CallOptions & {
   readonly queue?: string;
   /** Allows a large request or response to use the connections for blocks, which may be unencrypted. */
   readonly isBlockTransfer?: boolean;
+  /** A longer response gets no memory, and the call rejects with `request.too_large`. */
+  readonly maxResponseBytes?: number;
 };
 
 export type RpcConnection = {

@@ -68,7 +68,7 @@ export function domainInSite({ id, path }: Located, given: string | undefined, s
  * Returns `zone/rack/node` for a node's first disks. A label is left out while the other disks have none, because the
  * only node in a rack would get a copy of every block. cluster/topology.ts applies it when all nodes have one.
  */
-function domainOfNode({ node, labels = {}, others }: SitePlace): string {
+export function domainOfNode({ node, labels = {}, others }: SitePlace): string {
   const disks = others.filter(({ path }) => !isUrl(path));
   const nameAt = (level: keyof NodeLabels) => {
     const at = domainLevels.indexOf(level);

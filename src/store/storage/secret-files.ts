@@ -33,3 +33,8 @@ export async function ensureSecretFile(directory: string, name: string, generate
   if ((await readWholeFile(disk, name)) === undefined) await replaceFile(disk, name, utf8(`${generate()}\n`));
   return secretPath(directory, name);
 }
+
+/** Replaces a file atomically and durably. Only its owner can read it. */
+export function replacePrivateFile(directory: string, name: string, text: string): Promise<void> {
+  return replaceFile(openOsDisk(directory), name, utf8(text));
+}

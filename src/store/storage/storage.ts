@@ -19,10 +19,12 @@ import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
+import { TeamLimiter } from '../object/limits/team-limiter.ts';
 import { ReadAhead, type ReadAheadOptions } from '../object/read-ahead/read-ahead.ts';
 import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
 import type { BucketOptions } from '../object/store.ts';
 import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
+import { CodingState } from '../replica/coded/coding-state.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
 import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
@@ -89,7 +91,7 @@ const smallBytes = 2 ** 20;
 const fractionForSmall = 1 / 8;
 const fractionForLarge = 1 / 2;
 /** A request that would wait longer for memory is rejected with `busy`. */
-const maxWaitMs = 5_000;
+const maxWaitMs = 20_000;
 /**
  * Limits concurrent transfers of large blocks. The capacity is twice the memory of one body. That is enough to keep one
  * core busy, because a block of 8 MiB is processed in a few milliseconds. A transfer that waits for a storage engine
@@ -111,8 +113,20 @@ export function assembleStorage(options: StorageOptions): Storage {
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const resident = new ResidentReader(options.readMemory);
   const checksums = new RecentChecksums();
+  const coding = new CodingState(options.readMemory);
   const { onBadCopy } = options;
-  const read: ReadContext = { registry, clock, random, hedge, verified, resident, checksums, onFailure, onBadCopy };
+  const read: ReadContext = {
+    registry,
+    clock,
+    random,
+    hedge,
+    verified,
+    resident,
+    checksums,
+    coding,
+    onFailure,
+    onBadCopy,
+  };
   const write = { registry, clock, stragglerMs, onFailure };
   const { cache, readMemory, readAhead, tiers = [], countRead = () => undefined } = options;
   const blocks = new CachedBlocks({ layouts, read, write, hash: options.hash, tiers, countRead });
@@ -133,6 +147,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     onCut: options.onCut,
     isNearlyFull: (call) => isAnyVolumeNearlyFull({ registry, clock }, call),
     memory,
+    teamLimiter: new TeamLimiter(clock),
     turns: newTurns(turnLimits, clock),
     readMemory,
     digestThreads: options.digestThreads,
@@ -166,6 +181,7 @@ function memoryFor({ memoryBytes, clock }: StorageOptions): MemoryBudget {
     reservedForLargeBytes,
     clock,
     maxWaitMs,
+    maxWaitersOfTeam: 1024,
   });
 }
 

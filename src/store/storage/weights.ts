@@ -6,9 +6,9 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { configuredCapacityOf, isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../layout/layout.ts';
-import { planningInput } from '../layout/planning-input.ts';
+import { sharesOf } from '../replica/core/class-shares.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Volume, VolumeUsage } from '../volume/volume.ts';
 
@@ -102,11 +102,8 @@ export function gainOfReweighing(volumes: readonly MeasuredVolume[], layout: Cla
   const [now, better] = [volumes.map(({ entry }) => entry), reweighVolumes(volumes)];
   if (volumes.some(isUnmeasured) || better.every(({ weight }, at) => weight === now[at]?.weight)) return 0;
   const capacities = new Map(volumes.map((volume) => [volume.entry.id, capacityOf(volume, volumes) ?? Infinity]));
-  const storableWith = (entries: readonly VolumeEntry[]) => {
-    const given = entries.map((entry) => ({ ...entry, kind: kindOf(entry) }));
-    const { volumes: sorted, shares } = planningInput(layout.copies, given, layout);
-    return Math.min(...sorted.map(({ id }, at) => (capacities.get(id) as number) / (shares[at] as number)));
-  };
+  const storableWith = (entries: readonly VolumeEntry[]) =>
+    Math.min(...[...sharesOf(layout, entries)].map(([id, share]) => (capacities.get(id) as number) / share));
   const [before, after] = [storableWith(now), storableWith(better)];
   return after > before && Number.isFinite(after) ? after / before - 1 : 0;
 }

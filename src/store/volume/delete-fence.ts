@@ -42,7 +42,10 @@ export class DeleteFence {
   }
 }
 
-/** Skips the first digits of the name, because they are the same for all blocks of a partition. */
-function slotOf({ name }: BlockAddress): number {
-  return Number.parseInt(name.slice(8, 16), 16) >>> (32 - slotBits);
+/**
+ * Skips the first digits of the name, because they are the same for all blocks of a partition. The fragments of a block
+ * never share a slot. Otherwise keeping a volume's new fragment would always prevent the delete of its old one.
+ */
+function slotOf({ name, fragment }: BlockAddress): number {
+  return (Number.parseInt(name.slice(8, 16), 16) >>> (32 - slotBits)) ^ fragment;
 }

@@ -5,7 +5,7 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import {
@@ -19,7 +19,9 @@ import {
   findMisplacement,
   isProven,
   payloadOf,
+  type SealedBlock,
   type StoredHeader,
+  sealStored,
   storedBytesOf,
   storedHeaderBytes,
 } from './stored-form.ts';
@@ -29,7 +31,7 @@ import type { Volume } from './volume.ts';
 export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCache'>;
 
 /** Reports the damage to the volume, and returns the error for the reader. */
-function damaged(volume: BlockSource, address: BlockAddress, why: string): CopysetError {
+function damaged(volume: ExpectedRange['volume'], address: BlockAddress, why: string): CopysetError {
   volume.reportDamage?.(address);
   return new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${why}`);
 }
@@ -40,7 +42,17 @@ export function readWholeBlock(
   address: BlockAddress,
   options: CallOptions = {},
 ): Promise<Uint8Array> {
-  return readWhole(volume, address, { ...options, findWrong: findDamage });
+  return readWhole(volume, address, { ...options, findWrong: findDamage }).then(payloadOf);
+}
+
+/** Works like `readWholeBlock`, but returns the copy or fragment in the form in which another volume can store it. */
+export async function readSealed(
+  volume: BlockSource,
+  address: BlockAddress,
+  options: CallOptions = {},
+): Promise<SealedBlock> {
+  const stored = await readWhole(volume, address, { ...options, findWrong: findDamage });
+  return sealStored(stored, decodeHeader(stored) as StoredHeader);
 }
 
 /**
@@ -51,6 +63,11 @@ export function readBlockChunks(
   address: BlockAddress,
   options: CallOptions = {},
 ): Promise<Uint8Array> {
+  return readStored(volume, address, options).then(payloadOf);
+}
+
+/** Works like `readBlockChunks`, but returns the whole stored form. */
+export function readStored(volume: BlockSource, address: BlockAddress, options: CallOptions): Promise<Uint8Array> {
   return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
 }
 
@@ -62,7 +79,7 @@ async function readWhole(
   const stored = await volume.read(address, undefined, options);
   const damage = findWrong(stored, { address, volumeId: volume.id });
   if (damage !== undefined) throw damaged(volume, address, damage);
-  return payloadOf(stored);
+  return stored;
 }
 
 export type RangeOptions = CallOptions & {
@@ -80,14 +97,25 @@ export async function readBlockRange(
 ): Promise<Uint8Array> {
   const { payloadBytes, checksums = new RecentChecksums() } = options;
   const span = chunkSpan(payloadBytes, range.from, range.to);
-  const [{ header: head, table: wholeTable }, data] = await Promise.all([
+  const [known, data] = await Promise.all([
     checksums.read(volume, address, options),
     volume.read(address, span.data, options),
   ]);
   throwIfAborted(options.signal);
   const tableAt = storedHeaderBytes + payloadBytes;
-  const table = wholeTable.subarray(span.table.from - tableAt, span.table.to - tableAt);
-  return verifiedRange({ head, data, table }, { volume, address, range, payloadBytes, span });
+  const verify = ({ header: head, table: wholeTable }: BlockChecksums, source: ExpectedRange['volume']) => {
+    const table = wholeTable.subarray(span.table.from - tableAt, span.table.to - tableAt);
+    return verifiedRange({ head, data, table }, { volume: source, address, range, payloadBytes, span });
+  };
+  if (address.fragment === 0) return verify(known, volume);
+  try {
+    return verify(known, { id: volume.id });
+  } catch (error) {
+    if (!isCopysetError(error, 'block.damaged')) throw error;
+    // The remembered checksums may be those of a wrong fragment that was replaced, so no damage was reported yet.
+    checksums.forget(volume, address);
+    return verify(await checksums.read(volume, address, options), volume);
+  }
 }
 
 /** How many copies are remembered. With 8 MiB blocks, their checksums take 2 MiB of memory. */
@@ -120,13 +148,17 @@ export class RecentChecksums {
     if (isProven(read, end.subarray(-digestBytes), address.name)) this.#copies.set(key, read);
     return read;
   }
+
+  forget(volume: BlockSource, address: BlockAddress): void {
+    this.#copies.delete(volume.id + addressKey(address));
+  }
 }
 
 /** The parts that are read for a range: header, chunks and their checksums. */
 type RangeParts = { readonly head: Uint8Array; readonly data: Uint8Array; readonly table: Uint8Array };
 
 type ExpectedRange = {
-  readonly volume: BlockSource;
+  readonly volume: Pick<BlockSource, 'id' | 'reportDamage'>;
   readonly address: BlockAddress;
   readonly range: { readonly from: number; readonly to: number };
   readonly payloadBytes: number;

@@ -123,13 +123,19 @@ describe('the header of the stored form', () => {
   }
 
   test.each(['crc32c', 'crc32'] as const)('can be decoded, with %s for chunks', (checksum) => {
-    const address = { ...sealBlock([], 3, 'blake3').address, fragment: 7 };
-    const header = { address, volumeId, payloadBytes: 2 ** 40, checksum };
+    const header = { address: sealBlock([], 3, 'blake3').address, volumeId, payloadBytes: 2 ** 40, checksum };
+    expect(decodeHeader(encodeHeader(header))).toEqual(header);
+  });
+
+  test.each(['sha256', 'blake3'] as const)('of a fragment that is named by %s has the size of its block', (hash) => {
+    const address = { ...sealBlock([], 0x8420, hash).address, fragment: 6 };
+    const header = { address, volumeId, payloadBytes: 2 ** 38, blockBytes: 2 ** 40, checksum: 'crc32' } as const;
     expect(decodeHeader(encodeHeader(header))).toEqual(header);
   });
 
   test.each([
-    ['a format', 4, [5, 0]],
+    ['a format', 4, [7, 0]],
+    ['the format of a fragment', 4, [6, 0]],
     ['the format of another hash', 4, [3, 0]],
     ['the format of another hash and checksum', 4, [1, 0]],
     ['another hash', 40, [0x80]],

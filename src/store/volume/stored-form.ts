@@ -12,6 +12,9 @@
  *
  * Versions 1 and 2 use CRC32C for chunks. Versions 3 and 4 (since 2026-11) use CRC-32. Blocks are named by SHA-256 in
  * versions 1 and 3, and by BLAKE3 in versions 2 and 4.
+ *
+ * Versions 5 (SHA-256) and 6 (BLAKE3) hold one fragment of a coded block, and use CRC-32. A fragment has the name of
+ * its block, so its payload does not hash to that name. Its last field still uses the digest from the name.
  */
 import { assert } from '../../base/assert.ts';
 import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
@@ -40,9 +43,11 @@ const formatVersions = {
   crc32c: { sha256: 1, blake3: 2 },
   crc32: { sha256: 3, blake3: 4 },
 } as const satisfies Record<ChunkChecksum, Record<NameHash, number>>;
+const fragmentVersions = { sha256: 5, blake3: 6 } as const satisfies Record<NameHash, number>;
 const addressAt = 8;
 const volumeIdAt = 44;
 const payloadBytesAt = 52;
+const blockBytesAt = 60;
 const headerCrcAt = storedHeaderBytes - 4;
 
 /**
@@ -59,6 +64,8 @@ export type SealedBlock = {
   readonly encodedAddress: Uint8Array;
   readonly payload: readonly Uint8Array[];
   readonly payloadBytes: number;
+  /** The size of the whole block. It differs from `payloadBytes` only for a fragment. */
+  readonly blockBytes: number;
   /** Size of the stored form. */
   readonly storedBytes: number;
   /** The header without volume id and checksum. */
@@ -70,6 +77,8 @@ export type StoredHeader = {
   readonly address: BlockAddress;
   readonly volumeId: VolumeId;
   readonly payloadBytes: number;
+  /** The size of the whole block. Only a fragment has this. */
+  readonly blockBytes?: number;
   /** The algorithm of the chunk checksums. */
   readonly checksum: ChunkChecksum;
 };
@@ -79,7 +88,8 @@ export function storedBytesOf(payloadBytes: number): number {
   return storedHeaderBytes + payloadBytes + tableBytesOf(payloadBytes) + digestBytes;
 }
 
-function tableBytesOf(payloadBytes: number): number {
+/** Size of the checksums of a payload. */
+export function tableBytesOf(payloadBytes: number): number {
   return Math.ceil(payloadBytes / chunkBytes) * 4;
 }
 
@@ -93,28 +103,39 @@ export function sealNamed(name: BlockName, payload: readonly Uint8Array[], class
   return sealAt({ name, classId, fragment: 0 }, payload);
 }
 
-export function sealAt(address: BlockAddress, payload: readonly Uint8Array[]): SealedBlock {
+/** Seals a copy or a fragment. A fragment needs `blockBytes`. Pass `table` if the checksums are known already. */
+export function sealAt(
+  address: BlockAddress,
+  payload: readonly Uint8Array[],
+  known?: { readonly blockBytes: number; readonly table?: Uint8Array | undefined },
+): SealedBlock {
   const payloadBytes = totalBytes(payload);
-  const header = startHeader({ address, payloadBytes, checksum: newChecksum });
+  const blockBytes = known?.blockBytes ?? payloadBytes;
+  const header = startHeader({ address, payloadBytes, blockBytes, checksum: newChecksum });
   return {
     address,
     encodedAddress: header.subarray(addressAt, addressAt + blockAddressBytes),
     payload,
     payloadBytes,
+    blockBytes,
     storedBytes: storedBytesOf(payloadBytes),
     header,
-    table: checksumTable(payload, payloadBytes, newChecksum),
+    table: known?.table ?? checksumTable(payload, payloadBytes, newChecksum),
   };
 }
 
 /** Turns a stored form whose chunks have been verified into a block that can be written. Copies only the header. */
-export function sealStored(stored: Uint8Array, { address, payloadBytes }: StoredHeader): SealedBlock {
+export function sealStored(
+  stored: Uint8Array,
+  { address, payloadBytes, blockBytes = payloadBytes }: StoredHeader,
+): SealedBlock {
   const header = Buffer.from(stored.subarray(0, storedHeaderBytes));
   return {
     address,
     encodedAddress: header.subarray(addressAt, addressAt + blockAddressBytes),
     payload: [payloadOf(stored)],
     payloadBytes,
+    blockBytes,
     storedBytes: stored.byteLength,
     header,
     table: tableOf(stored, payloadBytes),
@@ -157,7 +178,7 @@ export function toStoredForm(block: SealedBlock, volumeId: VolumeId): Uint8Array
  *        8     36  block address
  *       44      8  volume id
  *       52      8  size of the payload
- *       60      8  size of the plain data
+ *       60      8  size of the whole block
  *       68      4  size of a chunk
  *       72     52  reserved
  *      124      4  CRC32C of bytes 0..123 (the same in every version, because it is checked before the version)
@@ -167,16 +188,26 @@ export function encodeHeader({ volumeId, ...header }: StoredHeader): Uint8Array 
 }
 
 /** Encodes the header fields that are the same on all volumes. */
-function startHeader({ address, payloadBytes, checksum }: Omit<StoredHeader, 'volumeId'>): Buffer {
+function startHeader({
+  address,
+  payloadBytes,
+  blockBytes = payloadBytes,
+  checksum,
+}: Omit<StoredHeader, 'volumeId'>): Buffer {
   const bytes = shortLivedBuffer(storedHeaderBytes);
   bytes.writeUInt32BE(magic, 0);
-  bytes.writeUInt16LE(formatVersions[checksum][knownNameHash(address.name)], 4);
+  const versions = isFragment(address) ? fragmentVersions : formatVersions[checksum];
+  bytes.writeUInt16LE(versions[knownNameHash(address.name)], 4);
   bytes.writeUInt8(encodings.plain, 6);
   bytes.set(encodeAddress(address), addressAt);
   bytes.writeUIntLE(payloadBytes, payloadBytesAt, 6);
-  bytes.writeUIntLE(payloadBytes, 60, 6);
+  bytes.writeUIntLE(blockBytes, blockBytesAt, 6);
   bytes.writeUInt32LE(chunkBytes, 68);
   return bytes;
+}
+
+function isFragment({ fragment }: BlockAddress): boolean {
+  return fragment > 0;
 }
 
 function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
@@ -187,10 +218,11 @@ function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
 
 /**
  * Returns the chunk checksum that this format version uses, or undefined if the version is unknown or does not go with
- * the hash function of the block's name.
+ * the address.
  */
-function checksumBy(format: number, name: BlockName): ChunkChecksum | undefined {
-  const hash = knownNameHash(name);
+function checksumBy(format: number, address: BlockAddress): ChunkChecksum | undefined {
+  const hash = knownNameHash(address.name);
+  if (isFragment(address)) return format === fragmentVersions[hash] ? 'crc32' : undefined;
   if (format === formatVersions.crc32[hash]) return 'crc32';
   return format === formatVersions.crc32c[hash] ? 'crc32c' : undefined;
 }
@@ -203,27 +235,33 @@ export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
     return undefined;
   const [format, encoding, keyIdBytes, chunk] = [view.readUInt16LE(4), view[6], view[7], view.readUInt32LE(68)];
   const address = decodeAddress(bytes.subarray(addressAt, volumeIdAt));
-  const checksum = checksumBy(format, address.name);
+  const checksum = checksumBy(format, address);
   if (checksum === undefined || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
     throw new CopysetError('format.unknown_version', `stored block of format ${format}, encoding ${encoding}`);
   }
-  return {
+  const header = {
     address,
     volumeId: hex(bytes.subarray(volumeIdAt, payloadBytesAt)) as VolumeId,
     payloadBytes: Number(view.readBigUInt64LE(payloadBytesAt)),
     checksum,
   };
+  return isFragment(address) ? { ...header, blockBytes: Number(view.readBigUInt64LE(blockBytesAt)) } : header;
 }
 
 type Expected = { readonly address: BlockAddress; readonly volumeId: VolumeId };
 
-/** Checks a stored form completely, including digest and name. Returns the problem, or undefined if it is intact. */
+/**
+ * Checks a stored form completely, including digest and name. Returns the problem, or undefined if it is intact. A
+ * fragment cannot be compared with its name, because that takes k of them.
+ */
 export function findDamage(stored: Uint8Array, expected: Expected): string | undefined {
   const damage = findChunkDamage(stored, expected);
   if (damage !== undefined) return damage;
   const { name } = expected.address;
   const payload = payloadOf(stored);
-  const payloadDigest = nameDigest(knownNameHash(name), [payload]);
+  const payloadDigest = isFragment(expected.address)
+    ? Buffer.from(digestOf(name), 'hex')
+    : nameDigest(knownNameHash(name), [payload]);
   if (digestOf(name) !== hex(payloadDigest)) return 'its bytes do not hash to its name';
   const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
   return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))

@@ -9,7 +9,7 @@ import { afterTurn, systemClock } from '../../base/clock.ts';
 import { hashAlgorithms } from '../../base/hash.ts';
 import { pick, seededRandom } from '../../base/random.ts';
 import { DeleteFence, type DeleteToken } from './delete-fence.ts';
-import { readBlockRange, readWholeBlock } from './read-block.ts';
+import { readBlockRange, readSealed, readWholeBlock } from './read-block.ts';
 import { chunkBytes, findDamage, type SealedBlock, sealAt, sealBlock, storedBytesOf } from './stored-form.ts';
 import type { Volume } from './volume.ts';
 
@@ -130,6 +130,18 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       expect(await listAll()).toEqual([others[0], block.address, others[1]]);
       expect(await deleteBlock(volume, block.address)).toBe(true);
       expect(await listAll()).toEqual(others);
+    });
+
+    test('stores fragments, which do not hash to their name and can be empty', async () => {
+      const { address, payload } = blockOf(1);
+      for (const [index, pieces] of [[], [...payload, ...payload]].entries()) {
+        const fragment = sealAt({ ...address, fragment: index + 1 }, pieces, { blockBytes: 7 });
+        await volume.put(fragment);
+        expect(await readSealed(volume, fragment.address)).toMatchObject({
+          blockBytes: 7,
+          payloadBytes: fragment.payloadBytes,
+        });
+      }
     });
 
     test('stores a block once, and again only with `replace`', async () => {

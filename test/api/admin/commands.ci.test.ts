@@ -58,6 +58,8 @@ const argumentExamples: Readonly<Record<string, string>> = {
   bucket: 'models',
   object: 's3://models/a',
   prefix: 's3://models/a',
+  pattern: 's3://models',
+  run: 's3://models/a',
   lock: 's3://models/a',
   path: '/dev/null/none',
   url: '/dev/null/none',
@@ -69,14 +71,18 @@ const argumentExamples: Readonly<Record<string, string>> = {
 
 /** The extender runs until it is stopped. */
 const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
-const local = /^(catalog (rebuild|migrate|accept-loss|restore)|encryption (ls|create-key|rotate))$/;
+const local = [
+  /^catalog (rebuild|migrate|accept-loss|restore|recover)$/,
+  /^node (init|join|invite|rekey)$/,
+  /^encryption (ls|create-key|rotate)$/,
+];
 
 test.each(clients)('$name calls the admin API, or says that it needs the directory', async (command) => {
   const { name } = command;
   const required = command.arguments.filter(({ optional }) => !optional);
   const args = lines[name] ?? required.map((each) => argumentExamples[each.name] ?? 'x').join(' ');
   const { code, err } = await run(powerless, `${name} ${args}`.trim());
-  expect(err).toContain(local.test(name) ? 'Run it on the server' : 'does not allow admin:');
+  expect(err).toContain(local.some((each) => each.test(name)) ? 'Run it on the server' : 'does not allow admin:');
   expect(code).toBe(2);
   expect(existsSync(inFolder('nowhere'))).toBe(false);
 });

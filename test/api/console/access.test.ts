@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
-import { choose, expectLimits, textOf } from './pages.ts';
+import { choose, expectLimits, runShownCommand, textOf } from './pages.ts';
 
 const denied = { $metadata: { httpStatusCode: 403 } };
 
@@ -59,6 +59,34 @@ describe.skipIf(noBrowser)(`the page Access${needsBrowser}`, () => {
     expect(await page.getByRole('button', { name: 'Delete' }).isDisabled()).toBe(true);
     await visit.confirm('Delete', 'trainer');
     expect(await site.admin.listKeys()).toEqual([]);
+  });
+
+  test('shows the usage of a team, and changes only the limits that were edited', async () => {
+    const Statement = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];
+    const policy = JSON.stringify({ Version: '2012-10-17', Statement });
+    const key = await site.admin.createKey({ name: 'vision', policy, maxRequests: 50, maxReadBytes: 5_000_001 });
+    const limits = async () => (await site.admin.listKeys()).find(({ name }) => name === 'vision')?.limits;
+    await site.admin.createRole({ name: 'pods', policy });
+    await using visit = await open();
+    const { page } = visit;
+    await site.client(key).putObject({ Bucket: 'runs', Key: 'frames', Body: Buffer.alloc(300 * 1024) });
+    await page.getByRole('row', { name: /^user:vision .*50.* 1 0 B 300 KiB/ }).waitFor();
+
+    await choose(visit, 'team user:vision', 'Change the limits');
+    await page.getByLabel('Writes in MiB/s').fill('1.5');
+    await page.getByLabel('Requests/s').fill('0');
+    expect(await page.getByRole('button', { name: 'Save' }).isDisabled()).toBe(true);
+    await page.getByLabel('Requests/s').fill('');
+    await runShownCommand(visit, site.directory);
+    expect(await limits()).toEqual({ readBytes: 5_000_001, writeBytes: 1_572_864 });
+
+    for (const row of ['key vision', 'role pods']) {
+      await choose(visit, row, 'Change the limits');
+      await page.getByLabel('Writes in MiB/s').fill('20');
+      await visit.confirm('Save');
+    }
+    expect(await limits()).toEqual({ readBytes: 5_000_001, writeBytes: 20_971_520 });
+    expect(await site.admin.listRoles({})).toMatchObject([{ limits: { writeBytes: 20_971_520 } }]);
   });
 
   test('shows a read-only key no action, and a key for one prefix nothing', async () => {

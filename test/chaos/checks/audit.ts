@@ -3,6 +3,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { readRegister } from '../clients/exclusion.ts';
 import { stallUploads } from '../clients/hostile.ts';
 import { put } from '../clients/objects.ts';
@@ -13,11 +14,14 @@ import type { Node } from '../deployment/node.ts';
 import { type BucketPlan, hubBucket, localBucketOf, publishedBucket } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
+import { auditCheckpoints } from './checkpoints.ts';
 import { checkBackup, checkWatermarks } from './claims.ts';
+import { checkEdge } from './edge.ts';
 import type { StoredObject } from './history.ts';
 import { findExcuse } from './judge.ts';
 import { insist, objectsOf, sessionAt } from './reader.ts';
 import { probe } from './survival.ts';
+import { checkTeamLimits } from './teams.ts';
 
 const patienceMs = 30_000;
 
@@ -32,6 +36,7 @@ export async function audit(world: World, random: Random): Promise<void> {
     timeline.log('last-status', JSON.stringify(view.status));
     views.push(view);
   }
+  countDifferences(world, views);
   for (const bucket of deployment.plan.buckets) {
     const holders = views.filter((view) => mustHave(world, bucket, view));
     if (holders.length === 0) timeline.report('data', `No site is responsible for the bucket ${bucket.name}.`);
@@ -39,6 +44,7 @@ export async function audit(world: World, random: Random): Promise<void> {
       sessionAt(world, pick(random, deployment.site(node.site).nodes), bucket.name),
     );
     await Promise.all(sessions.map((session) => auditCopy(session, views)));
+    await Promise.all(sessions.map((session) => auditCheckpoints(session, patienceMs)));
   }
   for (const { node, status } of views) {
     await checkWatermarks(world, node, status);
@@ -46,7 +52,19 @@ export async function audit(world: World, random: Random): Promise<void> {
   }
   for (const view of views) await checkWritable(world, view, random);
   await checkActions(world, views, random);
+  await checkEdge(world);
   await checkFairness(world, pick(random, deployment.nodes), random);
+  await checkTeamLimits(world, random, patienceMs);
+}
+
+/** Faults can leave a run without a base, so the report only shows how often differences were really sent. */
+function countDifferences({ deployment, timeline }: World, views: readonly View[]): void {
+  if (deployment.plan.differences === undefined) return;
+  const links = views.flatMap(({ status }) => linksOf(status.replication ?? []));
+  const edges = views.flatMap(({ status }) => status.edges ?? []);
+  const hasSaved = ({ savedBytes = 0 }: { readonly savedBytes?: number | undefined }) => savedBytes > 0;
+  if (links.length > 0) timeline.count('check: differences between sites', links.some(hasSaved));
+  timeline.count('check: differences to the edge', edges.some(hasSaved));
 }
 
 function mustHave({ history }: World, { name, sites }: BucketPlan, { node, status }: View): boolean {

@@ -19,6 +19,13 @@ export type StoredObject = {
   versionId?: string | undefined;
 };
 
+/** A checkpoint whose shards were acknowledged, and whose last file was sent. */
+export type SavedCheckpoint = {
+  readonly step: number;
+  readonly shards: readonly StoredObject[];
+  readonly lastFile: StoredObject;
+};
+
 /** A read that had to see all writes and deletes of the object that were acknowledged before `asOfMs`. */
 export type Sighting = {
   readonly object: StoredObject;
@@ -40,6 +47,7 @@ export type Tenure = { readonly bucket: string; readonly site: string; readonly 
 
 export class History {
   readonly objects: StoredObject[] = [];
+  readonly checkpoints: SavedCheckpoint[] = [];
   readonly sightings: Sighting[] = [];
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];

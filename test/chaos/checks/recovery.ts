@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Issue } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
-import type { Node } from '../deployment/node.ts';
+import { type Node, unfinishedChange } from '../deployment/node.ts';
 import { applyRemedy, permittedRemedies } from '../operator/operator.ts';
 import { runLine } from '../operator/run-line.ts';
 import { now } from '../timeline.ts';
@@ -68,6 +68,8 @@ function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: numbe
       issue,
     }));
   if (status.safety !== 'safe') return [obstacle('safety', status.summary)];
+  const change = unfinishedChange(status);
+  if (change !== undefined) return [obstacle('members', change)];
   // After a clock was corrected, the schedule must replace such a backup by itself.
   if ((status.backups?.backup.lastGoodMs ?? 0) > now())
     return [obstacle('backup', 'its last backup is in the future.')];

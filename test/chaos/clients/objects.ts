@@ -12,14 +12,14 @@ export type Action = (session: Session, random: Random) => Promise<boolean>;
 export const folders = ['a', 'b', 'c'];
 const minPartBytes = 5 * 2 ** 20;
 
-/** Most objects are small enough for the catalog or for one block. A few have several blocks. */
+/** Most objects fit the catalog or one block, which a code splits from 128 KiB on. A few have several blocks. */
 function chooseBytes(random: Random): number {
-  return random.integer(chance(random, 0.02) ? 2_500_000 : pick(random, [200, 20_000, 100_000]));
+  return random.integer(chance(random, 0.02) ? 2_500_000 : pick(random, [200, 20_000, 300_000]));
 }
 
-function beginWrite(session: Session, random: Random, content: Partial<StoredObject> = {}): StoredObject {
+export function beginWrite(session: Session, random: Random, content: Partial<StoredObject> = {}): StoredObject {
   const { world, tenant, bucket, endpoint } = session;
-  const key = `${tenant.name}/${pick(random, folders)}/${world.history.objects.length}`;
+  const key = content.key ?? `${tenant.name}/${pick(random, folders)}/${world.history.objects.length}`;
   const object = {
     tenant: tenant.name,
     bucket: bucket.name,
@@ -33,7 +33,7 @@ function beginWrite(session: Session, random: Random, content: Partial<StoredObj
   return object;
 }
 
-function endWrite(object: StoredObject, answer: S3Answer): boolean {
+export function endWrite(object: StoredObject, answer: S3Answer): boolean {
   if (!isSuccess(answer)) return false;
   object.write.returnedMs = now();
   object.versionId = answer.headers['x-amz-version-id'] as string | undefined;
@@ -52,7 +52,7 @@ function knownObjects({ world, tenant, bucket, endpoint }: Session): StoredObjec
 }
 
 /** Recent objects are the most likely ones to be mishandled. */
-function chooseObject(objects: readonly StoredObject[], random: Random): StoredObject | undefined {
+export function chooseObject(objects: readonly StoredObject[], random: Random): StoredObject | undefined {
   return objects.length === 0 ? undefined : pick(random, chance(random, 0.5) ? objects.slice(-2) : objects);
 }
 
@@ -90,7 +90,7 @@ export const putInParts: Action = async (session, random) => {
 export const copy: Action = async (session, random) => {
   const source = chooseObject(knownObjects(session), random);
   if (source === undefined) return false;
-  const object = beginWrite(session, random, source);
+  const object = beginWrite(session, random, { bytes: source.bytes, label: source.label });
   const headers = [['x-amz-copy-source', `/${source.bucket}/${source.key}`]] as const;
   return endWrite(object, await session.s3('PUT', object.key, { headers }));
 };

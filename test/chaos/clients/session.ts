@@ -8,10 +8,15 @@ import { now, timeOf } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { describeAnswer, type Endpoint, isSuccess, send, type Tenant } from './endpoints.ts';
 
-/** The content begins with the name of its owner. */
+/**
+ * The content begins with the name of its owner. Labels that differ only after `#` give contents that are 99 % equal.
+ */
 export function contentOf({ tenant, label, bytes }: StoredObject): Buffer {
-  const noise = createCipheriv('aes-128-ctr', hash('md5', label, 'buffer'), Buffer.alloc(16));
-  return Buffer.concat([Buffer.from(`property of ${tenant}: ${label}\n`), noise.update(Buffer.alloc(bytes))]);
+  const [family = '', step] = label.split('#');
+  const cipher = createCipheriv('aes-128-ctr', hash('md5', family, 'buffer'), Buffer.alloc(16));
+  const noise = cipher.update(Buffer.alloc(bytes));
+  if (step !== undefined) for (let at = Number(step); at < bytes; at += 199) noise[at] = Number(step);
+  return Buffer.concat([Buffer.from(`property of ${tenant}: ${label}\n`), noise]);
 }
 
 /** Whether the answer has content or keys of this tenant. An error may repeat a key from the request. */

@@ -1,8 +1,9 @@
 /** Starts requests at a steady rate, whether or not the earlier ones have been answered. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { chance, hubBucket, publishedBucket } from '../deployment/plan.ts';
+import { chance, hubBucket } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
+import { edgeEndpoint, readAtEdge } from './edge.ts';
 import { chooseEndpoint, type Tenant } from './endpoints.ts';
 import { compareAndSet, lock } from './exclusion.ts';
 import { attack } from './hostile.ts';
@@ -12,12 +13,6 @@ import { Session } from './session.ts';
 const meanPauseMs = 180;
 /** The limit keeps a machine that hangs from collecting ever more requests. */
 const maxActionsPerHost = 12;
-
-const readAtEdge: Action = async ({ world, bucket }, random) => {
-  const objects = world.history.objects.filter((each) => each.bucket === publishedBucket);
-  const session = new Session(world, world.edge.key, { ...bucket, name: publishedBucket }, edgeEndpoint(world));
-  return objects.length > 0 && (await session.exists(pick(random, objects))) === true;
-};
 
 export const actions = {
   put,
@@ -55,10 +50,6 @@ const objectMix: readonly Name[] = [
   'attack',
 ];
 
-export function edgeEndpoint({ edge }: World) {
-  return { site: 'edge', host: edge.node.host, hasTls: false };
-}
-
 /** Resolves after `signal` has aborted and all requests have ended. */
 export async function runClients(world: World, random: Random, signal: AbortSignal): Promise<void> {
   const running = new Map<Promise<unknown>, Session>();
@@ -84,7 +75,15 @@ function chooseAction(world: World, random: Random) {
   const name = pick(random, bucket.name === hubBucket ? hubMix : objectMix);
   const endpoint = chooseEndpoint(deployment.site(site), random);
   if (name === 'attack')
-    return { name, session: new Session(world, hostile, bucket, chance(random, 0.2) ? edgeEndpoint(world) : endpoint) };
+    return {
+      name,
+      session: new Session(
+        world,
+        hostile,
+        bucket,
+        chance(random, 0.2) ? edgeEndpoint(pick(random, world.edge.nodes)) : endpoint,
+      ),
+    };
   // Clients can compete only if they belong to one tenant.
   const tenant = name === 'lock' || name === 'conditional write' ? (tenants[0] as Tenant) : pick(random, tenants);
   return { name, session: new Session(world, tenant, bucket, endpoint) };

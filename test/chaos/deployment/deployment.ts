@@ -10,7 +10,7 @@ import { until } from '../../support/until.ts';
 import { installEtcd, installPostgres } from './databases.ts';
 import { Host, systemDisk } from './host.ts';
 import { copysetProgram, Node } from './node.ts';
-import type { DeploymentPlan, SitePlan } from './plan.ts';
+import { type DeploymentPlan, isManaged, type SitePlan } from './plan.ts';
 
 export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
 
@@ -18,7 +18,7 @@ export type Site = {
   readonly name: string;
   readonly plan: SitePlan;
   readonly nodes: readonly Node[];
-  /** The machines of the catalog's database. Members of etcd share those of the nodes. */
+  /** The machines of the catalog's database. Members of etcd share those of the nodes. Managed etcd has none. */
   readonly database: readonly Host[];
   /** The options that all nodes of the site have in common. */
   readonly options: object;
@@ -117,6 +117,7 @@ export class Deployment {
       catalog,
       arbiter,
       replicas: 3,
+      differences: this.plan.differences,
       'block-bytes': '1MiB',
       'master-key-file': this.shared('master.key'),
       'backup-url': this.shared(`backups-${name}`),
@@ -127,6 +128,7 @@ export class Deployment {
       'keep-deleted': '0ms',
       'lost-after': '20s',
       'node-lost-after': '30s',
+      ...(isManaged(plan) && { 'catalog-copy-period': '10s' }),
       ...(plan.hasTls && { 'tls-cert': this.shared('certificate.pem'), 'tls-key': this.shared('key.pem') }),
       ...(plan.hasS3Volumes && { volumes: ['v1', 'v2', 'v3'].map(s3Volume) }),
     };
@@ -136,14 +138,28 @@ export class Deployment {
       for (const sizeMiB of plan.nodes[at] ?? []) volumes.push(await addDisk(host, sizeMiB));
       nodes.push(await this.installNode(host, name, { volumes, ...options }));
     }
+    if (isManaged(plan)) await foundSite(nodes);
     return { name, plan, nodes, database, options };
   }
 
   async #installDatabase({ name, catalog }: SitePlan, hosts: readonly Host[]) {
-    if (catalog === 'SQLite') return { catalog: undefined, database: [] };
+    if (catalog === 'SQLite' || catalog === 'managed etcd') return { catalog: undefined, database: [] };
     if (catalog === 'etcd') return { catalog: installEtcd(hosts.slice(0, 3)), database: hosts.slice(0, 3) };
     const host = await this.addHost(`${name}-db`);
     return { catalog: await installPostgres(host), database: [host] };
+  }
+}
+
+/** Runs `node init` on the first machine, and `node join` on the others. */
+async function foundSite(nodes: readonly Node[]): Promise<void> {
+  let invitation: string | undefined;
+  for (const node of nodes) {
+    const verb = invitation === undefined ? 'init' : `join ${invitation}`;
+    const flags = `--node-listen ${node.host.machine.address}:9001 --no-start --json`;
+    const { code, out, err } = await node.paste(`copyset node ${verb} ${flags}`, 180_000);
+    if (code !== 0) throw new Error(`copyset node ${verb} failed on ${node.name}: ${err}`);
+    invitation ??= JSON.parse(out).invitation;
+    node.host.boot();
   }
 }
 

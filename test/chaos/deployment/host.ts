@@ -51,6 +51,10 @@ export class Host {
     return `/proc/${this.machine.pid}/root${this.path(...parts)}`;
   }
 
+  logOf(server: string): string {
+    return join(this.#logFolder, `${this.name}.${server}.log`);
+  }
+
   shell(script: string): Promise<string> {
     return run([...this.machine.under, 'sh', '-ec', `cd ${this.path()}; ${script}`]);
   }
@@ -65,7 +69,7 @@ export class Host {
 
   async #serve(server: string, command: readonly string[]): Promise<void> {
     this.#running.add(server);
-    const log = openSync(join(this.#logFolder, `${this.name}.${server}.log`), 'a');
+    const log = openSync(this.logOf(server), 'a');
     const [program = '', ...args] = [...this.machine.under, ...command];
     const child = spawn(program, args, { stdio: ['ignore', log, log] });
     closeSync(log);
@@ -86,11 +90,15 @@ export class Host {
   /** Kills one server, and leaves it out of later boots. Its name must end with that of its program. */
   async uninstall(server: string): Promise<void> {
     this.servers.delete(server);
-    const program = server.split('-').at(-1);
-    // The machine has its own list of processes.
-    const script = `for each in $(grep -lx ${program} /proc/[0-9]*/comm | cut -d/ -f3); do kill -KILL $each || :; done`;
-    do await this.shell(script);
+    do await this.killProgram(server.split('-').at(-1) ?? '');
     while (this.state === 'running' && this.#running.has(server));
+  }
+
+  /** Returns whether the program was running. */
+  async killProgram(program: string): Promise<boolean> {
+    // The machine has its own list of processes.
+    const pids = `$(grep -lx ${program} /proc/[0-9]*/comm | cut -d/ -f3)`;
+    return (await this.shell(`for each in ${pids}; do echo $each; kill -KILL $each || :; done`)) !== '';
   }
 
   pause(): void {

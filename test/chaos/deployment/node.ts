@@ -56,3 +56,9 @@ export class Node {
     });
   }
 }
+
+/** Returns a sentence if a site with managed etcd does not have the members that it wants. */
+export function unfinishedChange({ database }: StoreStatus): string | undefined {
+  const { voters, wantedVoters, change } = database?.managed ?? {};
+  return change ?? (voters === wantedVoters ? undefined : `etcd has ${voters} voters instead of ${wantedVoters}.`);
+}

@@ -1,14 +1,16 @@
 /** Chooses the sites, machines and buckets of a run. */
-import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { pick, type Random, seededRandom, shuffled } from '../../../src/base/random.ts';
 
 export type SitePlan = {
   readonly name: string;
-  readonly catalog: 'SQLite' | 'PostgreSQL' | 'etcd';
+  readonly catalog: 'SQLite' | 'PostgreSQL' | 'etcd' | 'managed etcd';
   /** The sizes of each node's disks, in MiB. */
   readonly nodes: readonly (readonly number[])[];
   readonly hasS3Volumes: boolean;
   readonly hasTls: boolean;
   readonly balancer: 'haproxy' | 'nginx' | undefined;
+  /** The erasure code of each bucket that has one in this site. */
+  readonly codes?: Readonly<Record<string, string>>;
 };
 
 export type BucketPlan = {
@@ -22,10 +24,20 @@ export type BucketPlan = {
   readonly hasLifecycle: boolean;
 };
 
+export type FleetPlan = { readonly members: number; readonly budgetMiB: number; readonly encryptsBlocks: boolean };
+
 export type DeploymentPlan = {
   readonly sites: readonly SitePlan[];
   readonly buckets: readonly BucketPlan[];
   readonly mayForce: boolean;
+  /** Without a fleet, the edge is a single machine. */
+  readonly fleet?: FleetPlan;
+  /** If this option of all sites is set, a trainer saves large files that are similar to each other. */
+  readonly differences?: 'always' | 'auto';
+  /** The bucket in which a tenant saves checkpoints under a rule, if there is one. */
+  readonly checkpointBucket?: string;
+  /** Whether one of the tenants has limits. */
+  readonly hasLimits: boolean;
 };
 
 /** The number of nodes in each site. */
@@ -59,6 +71,45 @@ export function chance(random: Random, probability: number): boolean {
   return random.float() < probability;
 }
 
+export function isManaged({ catalog }: SitePlan): boolean {
+  return catalog === 'managed etcd';
+}
+
+/** Half of the sites with etcd and disks run etcd themselves. A separate stream keeps all other plans the same. */
+function withManagedEtcd(sites: readonly SitePlan[], seed: number): SitePlan[] {
+  const random = seededRandom(seed + 2 ** 30);
+  return sites.map((site) =>
+    site.catalog === 'etcd' && !site.hasS3Volumes && random.float() >= 0.5
+      ? { ...site, catalog: 'managed etcd' }
+      : site,
+  );
+}
+
+/** A separate stream keeps the rest of each deployment the same. */
+function planServing(seed: number): Pick<DeploymentPlan, 'fleet' | 'differences'> {
+  const random = seededRandom(seed + 2 ** 28);
+  const fleet = {
+    members: 2 + random.integer(3),
+    budgetMiB: pick(random, [32, 256]),
+    encryptsBlocks: chance(random, 0.5),
+  };
+  const differences = pick(random, ['always', 'always', 'auto'] as const);
+  return pick(random, [{}, {}, { fleet }, { differences }, { fleet, differences }, { fleet, differences }]);
+}
+
+/** A separate stream keeps the rest of each deployment the same. A multi-primary bucket can have no rule. */
+function planTenants(
+  seed: number,
+  buckets: readonly BucketPlan[],
+): Pick<DeploymentPlan, 'checkpointBucket' | 'hasLimits'> {
+  const random = seededRandom(seed + 2 ** 26);
+  const hasLimits = chance(random, 0.5);
+  const bucket = buckets.find(
+    ({ name, mode }) => ![publishedBucket, hubBucket].includes(name) && mode !== 'multi-primary',
+  );
+  return { hasLimits, ...(chance(random, 0.6) && bucket !== undefined && { checkpointBucket: bucket.name }) };
+}
+
 export function planDeployment(random: Random, seed: number): DeploymentPlan {
   const engines = turns[seed % turns.length] as Engines;
   const clusters = [
@@ -79,14 +130,20 @@ export function planDeployment(random: Random, seed: number): DeploymentPlan {
     planBucket(random, hubBucket, shuffled(random, names)),
     ...names.map((name) => planBucket(random, localBucketOf(name), [name])),
   ];
-  return { sites, buckets, mayForce: chance(random, 0.5) };
+  return {
+    sites: withManagedEtcd(sites, seed),
+    buckets,
+    mayForce: chance(random, 0.5),
+    ...planServing(seed),
+    ...planTenants(seed, buckets),
+  };
 }
 
 function planSite(random: Random, name: string, nodeCount: number, { catalog, hasS3Volumes }: Engines): SitePlan {
   const isCluster = nodeCount > 1;
   const planDisks = () => {
     const count = (isCluster ? 1 : 3) + random.integer(2);
-    return Array.from({ length: hasS3Volumes ? 0 : count }, () => pick(random, [300, 600, 1500]));
+    return Array.from({ length: hasS3Volumes ? 0 : count }, () => planDisk(random));
   };
   return {
     name,
@@ -96,6 +153,11 @@ function planSite(random: Random, name: string, nodeCount: number, { catalog, ha
     hasTls: chance(random, 0.4),
     balancer: pick(random, ['haproxy', 'nginx', undefined, undefined]),
   };
+}
+
+/** Returns a size in MiB. */
+export function planDisk(random: Random): number {
+  return pick(random, [300, 600, 1500]);
 }
 
 function planBucket(random: Random, name: string, sites: readonly string[]): BucketPlan {
@@ -119,7 +181,8 @@ function planBucket(random: Random, name: string, sites: readonly string[]): Buc
 }
 
 /** Returns a sentence for each site and each bucket. */
-export function describeDeployment({ sites, buckets, mayForce }: DeploymentPlan): string[] {
+export function describeDeployment(plan: DeploymentPlan): string[] {
+  const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits } = plan;
   const list = (...parts: unknown[]) => parts.filter(Boolean).join(', ');
   const describeSite = ({ name, nodes, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
     const volumes = hasS3Volumes
@@ -135,9 +198,16 @@ export function describeDeployment({ sites, buckets, mayForce }: DeploymentPlan)
       bucket.versioning === 'object lock' ? 'object lock' : `versioning ${bucket.versioning}`,
       bucket.isEncrypted && 'encrypted',
       bucket.hasLifecycle && 'lifecycle rules',
+      ...sites.map(({ name, codes }) => codes?.[bucket.name] && `${codes[bucket.name]} in ${name}`),
     );
     return `Bucket ${bucket.name} is in ${bucket.sites.join(' and ')}: ${settings}.`;
   };
   const operator = `The operator ${mayForce ? 'may use' : 'never uses'} --force.`;
-  return [...sites.map(describeSite), ...buckets.map(describeBucket), operator];
+  const serving = [
+    fleet && `The edge is a fleet of ${fleet.members} members with ${fleet.budgetMiB} MiB each.`,
+    differences && `A trainer saves similar files, and the sites have --differences ${differences}.`,
+    checkpointBucket && `A rule deletes old checkpoints in ${checkpointBucket}.`,
+    hasLimits ? 'One tenant has limits.' : undefined,
+  ].filter((sentence) => sentence !== undefined);
+  return [...sites.map(describeSite), ...buckets.map(describeBucket), ...serving, operator];
 }

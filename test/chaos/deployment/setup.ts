@@ -8,13 +8,15 @@ import { until } from '../../support/until.ts';
 import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
 import { type Deployment, rootKey, type Site } from './deployment.ts';
 import { systemDisk } from './host.ts';
-import { copysetProgram, Node } from './node.ts';
+import { copysetProgram, Node, unfinishedChange } from './node.ts';
 import { type BucketPlan, hubBucket, publishedBucket } from './plan.ts';
+import { limitedTeam, ruleArguments } from './tenants.ts';
 
 export type Accounts = {
   readonly tenants: readonly Tenant[];
   readonly hostile: Tenant;
-  readonly edge: { readonly node: Node; readonly key: Tenant };
+  /** The edge has several nodes if it is a fleet. */
+  readonly edge: { readonly nodes: readonly Node[]; readonly key: Tenant };
 };
 
 export async function setUp(deployment: Deployment): Promise<Accounts> {
@@ -25,11 +27,14 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
     await operate(node, `site join ${invitation}`);
   }
   const tenants = [await createTenant(home, 'alice'), await createTenant(home, 'bob')];
+  if (deployment.plan.hasLimits) await setLimits(home, tenants);
   const hostile = await createTenant(home, 'mallory');
   // The operator changes and deletes this key and this role, which no client uses.
   const spare = await createTenant(home, 'spare');
   await operate(home, `role create spare --admin read-only --key ${spare.accessKeyId}`);
   await Promise.all(deployment.plan.buckets.map((bucket) => createBucket(deployment, bucket)));
+  await Promise.all(deployment.sites.map(applyCodes));
+  await addCheckpointRule(deployment);
   for (const site of deployment.sites) await startBalancer(deployment, site);
   await mkdir(deployment.shared('target'));
   await operate(home, `target add nas s3://${publishedBucket} ${deployment.shared('target')} --delete`);
@@ -64,7 +69,10 @@ function operate({ host }: Node, line: string): Promise<string> {
 
 async function untilHealthy({ nodes }: Deployment): Promise<void> {
   for (const node of nodes) {
-    const isHealthy = async () => (await node.status())?.safety === 'safe';
+    const isHealthy = async () => {
+      const status = await node.status();
+      return status?.safety === 'safe' && unfinishedChange(status) === undefined;
+    };
     await until(`${node.name} to be healthy`, isHealthy, { withinMs: 120_000, pollMs: 500 });
   }
 }
@@ -93,6 +101,22 @@ async function createTenant(home: Node, name: string): Promise<Tenant> {
   const policy = JSON.stringify({ Version: '2012-10-17', Statement: statements });
   const { accessKeyId, secretAccessKey } = await retry(() => home.admin.createKey({ name, policy }));
   return { name, accessKeyId, secretAccessKey };
+}
+
+async function setLimits(home: Node, tenants: readonly Tenant[]): Promise<void> {
+  const { accessKeyId } = tenants.find(({ name }) => name === limitedTeam.name) as Tenant;
+  await operate(home, `key set ${accessKeyId} --max-requests ${limitedTeam.requests} --max-read 2MiB --max-write 2MiB`);
+}
+
+async function addCheckpointRule(deployment: Deployment): Promise<void> {
+  const bucket = deployment.plan.buckets.find(({ name }) => name === deployment.plan.checkpointBucket);
+  if (bucket === undefined) return;
+  const node = firstNode(deployment.site(bucket.sites[0] ?? ''));
+  // The command uses the S3 API, so it must run on the machine.
+  await retry(async () => {
+    const { code, err } = await node.paste(`copyset checkpoint rule ${ruleArguments(bucket.name)} --yes`, 60_000);
+    if (code !== 0) throw new Error(`copyset checkpoint rule failed on ${node.name}: ${err}`);
+  });
 }
 
 /** No run lasts long enough for these rules and this retention to end. */
@@ -137,6 +161,12 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
   await operate(firstNode(site), `bucket replicate ${name} --sites ${sites.join()}${flags[mode]}${reads}`);
 }
 
+/** Each site chooses the code for its own copy of a bucket. */
+async function applyCodes(site: Site): Promise<void> {
+  for (const [bucket, code] of Object.entries(site.plan.codes ?? {}))
+    await operate(firstNode(site), `bucket placement ${bucket} --erasure ${code}`);
+}
+
 async function startBalancer(deployment: Deployment, site: Site): Promise<void> {
   const { balancer, hasTls } = site.plan;
   if (balancer === undefined) return;
@@ -157,9 +187,24 @@ async function startBalancer(deployment: Deployment, site: Site): Promise<void> 
 async function startEdge(deployment: Deployment, upstream: Node): Promise<Accounts['edge']> {
   const added = await operate(upstream, `edge add paris --buckets ${publishedBucket}`);
   const { token, accessKeyId, secretAccessKey } = JSON.parse(added);
-  const host = await deployment.addHost('edge');
-  const options = `--dir ${host.path(systemDisk, 'data')} --budget 256MiB --listen 0.0.0.0:9000 --token ${token}`;
-  host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'edge', 'serve', ...options.split(' ')]);
-  host.boot();
-  return { node: new Node(host, 'edge'), key: { name: 'edge', accessKeyId, secretAccessKey } };
+  const { fleet } = deployment.plan;
+  const nodes: Node[] = [];
+  for (let number = 1; number <= (fleet?.members ?? 1); number++) {
+    const host = await deployment.addHost(fleet === undefined ? 'edge' : `edge${number}`);
+    const options = ['--dir', host.path(systemDisk, 'data'), '--listen', '0.0.0.0:9000', '--token', token];
+    options.push('--budget', `${fleet?.budgetMiB ?? 256}MiB`);
+    if (fleet !== undefined) options.push('--machine', host.name, '--member-listen', '0.0.0.0:9300');
+    if (fleet?.encryptsBlocks) options.push('--encrypt-blocks', 'on');
+    host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'edge', 'serve', ...options]);
+    host.boot();
+    nodes.push(new Node(host, 'edge'));
+  }
+  for (const { name, admin } of nodes) {
+    const isReady = async () => {
+      const status = await admin.statusAtEdge({}).catch(() => undefined);
+      return status?.state === 'connected' && status.fleet?.members.length === fleet?.members;
+    };
+    await until(`${name} to be ready`, isReady, { withinMs: 120_000 });
+  }
+  return { nodes, key: { name: 'edge', accessKeyId, secretAccessKey } };
 }

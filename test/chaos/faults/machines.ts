@@ -16,10 +16,23 @@ function chooseHosts({ deployment }: World, random: Random): Host[] {
   return draw < 0.75 ? hostsOf(pick(random, deployment.sites)) : [pick(random, deployment.hosts)];
 }
 
-function outage(sentence: string, stop: (host: Host) => unknown, start = (host: Host) => host.boot()): Fault {
+type Outage = {
+  /** The names of the machines complete this sentence. */
+  readonly sentence: string;
+  readonly stop: (host: Host) => unknown;
+  readonly start: (host: Host) => void;
+};
+
+export const outages = {
+  kill: { sentence: 'All programs are killed on', stop: (host) => host.kill(), start: (host) => host.boot() },
+  pause: { sentence: 'All programs are paused on', stop: (host) => host.pause(), start: (host) => host.resume() },
+  powerLoss: { sentence: 'The power fails on', stop: (host) => host.cutPower(), start: (host) => host.boot() },
+} satisfies Record<string, Outage>;
+
+export function outage({ sentence, stop, start }: Outage, choose = chooseHosts): Fault {
   return {
     begin: async (world, random) => {
-      const hosts = chooseHosts(world, random).filter(isRunning);
+      const hosts = choose(world, random).filter(isRunning);
       if (hosts.length === 0) return undefined;
       await Promise.all(hosts.map(async (host) => await stop(host)));
       const end = () => {
@@ -78,13 +91,9 @@ function wrongClock(unit: string, unitMs: number, amounts: readonly number[]): F
 }
 
 export const machineFaults: Record<string, Fault> = {
-  kill: outage('All programs are killed on', (host) => host.kill()),
-  pause: outage(
-    'All programs are paused on',
-    (host) => host.pause(),
-    (host) => host.resume(),
-  ),
-  'power loss': outage('The power fails on', (host) => host.cutPower()),
+  kill: outage(outages.kill),
+  pause: outage(outages.pause),
+  'power loss': outage(outages.powerLoss),
   partition: cut('cut', (from, to) => `The network is cut between ${from} and ${to}.`),
   'one-way loss of packets': cut('dropPackets', (from, to) => `Packets from ${from} to ${to} are lost.`),
   'one-way firewall': cut('blockConnections', (from, to) => `A firewall blocks connections from ${from} to ${to}.`),
@@ -113,7 +122,7 @@ export const machineFaults: Record<string, Fault> = {
     },
   },
   'lost member of the database': {
-    fits: ({ sites }) => sites.some(({ catalog }) => catalog !== 'SQLite'),
+    fits: ({ sites }) => sites.some(({ catalog }) => catalog === 'PostgreSQL' || catalog === 'etcd'),
     begin: async ({ deployment }, random) => {
       const host = pickIfAny(random, deployment.sites.flatMap(({ database }) => database).filter(isRunning));
       const [server, command] =

@@ -102,8 +102,8 @@ export const oldCopyFaults: Record<string, Fault> = {
     },
   },
   'old copy of the edge': {
-    begin: async (world) => {
-      const { host } = world.edge.node;
+    begin: async (world, random) => {
+      const { host } = pick(random, world.edge.nodes);
       if (!isRunning(host)) return undefined;
       const folder = await saveDisks(world, host);
       return { text: 'The disk of the edge is copied.', end: () => startFromCopy(world, host, folder, [systemDisk]) };

@@ -3,9 +3,11 @@ import { mkdirSync } from 'node:fs';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { folders } from '../clients/objects.ts';
+import { fittingCodes } from '../deployment/codes.ts';
 import { addDisk } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance, localBucketOf } from '../deployment/plan.ts';
+import { limitedTeam } from '../deployment/tenants.ts';
 import { pickIfAny } from '../faults/fault.ts';
 import type { World } from '../world.ts';
 
@@ -13,7 +15,7 @@ export type Choices = ReturnType<typeof choicesAt>;
 
 export function choicesAt(world: World, node: Node, status: StoreStatus | undefined, random: Random) {
   const { deployment, history, tenants } = world;
-  const { sites, buckets, mayForce } = deployment.plan;
+  const { sites, buckets, mayForce, checkpointBucket, hasLimits } = deployment.plan;
   const call = () => ({ signal: AbortSignal.timeout(5_000) });
   const site = () => pick(random, sites).name;
   const bucket = () => pick(random, buckets).name;
@@ -31,6 +33,7 @@ export function choicesAt(world: World, node: Node, status: StoreStatus | undefi
     node: () => pick(random, deployment.site(node.site).nodes).name,
     volume: () => pickIfAny(random, status?.volumes ?? [])?.name ?? 'disk1',
     disk: async () => (chance(random, 0.3) ? node.host.path('disk1', 'copyset') : await addDisk(node.host)),
+    code: () => pick(random, [...fittingCodes(deployment.site(node.site).plan), '4+2']),
     bucket,
     ownBucket: () => localBucketOf(node.site),
     sharedBucket: () =>
@@ -38,6 +41,7 @@ export function choicesAt(world: World, node: Node, status: StoreStatus | undefi
         random,
         buckets.filter(({ name }) => !name.startsWith(localBucketOf(''))),
       ).name,
+    checkpointBucket: () => checkpointBucket ?? bucket(),
     folder: () => `s3://${bucket()}/${pick(random, tenants).name}/${pick(random, folders)}/`,
     object: () => {
       const object = pickIfAny(random, history.objects);
@@ -56,6 +60,7 @@ export function choicesAt(world: World, node: Node, status: StoreStatus | undefi
       const keys = await node.admin.listKeys({}, call()).catch(() => []);
       return keys.find(({ name }) => name === 'spare')?.accessKeyId ?? 'UNKNOWN';
     },
+    limitedKey: () => tenants.find(({ name }) => hasLimits && name === limitedTeam.name)?.accessKeyId,
     invitation: async () => {
       const inviting = pick(random, deployment.nodes).admin.inviteSite(
         { name: pick(random, [node.site, 'south']) },

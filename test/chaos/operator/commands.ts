@@ -2,6 +2,7 @@
  * The arguments that the operator gives to each command. A test compares these tables with the program's table of
  * commands, so a new command must either take part or be excluded with a reason.
  */
+import { checkpointRule, limitedTeam, ruleArguments } from '../deployment/tenants.ts';
 import type { Choices } from './choices.ts';
 
 /** `undo` has the arguments with which the same command ends a setting that would keep the store unhealthy. */
@@ -53,6 +54,15 @@ export const commandTopics = {
       return { text: `on ${node}`, undo: `off ${node}` };
     },
   },
+  managed: {
+    'node invite': none,
+    // The machine is a node already, and the invitation is one for a site, so these two must be refused.
+    'node init': () => '--no-start',
+    'node join': async (choose) => `${await choose.invitation()} --no-start`,
+    'node wait': () => '--timeout 2s',
+    // No node is ever lost for good, so the operator names none.
+    'catalog recover': (choose) => choose.maybe('--yes'),
+  },
   volumes: {
     'volume add': (choose) => choose.disk(),
     'volume drain': (choose) => choose.volume(),
@@ -62,13 +72,18 @@ export const commandTopics = {
     'volume replace': async (choose) => `${choose.volume()} ${choose.oneOf('', await choose.disk())}`,
     'volume forget': (choose) => choose.volume(),
     'volume heal': none,
-    scrub: none,
+  },
+  placement: {
+    'bucket placement': (choose) => {
+      const protection = choose.oneOf(`--erasure ${choose.code()}`, `--copies ${choose.oneOf('3', '4')}`);
+      return `${choose.bucket()} any ${protection} ${choose.force()}`;
+    },
+    scrub: (choose) => choose.oneOf('', '--deep'),
   },
   buckets: {
-    'bucket create': (choose) => choose.oneOf('spare', choose.ownBucket()),
+    'bucket create': (choose) => choose.oneOf('spare', `spare --erasure ${choose.code()}`, choose.ownBucket()),
     'bucket rm': (choose) => choose.oneOf('spare', choose.ownBucket()),
     'bucket set': (choose) => `${choose.bucket()} --block-bytes ${choose.oneOf('1MiB', '4MiB')}`,
-    'bucket placement': (choose) => `${choose.bucket()} any --copies ${choose.oneOf('3', '4')}`,
     'bucket cut-tensors': (choose) => choose.bucket(),
     'bucket quota': (choose) => `${choose.bucket()} ${choose.oneOf('10GiB', 'none')}`,
     'bucket versioning': (choose) => `${choose.bucket()} ${choose.oneOf('on', 'off')}`,
@@ -98,13 +113,21 @@ export const commandTopics = {
   },
   access: {
     'key create': () => 'spare --admin read-only',
-    'key set': async (choose) => `${await choose.spareKey()} --admin full`,
+    'key set': async (choose) => {
+      const spare = await choose.spareKey();
+      const limited = choose.limitedKey() ?? spare;
+      return choose.oneOf(
+        `${spare} --admin full`,
+        `${limited} --max-requests ${choose.oneOf('5', String(limitedTeam.requests))}`,
+        `${limited} --max-read ${choose.oneOf('1MiB', 'off')} --max-write ${choose.oneOf('1MiB', 'off')}`,
+      );
+    },
     'key disable': (choose) => choose.spareKey(),
     'key enable': (choose) => choose.spareKey(),
     'key rm': (choose) => choose.spareKey(),
     'role create': async (choose) =>
       `${choose.oneOf('spare', 'other')} --admin read-only --key ${await choose.spareKey()}`,
-    'role set': () => 'spare --end-sessions',
+    'role set': (choose) => `spare --end-sessions ${choose.maybe('--max-requests 10')}`,
     'role disable': () => 'spare',
     'role enable': () => 'spare',
     'role rm': () => 'spare',
@@ -117,6 +140,26 @@ export const commandTopics = {
     'edge add': (choose) => `${choose.oneOf('paris', 'spare')} --buckets ${choose.bucket()}`,
     'edge set': (choose) => `paris --buckets models${choose.maybe(',runs')}`,
     'edge rm': () => 'spare',
+  },
+  warming: {
+    warmup: (choose) => {
+      const pin = `s3://models/${choose.oneOf('', 'alice/', 'bob/a/')} --edge paris`;
+      return { text: `${pin} ${choose.oneOf('', '', '--machines all', '--machines edge1')}`, undo: `${pin} --evict` };
+    },
+  },
+  checkpoints: {
+    'checkpoint rule': (choose) => {
+      const bucket = choose.checkpointBucket();
+      return choose.oneOf(
+        `${ruleArguments(bucket)} --yes`,
+        `${ruleArguments(bucket, checkpointRule.keep + 2)} --yes`,
+        // Without --yes, this stricter rule must delete nothing.
+        ruleArguments(bucket, 1),
+        `s3://${choose.bucket()}/spare/step-{step}.pt ${choose.oneOf('--keep 1', '--off')} --yes`,
+      );
+    },
+    'checkpoint ls': (choose) => `s3://${choose.checkpointBucket()}/`,
+    'checkpoint latest': (choose) => `s3://${choose.checkpointBucket()}/${checkpointRule.run}`,
   },
   reports: {
     status: () => '--details',
@@ -165,7 +208,6 @@ export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
     'wait',
     'lock',
     'lock ls',
-    'warmup',
     'import',
     'export',
     'cache get',
@@ -179,6 +221,7 @@ export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
   ],
   'Afterwards every node needs a new configuration, which this operator cannot write.': [
     'key replace-root',
+    'node rekey',
     'catalog migrate',
     'catalog restore',
   ],

@@ -14,6 +14,9 @@ import { runLine } from './run-line.ts';
 /** Returns the setting that the command has made, if the operator must take it back later. */
 export async function runCommand(world: World, name: string, random: Random): Promise<Disturbance | undefined> {
   const nodes = shuffled(random, world.deployment.nodes);
+  // Only the first site has the edge.
+  const lacksEdge = ({ site }: Node) => Number(site !== world.deployment.sites[0]?.name);
+  if (name === 'warmup') nodes.sort((left, right) => lacksEdge(left) - lacksEdge(right));
   const anyNode = pick(random, nodes);
   let node = chance(random, 0.1) ? anyNode : (nodes.find(({ host }) => isRunning(host)) ?? anyNode);
   if (name === 'node maintenance') await untilNoticed(world);

@@ -133,7 +133,6 @@ test.each<[string, string, Record<string, string>?]>([
   ['ls s3://models/missing', 'No object begins with'],
   ['mb s3://models', 'exists already'],
   ['bucket quota models 20', 'one of B, KiB, MiB'],
-  ['bucket placement models --copies 2', '`copyset bucket placement models any --copies 2`'],
   ['key create bob', '"Effect": "Allow"'],
   ['key rm bob', '`copyset key ls`'],
   ['volume forget v1', '`copyset volume drain v1`'],

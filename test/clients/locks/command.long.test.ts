@@ -115,9 +115,10 @@ describeClient({ name: 'AWS CLI', debianPackage: 'python3-venv' }, await pythonT
 
 /** Stops itself while it holds a lock, and prints the status of each write that it then makes. */
 const pausedHolder = `
-import signal, sys
+import contextlib, os, signal
 from botocore.exceptions import ClientError
-with locked("models", "paused", ttl=2) as s3:
+with contextlib.suppress(copyset.LockLost), copyset.lock("s3://models/paused", ttl=2) as lock:
+    lock.fence(s3)
     where = dict(Bucket="models", Key="fenced")
     s3.put_object(**where, Body=b"in time")
     upload = dict(where, UploadId=s3.create_multipart_upload(**where)["UploadId"])
@@ -133,11 +134,14 @@ with locked("models", "paused", ttl=2) as s3:
             write()
         except ClientError as error:
             print(error.response["ResponseMetadata"]["HTTPStatusCode"])
+    lock.check()
+    print("The holder has not noticed its loss.")
 `;
 
 describeClient({ name: 'boto3', debianPackage: 'python3-venv' }, await pythonTool('boto3'), ({ python }) => {
   test('the example works, and a holder that was paused for three TTLs gets 412', async () => {
-    const running = run(python, ['-c', example('python') + pausedHolder], awsEnvironment(dev.ready));
+    const env = { ...awsEnvironment(dev.ready), PYTHONPATH: join(root, 'python/src') };
+    const running = run(python, ['-c', example('python') + pausedHolder], env);
     await Promise.race([expect.poll(() => read('pid')).toBeDefined(), running]);
     await sleep(3 * 2_000);
     process.kill(Number(await read('pid')), 'SIGCONT');

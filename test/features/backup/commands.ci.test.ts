@@ -52,6 +52,7 @@ test('a trial restore beside the running original changes neither it nor its bac
   using client = new S3Client(original.ready);
   await client.createBucket('models');
   await fill(client, ['1', '2']);
+  await runCommand(['key', 'create', 'lab', '--admin', 'read-only', '--max-requests', '50', '--dir', path('store')]);
   await backup('create', '--dir', path('store'));
   const [objects, files] = [await objectsIn(client, 'models'), await filesIn(url)];
 
@@ -66,6 +67,7 @@ test('a trial restore beside the running original changes neither it nor its bac
   await using trial = await startDev(path('trial'), ...flags);
   using restored = new S3Client({ ...original.ready, endpoint: trial.ready.endpoint });
   expect(await objectsIn(restored, 'models')).toEqual(objects);
+  expect((await runCommand(['key', 'ls', '--dir', path('trial')])).last.limits).toEqual({ requests: 50 });
   await restored.delete('models', '1');
   await expect.poll(async () => (await trial.status()).problems).toEqual([expect.stringContaining('--adopt')]);
   expect(await runCommand(['backup', 'prune', '--dir', path('trial')])).toMatchObject(failure('another store'));

@@ -3,7 +3,7 @@ import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { remedyByHand, untilReported } from '../../support/advice.ts';
-import { runCommand, runWithText } from '../../support/run-command.ts';
+import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { failure, startWithBackups } from './support.ts';
 
 const object = { Bucket: 'models', Key: 'secret' };
@@ -84,10 +84,11 @@ test('a restore brings back an object whose newer key is lost', async () => {
   expect(await read()).toBe('saved');
 });
 
-test('a whole restore names the missing key and the disabled lifecycle rules', async () => {
+test('a whole restore names the missing key and the disabled rules', async () => {
   const { site, client, from, path, create, keyFile } = await rotatedStore();
   const Rules = [{ ID: 'old', Status: 'Enabled' as const, Filter: {}, Expiration: { Days: 30 } }];
   await client.putBucketLifecycleConfiguration({ Bucket: 'models', LifecycleConfiguration: { Rules } });
+  await runHere('checkpoint', 'rule', 's3://models/{step}.pt', '--keep', '1', '--yes', '--dir', site.directory);
   await create();
   const restore = (...flags: readonly string[]) =>
     runWithText(['backup', 'restore', ...from, '--volumes', '1', ...flags]);
@@ -96,6 +97,7 @@ test('a whole restore names the missing key and the disabled lifecycle rules', a
   expect(code).toBe(0);
   expect(out).toContain(`1 encrypted object cannot be read until the server has master key ${currentKey}`);
   expect(out).toContain('The lifecycle rules of bucket models are disabled');
+  expect(out).toContain('The checkpoint rules of bucket models have no --keep');
   const withKey = await restore('--dir', path('other'), '--master-key-file', keyFile);
   expect(withKey.out).not.toContain('cannot be read');
   expect(withKey.out).toContain(`--master-key-file ${keyFile}`);

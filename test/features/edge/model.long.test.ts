@@ -2,7 +2,7 @@
  * Runs the commands of docs/operating/edges.md with real processes. COPYSET_TEST_MODEL can name a directory with the
  * files of a real model; otherwise the model is random bytes.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,15 +12,10 @@ import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import type { NewEdge } from '../../../src/clients/admin/edge-service.ts';
 import { isFullRun } from '../../../tools/long-share.ts';
+import { digestOf } from '../../support/dev-fleet.ts';
 import { CopysetProgram, startDev, whenReady } from '../../support/dev-process.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { SlowLink } from '../../support/slow-link.ts';
-
-async function digestOf(pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<string> {
-  const hash = createHash('sha256');
-  for await (const piece of pieces) hash.update(piece);
-  return hash.digest('hex');
-}
 
 test.skipIf(!isFullRun)(
   'eight cold readers load a model once, and again after a silent cut and a crash',

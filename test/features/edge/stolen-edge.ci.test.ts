@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import { nameBlock } from '../../../src/base/block-name.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { BucketId } from '../../../src/base/ids.ts';
@@ -15,6 +16,7 @@ import { serveEdges, type Upstream } from '../../../src/features/sites/edges/ser
 import { type EdgeToken, linkKeyOf, parseToken } from '../../../src/features/sites/edges/token.ts';
 import { forwardToHomes } from '../../../src/features/sites/forward.ts';
 import { Downloader } from '../../../src/features/sites/link/download.ts';
+import { type BaseRange, readBlocks, sizeField } from '../../../src/features/sites/link/messages.ts';
 import { ask, type Peers } from '../../../src/features/sites/peers.ts';
 import { connectToPeers } from '../../../src/features/sites/wire/connect.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
@@ -147,6 +149,48 @@ test('records and blocks of other buckets are refused, even by name', async () =
   }
   const granted = { name, ...ownVersion.blocks[0], classId, of: placeOf(own.bucket) };
   expect(Buffer.from(await downloader.download(granted)).toString()).toBe('models');
+});
+
+test('a difference is sent only from a base that the edge may read', async () => {
+  const root = site.client();
+  const addEdge = async (name: string, buckets: string[]) =>
+    connect(parseToken((await site.admin.addEdge({ name, buckets })).token));
+  const shared = randomBytes(1000);
+  const contentOf = (key: string) => Buffer.concat([shared, Buffer.from(key)]);
+  const store = async (Bucket: string, Key: string): Promise<BaseRange> => {
+    await root.putObject({ Bucket, Key, Body: contentOf(Key) });
+    const { bucket, versions } = await firstPage(await addEdge(`reader-${Key}`, [Bucket]));
+    const version = present(
+      versions?.find(({ key }) => key === Key),
+      'the version',
+    );
+    const { name, bytes } = present(version.blocks[0], 'its block');
+    return {
+      name,
+      bytes,
+      from: 0,
+      to: bytes,
+      of: { bucket, key: Key, stamp: version.stamp, site: version.site, at: 0 },
+    };
+  };
+  const [wanted, own, deleted] = [
+    await store('models', 'x1'),
+    await store('models', 'x2'),
+    await store('models', 'x3'),
+  ];
+  const [foreign, inOtherBucket] = [await store('private', 'x4'), await store('open', 'x5')];
+  await root.deleteObject({ Bucket: 'models', Key: 'x3' });
+  const thief = await addEdge('two-buckets', ['models', 'open']);
+  const answerFor = async (...base: BaseRange[]) => {
+    const request = readBlocks.request.encode({ blocks: [{ ...wanted, classId: 0, base }] });
+    return Buffer.concat(await Array.fromAsync(thief.call('a', 'edge-blocks', request)));
+  };
+  expect((await answerFor(own)).byteLength).toBeLessThan(100);
+  const plain = Buffer.concat([sizeField(wanted.bytes), contentOf('x1')]);
+  for (const range of [foreign, { ...foreign, of: own.of }, { ...foreign, of: undefined }, deleted, inOtherBucket]) {
+    expect(await answerFor(range)).toEqual(plain);
+    expect(await answerFor({ ...own, to: 999 }, { ...range, from: 999 })).toEqual(plain);
+  }
 });
 
 test('the change log does not show what was deleted before the theft', async () => {

@@ -26,6 +26,19 @@ export async function transformersClient(): Promise<PythonTool | Missing> {
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'transformers', ['transformers']);
 }
 
+/** The newest Lightning and transformers Trainer, with the same PyTorch. It is for full runs. */
+export async function trainersClient(): Promise<PythonTool | Missing> {
+  const torch = await installTorch();
+  const packages = [
+    'transformers',
+    'accelerate',
+    'lightning',
+    '--excludes',
+    join(import.meta.dirname, 'inherited.txt'),
+  ];
+  return 'missing' in torch ? torch : await pythonToolOn(torch, 'trainers', packages);
+}
+
 /** The newest libraries `kernels` and `gguf`, with PyTorch. It is for full runs. */
 export async function kernelsClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();

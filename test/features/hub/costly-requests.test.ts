@@ -96,7 +96,7 @@ test.each(['repository', 'commit'])('a large or damaged document of a %s is read
 });
 
 test('commits and Xet shards that are only announced keep no other client waiting', async () => {
-  await using hub = await startWithModel({ limits: { maxHoldWaitMs: 1 } });
+  await using hub = await startWithModel({ limits: { maxWaitMs: 1 } });
   const shards = `/xet/write/models/team--model/${newId(systemRandom)}/v1/shards`;
   for (let at = 0; at < 9; at++) {
     const { token } = Uploader.of(hub.api, await hub.api.createKey(`key-${at}`, [allow('s3:*', '*')]));

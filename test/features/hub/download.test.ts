@@ -161,7 +161,7 @@ test('a token that overloads the server is refused, while another key is still s
   const stalled = Promise.withResolvers<void>();
   let waiting = 0;
   await using busy = await startTestS3Api({
-    limits: { minConcurrentRequests: 4, maxProcessingMs: 0, overloadPauseMs: 0 },
+    limits: { minConcurrentRequests: 4, maxProcessingMs: 0, overloadPauseMs: 0, maxWaitMs: 1 },
     accessOf: async () => {
       waiting += 1;
       await stalled.promise;

@@ -11,10 +11,11 @@ import { shellWord } from '../../../src/base/shell-word.ts';
 import { isFullRun } from '../../../tools/long-share.ts';
 import { awsEnvironment, type PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, type Missing, output } from '../../api/s3/stock-clients/support/presence.ts';
+import { buildWheel } from '../../clients/python/wheel.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
-import { datasetsClient, hubClient, hubEnvironment, transformersClient } from './clients.ts';
+import { datasetsClient, hubClient, hubEnvironment, trainersClient } from './clients.ts';
 import { storeRepository } from './stored-repository.ts';
 import { Uploader } from './uploader.ts';
 
@@ -25,7 +26,7 @@ const examples = [...guide.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, languag
 type Tools = { readonly hf: PythonTool; readonly transformers?: PythonTool; readonly datasets?: PythonTool };
 
 async function installTools(): Promise<Tools | Missing> {
-  const large = isFullRun && { transformers: await transformersClient(), datasets: await datasetsClient() };
+  const large = isFullRun && { transformers: await trainersClient(), datasets: await datasetsClient() };
   const tools = { hf: await hubClient(), ...large };
   return Object.values(tools).find((tool) => 'missing' in tool) ?? (tools as Tools);
 }
@@ -33,10 +34,16 @@ async function installTools(): Promise<Tools | Missing> {
 function scriptOf({ transformers, datasets }: Tools): string {
   const steps = examples.map(({ language, code }) => {
     if (language === 'sh') return code;
+    if (code.startsWith('# train.py')) return `printf %s ${shellWord(code)} > train.py`;
     const tool = code.includes('from datasets') ? datasets : transformers;
     return tool === undefined ? '' : `${tool.python} -c ${shellWord(code)}`;
   });
-  return [`copyset() { node ${shellWord(join(root, 'src/cli/main.ts'))} "$@"; }`, ...steps].join('\n');
+  const torchrun = transformers === undefined ? 'true' : `${transformers.python} -m torch.distributed.run`;
+  return [
+    `torchrun() { ${torchrun} "$@"; }`,
+    `copyset() { node ${shellWord(join(root, 'src/cli/main.ts'))} "$@"; }`,
+    ...steps,
+  ].join('\n');
 }
 
 const saveSmallModel = `
@@ -47,7 +54,7 @@ transformers.GPT2LMHeadModel(config).save_pretrained(sys.argv[1])`;
 /** Writes the files that the guide expects, and returns those of the model. */
 async function prepareFiles(folder: string, { transformers }: Tools): Promise<Record<string, Buffer>> {
   const model = ['config.json', 'model.safetensors'];
-  for (const name of [...model.map((each) => `classifier/${each}`), 'reviews/train.jsonl', 'checkpoint.pt']) {
+  for (const name of [...model.map((each) => `classifier/${each}`), 'reviews/train.jsonl']) {
     await mkdir(dirname(join(folder, name)), { recursive: true });
     await writeFile(join(folder, name), '{"text": "a good film"}\n');
   }
@@ -63,8 +70,25 @@ function environmentOf({ server, directory }: TestSite, home: string, { hf }: To
     ...hubEnvironment({ endpoint: 'http://127.0.0.1:1', home }),
     PATH: [dirname(process.execPath), dirname(hf.python), process.env.PATH].join(':'),
     COPYSET_DIR: directory,
+    // Python would import the cache's folder `datasets` if it were in the working directory.
+    HF_HOME: join(home, 'cache'),
+    GLOO_SOCKET_IFNAME: 'lo',
     HF_UPDATE_DOWNLOAD_COUNTS: '0',
   };
+}
+
+/** Runs the examples of Lightning and the Trainer for more steps. They must not write their first steps again. */
+async function resumeTrainers({ python }: PythonTool, site: TestSite, env: NodeJS.ProcessEnv): Promise<void> {
+  const list = async () => (await site.client().listObjectsV2({ Bucket: 'runs' })).Contents ?? [];
+  const before = await list();
+  for (const { code } of examples.filter((example) => example.code.includes('max_steps='))) {
+    const longer = code.replace(/max_steps=(\d+)/, 'max_steps=2 * $1');
+    await output('sh', ['-c', 'cd && exec "$0" -c "$1"', python, longer], { ...env, HF_HUB_OFFLINE: '1' });
+  }
+  const after = await list();
+  expect(after).toEqual(expect.arrayContaining(before));
+  expect(after.filter(({ Key }) => Key?.startsWith('lightning/'))).toHaveLength(4);
+  expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/_SUCCESS');
 }
 
 describeClient({ name: 'huggingface_hub', debianPackage: 'python3-venv' }, await installTools(), (tools) => {
@@ -80,10 +104,17 @@ describeClient({ name: 'huggingface_hub', debianPackage: 'python3-venv' }, await
     await using sites = await startJoinedSites(['a', 'b'], { hubUpstream, hubTokenFile });
     await sites.a.admin.createBucket({ bucket: 'models' }); // `npm start -- --sites 2` creates it
 
-    const script = `cd ${shellWord(folder)}\n${scriptOf(tools)}`;
-    const printed = await output('bash', ['-euxc', script], environmentOf(sites.a, folder, tools));
-    expect(printed).toContain('small/step-1000.pt","etag"');
+    const script = `cd ${shellWord(folder)}\nexport SITE_B=${sites.b.server.endpoint}\n${scriptOf(tools)}`;
+    const env = {
+      ...environmentOf(sites.a, folder, tools),
+      ...(isFullRun && { PYTHONPATH: await buildWheel(folder) }),
+    };
+    const printed = await output('bash', ['-euxc', script], env);
+    expect(printed).toContain('repository.json","etag"');
+    if (isFullRun) expect(printed).toContain("The result is durable in ['a', 'b']");
+    if (tools.transformers) await resumeTrainers(tools.transformers, sites.a, env);
     if (isFullRun) expect(printed).toContain("{'text': 'a good film'}");
+    if (isFullRun) expect(printed).toMatch(/Loaded policy\/step-10\d\/model.safetensors/);
 
     const list = (site: TestSite, name: string) => runCommand(['hub', 'ls', name, '--dir', site.directory]);
     for (const name of [place.id, 'datasets/team/reviews', 'team/classifier@v1'])

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { PutObjectCommand, S3 } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { commitKey } from '../../../src/clients/hub/format/layout.ts';
+import { commitKey, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { TestEdge } from '../../support/test-edge.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';
@@ -62,7 +62,7 @@ test('an edge serves a pinned repository to its own key and to anonymous clients
 test('an edge forwards other keys, what it lacks, and encrypted files', async () => {
   const place = { ...model, id: 'team/encrypted' };
   const { id } = await storeRepository(s3, place, { file: 'text' });
-  for (const Key of [commitKey(place, id), `models/team/encrypted/${id}/file`])
+  for (const Key of [repositoryKey(place), commitKey(place, id), `models/team/encrypted/${id}/file`])
     await s3.copyObject({ Bucket, Key, CopySource: `${Bucket}/${Key}`, ServerSideEncryption: 'AES256' });
   await using edge = await startEdge('forwarding');
   const outcome = async (reply: ReturnType<typeof edge.own>) => [(await reply).status, isLocal(await reply)];
@@ -71,8 +71,15 @@ test('an edge forwards other keys, what it lacks, and encrypted files', async ()
   expect(await outcome(edge.root(secretPath))).toEqual([200, false]);
   expect(await outcome(edge.root(...pathsInfo))).toEqual([200, false]);
   expect(await outcome(edge.own('/api/models/team/missing'))).toEqual([404, false]);
-  expect(await edge.own('/team/encrypted/resolve/main/file')).toMatchObject({ status: 200, text: 'text' });
-  const encryptedPaths = await edge.own('/api/models/team/encrypted/paths-info/main', {
+  const encryptedFile = '/team/encrypted/resolve/main/file';
+  expect(await edge.anonymous(encryptedFile)).toMatchObject({ status: 200, text: 'text' });
+  expect(await edge.own(encryptedFile)).toMatchObject({
+    status: 403,
+    text: expect.stringContaining('cannot read encrypted'),
+  });
+  const listed = (await edge.own('/api/models')).text;
+  expect([listed.includes('team/model'), listed.includes('team/encrypted')]).toEqual([true, false]);
+  const encryptedPaths = await edge.anonymous('/api/models/team/encrypted/paths-info/main', {
     method: 'POST',
     body: 'paths=file',
   });

@@ -17,7 +17,7 @@ test.skipIf(missing !== undefined)('reading three times the size of the cache on
 });
 
 test.skipIf(missing !== undefined)('no read is stale during overwrites and deletes', async () => {
-  const { stale, fromCaches } = await readDuringChanges({ reads: 2000 });
+  const { stale, fromCaches } = await readDuringChanges({ reads: 4000 });
   expect(stale).toBe(0);
   expect(fromCaches).toBeGreaterThan(0);
 });

@@ -1,8 +1,12 @@
-# Uses every value of the Helm chart: two nodes without disks, and volumes at an S3 endpoint.
+# Uses every value of the Helm chart that fits two nodes without disks, and volumes at an S3 endpoint.
 replicaCount: 2
 imagePullSecrets: [{name: registry}]
 catalog: {existingSecret: catalog}
 rootKey: {existingSecret: root}
+masterKey: {existingSecret: keys, key: master}
+backupKey: {existingSecret: keys, key: backup}
+networkPolicy: {enabled: true, s3From: [{podSelector: {}}]}
+safeStopSeconds: 600
 tls: {existingSecret: tls}
 storage:
   urls: ["s3://copyset/v1?endpoint=https://ceph1:7480&credentials=/etc/copyset/ceph/credentials"]
@@ -12,6 +16,15 @@ siteService: {enabled: true, type: NodePort, nodePort: 30902, annotations: {a: b
 adminService: {enabled: true, tlsSecret: admin-tls, type: NodePort, nodePort: 30903, annotations: {a: b}}
 service: {type: NodePort, nodePort: 30900, annotations: {a: b}}
 scheduler: {enabled: true, image: "kube-scheduler:v1.34.1", existingSecret: scheduler, weight: 3}
+fleet:
+  enabled: true
+  existingSecret: fleet
+  budget: 500GiB
+  hostPath: /mnt/nvme
+  tlsSecret: fleet-tls
+  nodeSelector: {gpu: "true"}
+  tolerations: [{key: nvidia.com/gpu, operator: Exists}]
+  extraEnv: [{name: COPYSET_MEMORY_BYTES, value: 1GiB}]
 ingress: {enabled: true, className: nginx, hosts: [s3.example.com], tls: [{secretName: s, hosts: [s3.example.com]}]}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 serviceAccount: {annotations: {a: b}}

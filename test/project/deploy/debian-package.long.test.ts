@@ -10,10 +10,6 @@ import { DockerDaemon, whyNoDocker } from './docker.ts';
 const page = fileURLToPath(new URL('../../../docs/operating/install.md', import.meta.url));
 const missing = whyNoDocker();
 const title = missing === undefined ? 'the Debian package' : `the Debian package, skipped: ${missing}`;
-const packages = ['adduser', 'dbus', 'libstdc++6', 'systemd', 'systemd-sysv'];
-/** What systemd needs to run in a container. */
-const forSystemd = ['--cap-add=SYS_ADMIN', '--security-opt=seccomp=unconfined', '--tmpfs=/run', '--tmpfs=/run/lock'];
-const mounts = ['--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd', '--env=container=docker'];
 
 describe.skipIf(missing !== undefined)(title, () => {
   let folder: string;
@@ -26,8 +22,7 @@ describe.skipIf(missing !== undefined)(title, () => {
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-systemd-'));
     daemon = await DockerDaemon.start(join(folder, 'docker'));
-    await daemon.makeDebian('debian:systemd', packages);
-    await daemon.docker('run', '--detach', '--name=server', ...forSystemd, ...mounts, 'debian:systemd', '/sbin/init');
+    await daemon.bootDebian(['server']);
     await output('npm', ['run', 'package:debian', '--', join(folder, 'dist')], process.env);
     const tree = join(folder, 'tree');
     await output('bash', ['-c', `dpkg-deb --raw-extract ${folder}/dist/copyset_*.deb ${tree}`], process.env);

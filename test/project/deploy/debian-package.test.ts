@@ -17,7 +17,11 @@ const program = '/usr/lib/copyset';
 function reasonToSkip(): string | undefined {
   if (process.getuid?.() !== 0) return 'only root can install packages';
   if (existsSync(program)) return 'copyset is already installed on this machine';
-  return installIfPossible('dpkg-deb', 'dpkg') ?? installIfPossible('adduser', 'adduser');
+  return (
+    installIfPossible('dpkg-deb', 'dpkg') ??
+    installIfPossible('adduser', 'adduser') ??
+    installIfPossible('etcd', 'etcd-server')
+  );
 }
 
 const reason = reasonToSkip();
@@ -55,6 +59,10 @@ describe.skipIf(reason !== undefined)(title, () => {
       await rm(store, { recursive: true });
     }
     expect(server.exitCode).toBe(0);
+  });
+
+  test('carries etcd', async () => {
+    expect((await execute(`${program}/libexec/etcd`, ['--version'])).stdout).toContain('etcd Version: 3.');
   });
 
   test('other users cannot read passwords in the configuration', async () => {

@@ -9,7 +9,22 @@ import { output } from '../../api/s3/stock-clients/support/presence.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const scripts = join(root, 'tools/engines/docker');
-const needed = { dockerd: 'docker.io', iptables: 'iptables', ip: 'iproute2', debootstrap: 'debootstrap' };
+const needed = {
+  dockerd: 'docker.io',
+  iptables: 'iptables',
+  ip: 'iproute2',
+  debootstrap: 'debootstrap',
+  etcd: 'etcd-server',
+};
+/** systemd needs these flags to run in a container. */
+const forSystemd = [
+  '--cap-add=SYS_ADMIN',
+  '--security-opt=seccomp=unconfined',
+  '--tmpfs=/run',
+  '--tmpfs=/run/lock',
+  '--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd',
+  '--env=container=docker',
+];
 
 /** Why there can be no daemon; undefined if there can be one. */
 export function whyNoDocker(): string | undefined {
@@ -62,12 +77,27 @@ export class DockerDaemon implements AsyncDisposable {
     await this.docker('import', join(made.folder, 'image.tar'), image);
   }
 
-  /** Builds the image of this source tree, and returns an archive with it. */
-  async archiveCopyset(image: string): Promise<string> {
+  /** Boots a minimal Debian with systemd for each name. `flags` are for `docker run`. */
+  async bootDebian(names: readonly string[], flags: readonly string[] = []): Promise<void> {
+    await this.makeDebian('debian:systemd', ['adduser', 'dbus', 'libstdc++6', 'systemd', 'systemd-sysv']);
+    for (const name of names) {
+      const own = [`--name=${name}`, `--hostname=${name}`];
+      await this.docker('run', '--detach', ...own, ...forSystemd, ...flags, 'debian:systemd', '/sbin/init');
+    }
+  }
+
+  /** Builds the image of this source tree. */
+  async buildCopyset(image: string): Promise<void> {
     await this.makeDebian('debian:12-slim');
-    const [packages, archive] = [join(this.#folder, 'dist'), join(this.#folder, 'image.tar')];
+    const packages = join(this.#folder, 'dist');
     await buildDebianPackage(packages);
     await this.docker('build', '--quiet', '--tag', image, '--file', `${root}deploy/docker/Dockerfile`, packages);
+  }
+
+  /** Builds the image, and returns an archive with it. */
+  async archiveCopyset(image: string): Promise<string> {
+    await this.buildCopyset(image);
+    const archive = join(this.#folder, 'image.tar');
     await this.docker('save', '--output', archive, image);
     return archive;
   }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { parse } from 'yaml';
+import { parse, parseAllDocuments } from 'yaml';
 import { pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
 import { clients, programsOf } from './conda.ts';
@@ -32,6 +32,40 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
       await output(helm, ['lint', '--strict', chart, ...values], process.env);
   });
 
+  const byKind = async (...values: readonly string[]) =>
+    Object.fromEntries(parseAllDocuments(await render(...values)).map((each) => [each.get('kind'), each.toJS()]));
+
+  test('without values, three pods get keys that outlive the release, and only they reach etcd', async () => {
+    const { StatefulSet, Secret, NetworkPolicy } = await byKind();
+    expect(StatefulSet.spec.replicas).toBe(3);
+    expect(Secret.metadata.annotations).toEqual({ 'helm.sh/resource-policy': 'keep' });
+    const [internal, ...others] = NetworkPolicy.spec.ingress;
+    const ports = [9001, 9004, 9005].map((port) => ({ port }));
+    expect(internal).toEqual({ ports, from: [{ podSelector: StatefulSet.spec.selector }] });
+    expect(JSON.stringify(others)).not.toMatch(/900[145]/);
+  });
+
+  test.each([
+    [['--is-upgrade'], 1],
+    [['--set', 'replicaCount=1'], 1],
+    [['--set', 'catalog.existingSecret=catalog,rootKey.existingSecret=root'], 1],
+    [withDisks, 3],
+  ])('a release of an earlier chart keeps its shape: %j', async (values, replicas) => {
+    const { StatefulSet, Secret, NetworkPolicy } = await byKind(...values);
+    expect([StatefulSet.spec.replicas, Secret, NetworkPolicy]).toEqual([replicas, undefined, undefined]);
+    expect(JSON.stringify(StatefulSet)).not.toContain('COPYSET_NODE_PEERS');
+  });
+
+  test('applications reach only the member on their machine, which gets no Secret of the site', async () => {
+    const text = await render('--show-only', 'templates/fleet.yaml', ...withoutDisks);
+    const [policy, local, upstream, members] = parseAllDocuments(text).map((each) => each.toJS().spec);
+    expect(local).toMatchObject({ internalTrafficPolicy: 'Local', selector: members.selector.matchLabels });
+    expect(members.template.metadata.labels).not.toMatchObject(upstream.selector);
+    expect(text.match(/(?<=secretName: |secretKeyRef: \{ name: )[\w-]+/g)).toEqual(['fleet', 'fleet-tls']);
+    expect(members.template.spec.containers[0].env).toContainEqual({ name: 'COPYSET_ENCRYPT_BLOCKS', value: 'on' });
+    expect(policy.ingress).toContainEqual({ ports: [{ port: 9000 }], from: [{ podSelector: {} }] });
+  });
+
   test('uses an existing service account', async () => {
     const text = await render('--set', 'serviceAccount.create=false', '--set', 'serviceAccount.name=storage');
     expect(text).toContain('serviceAccountName: storage');
@@ -53,17 +87,34 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
   test('the plain manifests are those of the chart', async () => {
     const path = 'deploy/kubernetes/copyset.yaml';
     const manifests = (await readFile(join(root, path), 'utf8')).replace(/^(#.*\n)+/, '');
-    expect(manifests, `to update ${path}, run the command at its top`).toBe(await render());
+    expect(manifests, `to update ${path}, run the command at its top`).toBe(await render('--set', 'mode=single'));
   });
 
   test.each([
-    ['several pods without a shared catalog', ['replicaCount=2'], 'set catalog.existingSecret'],
+    ['a single server with several pods', ['mode=single,replicaCount=2'], 'a single server has one pod'],
+    ['two catalogs', ['mode=managed,catalog.existingSecret=x'], 'uses no external database'],
+    ['an external catalog without its URL', ['mode=external'], 'set catalog.existingSecret'],
+    ['etcd without a claim', ['storage.urls={s3://a/b}'], 'no disk for the metadata'],
+    ['more copies than volumes', ['storage.volumes=1,config.replicas=4'], 'than the 3 volumes'],
+    ['evictions that stop etcd', ['podDisruptionBudget.maxUnavailable=2'], 'most members of etcd'],
+    ['a share of evictions that stops etcd', ['podDisruptionBudget.maxUnavailable=34%'], 'most members of etcd'],
+    ['two zones', ['topology.zoneLabel=a,config.zone=b'], 'both name the zone'],
+    ['two certificates', ['tls.site=true,tls.existingSecret=x'], 'both give the S3 API a certificate'],
+    ['an authority without a site', ['tls.site=true,replicaCount=1'], 'no authority'],
+    ['two master keys', ['masterKey.existingSecret=x,config.master-key-file=/y'], 'both name the key'],
+    ['backups without a key', ['config.backup-url=/b'], 'set backupKey.existingSecret'],
+    ['a node port of an internal Service', ['service.nodePort=30900'], 'change service.type'],
     ['a shared catalog without a root key', ['catalog.existingSecret=x'], 'set rootKey.existingSecret'],
     ['an ingress without a name', ['ingress.enabled=true'], 'set ingress.hosts'],
     ['a Service for sites without its address', ['siteService.enabled=true'], 'set config.site-address'],
     ['the admin API without TLS', ['adminService.enabled=true'], 'set adminService.tlsSecret'],
-    ['a scheduler for one server', ['scheduler.enabled=true'], 'the scheduler needs a site of nodes'],
+    [
+      'a scheduler for one server',
+      ['mode=single', withAdmin, 'scheduler.enabled=true'],
+      'the scheduler needs a site of nodes',
+    ],
     ['a scheduler without a key', [withDisks[1] ?? '', withAdmin, 'scheduler.enabled=true'], 'set scheduler.image and'],
+    ['a fleet without a token', ['fleet.enabled=true,fleet.budget=1GiB'], 'set fleet.existingSecret'],
     ['an unknown value', ['replicas=3'], "additional properties 'replicas' not allowed"],
     ['an option that the chart sets', ['config.listen=x'], "invalid propertyName 'listen'"],
   ])('rejects %s', async (_, values, message) => {
@@ -81,7 +132,7 @@ describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv
   test.each(['1.25', '1.37'])('version %s accepts the manifests', async (version) => {
     // Version 1.25 does not have this field.
     const newer = version === '1.25' ? [] : ['--set', 'service.trafficDistribution=PreferSameNode'];
-    for (const [name, values] of Object.entries({ single: [], withDisks, withoutDisks })) {
+    for (const [name, values] of Object.entries({ managed: [], withDisks, withoutDisks })) {
       const text = await output(join(bin, 'helm'), ['template', 'copyset', chart, ...values, ...newer], process.env);
       expect(text.includes('trafficDistribution: PreferSameNode')).toBe(newer.length > 0);
       const builtIn = text

@@ -18,6 +18,9 @@ const root = fileURLToPath(new URL('../../..', import.meta.url));
 const scripts = join(root, 'tools/engines/kubernetes');
 const objects = 20;
 const volumes = 3;
+const storage = { volumes, size: '1Gi', data: { size: '1Gi' } };
+/** The cluster has only one machine. */
+const affinity = { podAntiAffinity: {} };
 const userOfImage = 1000;
 const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-site-test' };
 
@@ -26,7 +29,7 @@ function secret(name: string, stringData: object): object {
 }
 
 function reasonToSkip(): string | undefined {
-  const obstacle = whyNoDocker() ?? installIfPossible('etcd', 'etcd-server') ?? installIfPossible('cc', 'gcc');
+  const obstacle = whyNoDocker() ?? installIfPossible('dnsmasq', 'dnsmasq-base') ?? installIfPossible('cc', 'gcc');
   if (obstacle !== undefined || existsSync('/usr/lib/cni/bridge')) return obstacle;
   return 'on Debian, run: apt-get install containernetworking-plugins';
 }
@@ -85,16 +88,28 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
     await run(kubectl, 'apply', '-f', path);
   }
 
+  /** Installs or upgrades a release. An upgrade forgets the earlier values. */
   async function install(name: string, values: object): Promise<string> {
     const path = join(folder, `${name}.yaml`);
     const small = { resources: { requests: { cpu: '10m', memory: '64Mi' } }, image: { pullPolicy: 'Never' } };
     await writeFile(path, stringify({ ...small, fullnameOverride: name, ...values }));
-    await run(helm, 'install', name, join(root, 'deploy/helm/copyset'), '--values', path, '--wait', '--timeout', '5m');
+    await run(
+      helm,
+      'upgrade',
+      '--install',
+      name,
+      join(root, 'deploy/helm/copyset'),
+      '--values',
+      path,
+      '--wait',
+      '--timeout',
+      '5m',
+    );
     const address = await run(kubectl, 'get', 'service', name, '-o', 'jsonpath={.spec.clusterIP}');
     return `http://${address}:9000`;
   }
 
-  type Store = { readonly endpoint: string; readonly accessKeyId: string; readonly secretAccessKey: string };
+  type Store = { endpoint: string; readonly accessKeyId: string; readonly secretAccessKey: string };
 
   /** As a client in the cluster. */
   async function copyset(store: Store, ...args: readonly string[]): Promise<string> {
@@ -119,11 +134,64 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
   const makeBucket = (pod: string, bucket: string) =>
     run(kubectl, 'exec', pod, '-c', 'copyset', '--', 'copyset', 'bucket', 'create', bucket);
 
+  test('by default, three pods run etcd, through an update and the loss of the first data claim', async () => {
+    await makeDisks('managed', 3 * (volumes + 1) + 1);
+    const keyFile = join(folder, 'master-key');
+    await run(process.execPath, `${root}bin/copyset.mjs`, 'encryption', 'create-master-key', keyFile);
+    await apply([secret('files', { key: await readFile(keyFile, 'utf8'), backup: randomBytes(32).toString('hex') })]);
+    const files = { masterKey: { existingSecret: 'files' }, backupKey: { existingSecret: 'files', key: 'backup' } };
+    const endpoint = await install('managed', { storage, affinity, ...files });
+    const readKeys = async () => JSON.parse(await run(kubectl, 'get', 'secret', 'managed-keys', '-o', 'json')).data;
+    const keys = await readKeys();
+    const site = { endpoint, accessKeyId: atob(keys.accessKeyId), secretAccessKey: atob(keys.secretAccessKey) };
+    await expectHealthy('managed', 3);
+    await makeBucket('managed-0', 'models');
+    await expectDurable(site, () => updateWhileWriting('managed', site));
+    await expectDurable(site, async () => {
+      await run(kubectl, 'delete', 'pvc/data-managed-0', 'pod/managed-0');
+      await expectHealthy('managed', 3);
+    });
+    await expectDurable(site, async () => {
+      await run(helm, 'uninstall', 'managed', '--wait');
+      await expect.poll(() => run(kubectl, 'get', 'statefulsets,pods', '-o', 'name'), { timeout: 300_000 }).toBe('');
+      site.endpoint = await install('managed', { storage, affinity, ...files });
+    });
+    expect(await readKeys()).toEqual(keys);
+    await run(helm, 'uninstall', 'managed', '--wait');
+  });
+
+  test('a member of a fleet is warmed, and its next pod serves the model while the site is stopped', async () => {
+    await makeDisks('cached', volumes + 1);
+    const values = { mode: 'single', storage, rootKey: { existingSecret: 'cached' } };
+    await apply([secret('cached', rootKey)]);
+    await install('cached', values);
+    const atSite = (line: string) => run(kubectl, 'exec', 'cached-0', '--', 'copyset', ...line.split(' '));
+    await makeBucket('cached-0', 'models');
+    const { token, accessKeyId, secretAccessKey } = JSON.parse(await atSite('edge add gpu --buckets models --json'));
+    await apply([secret('gpu', { token })]);
+    const resources = { requests: { cpu: '10m', memory: '64Mi' } };
+    const fleet = { enabled: true, existingSecret: 'gpu', budget: '64MiB', hostPath: join(folder, 'nvme'), resources };
+    await install('cached', { ...values, fleet });
+    const rollout = (verb: string, ...flags: string[]) => run(kubectl, 'rollout', verb, 'ds/cached-fleet', ...flags);
+    await rollout('status', '--timeout=3m');
+    const address = await run(kubectl, 'get', 'service', 'cached-fleet', '-o', 'jsonpath={.spec.clusterIP}');
+    const member = { endpoint: `http://${address}:9000`, ...rootKey };
+    await expectDurable(member, async () => {
+      await atSite('warmup s3://models/data --edge gpu --machines node1');
+      await run(kubectl, 'delete', 'statefulset/cached', '--cascade=foreground');
+      await rollout('restart');
+      await rollout('status', '--timeout=3m');
+      // Only the edge's own key works without the site.
+      Object.assign(member, { accessKeyId, secretAccessKey });
+    });
+    await run(helm, 'uninstall', 'cached', '--wait');
+  });
+
   let single: Store;
 
   test('a store with several volumes survives the deletion of its pod', async () => {
     await makeDisks('single', volumes + 1);
-    const endpoint = await install('copyset', { storage: { volumes, size: '1Gi', data: { size: '1Gi' } } });
+    const endpoint = await install('copyset', { mode: 'single', storage });
     const key = await run(kubectl, 'exec', 'copyset-0', '-c', 'copyset', '--', 'cat', '/data/root-key.json');
     single = { endpoint, ...(JSON.parse(key) as Omit<Store, 'endpoint'>) };
     await makeBucket('copyset-0', 'models');
@@ -131,6 +199,16 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
       await run(kubectl, 'delete', 'pod', 'copyset-0');
       await run(kubectl, 'rollout', 'status', 'statefulset/copyset', '--timeout=3m');
     });
+  });
+
+  test('a single server keeps its shape when it is upgraded or installed again', async () => {
+    await expectDurable(single, async () => {
+      await install('copyset', { storage });
+      await expect(install('copyset', { storage, replicaCount: 3 })).rejects.toThrow('a single server has one pod');
+      await run(helm, 'uninstall', 'copyset', '--wait');
+      single.endpoint = await install('copyset', { storage });
+    });
+    expect(await run(kubectl, 'get', 'statefulset/copyset', '-o', 'jsonpath={.spec.replicas}')).toBe('1');
   });
 
   /** Installs a release whose catalog is in the etcd of the cluster. */
@@ -176,8 +254,7 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
       topology: { zoneLabel: 'topology.kubernetes.io/zone', rackLabel: 'example.com/rack' },
       replicaCount: 3,
       storage: { volumes: 1, size: '1Gi', data: { size: '1Gi' } },
-      // The cluster has only one machine.
-      affinity: { podAntiAffinity: {} },
+      affinity,
     });
     await expectHealthy('site', 3);
     const nodes = JSON.parse(await run(kubectl, 'exec', 'site-0', '--', 'copyset', 'status', '--json')).nodes;
@@ -210,5 +287,16 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
     });
     await expectDurable(pair, () => updateWhileWriting('pair', pair));
     await expectHealthy('pair', 2);
+    await run(helm, 'uninstall', 'pair', '--wait');
+  });
+
+  test('a single server grows into a site, and keeps its root key', async () => {
+    await makeDisks('grown', 2 * (volumes + 1));
+    await expectDurable(single, async () => {
+      await install('copyset', { storage, mode: 'managed', replicaCount: 1 });
+      await install('copyset', { storage, affinity, replicaCount: 3 });
+      await expectHealthy('copyset', 3);
+    });
+    await run(helm, 'uninstall', 'copyset', '--wait');
   });
 });

@@ -66,6 +66,9 @@ describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () 
     const lastByteAfter = new Promise<void>(() => undefined);
     const upload = { method: 'PUT', target: '/bucket/stalled', body: Buffer.alloc(8 * MiB), lastByteAfter };
     void Promise.allSettled(Array.from({ length: 6 }, () => greedy.ask(upload)));
+    // A request is refused without a long wait only if the queue of its team is full.
+    const head = { method: 'PUT', target: upload.target, headers: [['content-length', String(8 * MiB)]] as const };
+    await Promise.any(Array.from({ length: 1100 }, () => greedy.ask(head)));
     const getRefused = async (name: string) => {
       const download = () =>
         read(name, 'large').then(

@@ -1,6 +1,6 @@
 /**
- * What the server guarantees under overload: throughput stays near its maximum, accepted requests are answered quickly,
- * others are rejected quickly. Small requests do not wait for large bodies, and fast clients not for slow ones. Memory
+ * What the server guarantees under overload: throughput stays near its maximum, and the requests of a burst wait
+ * instead of being refused. Small requests do not wait for large bodies, and fast clients not for slow ones. Memory
  * stays limited with many streams. Results are printed; the limits are loose, because machines are busy.
  */
 
@@ -148,7 +148,7 @@ function slowHead(at: number): string {
 }
 
 const tenTimesTheLoad = ({ loadMs }: OverloadScale) =>
-  test('ten times the load does not reduce throughput, and the rest is rejected quickly', async () => {
+  test('ten times the load does not reduce throughput, and no request is refused', async () => {
     await offer(dev.ready, { connections: 32, overMs: loadMs / 2, ask: smallPut });
     const best = await offer(dev.ready, { connections: 32, overMs: loadMs, ask: smallPut });
     show('best, of 32 clients', best);
@@ -160,9 +160,7 @@ const tenTimesTheLoad = ({ loadMs }: OverloadScale) =>
     console.log(`done under ten times the load: ${((100 * over.goodPerSecond) / best.goodPerSecond).toFixed(0)} %`);
     // much lower than the usual result: a busy machine must pass, a collapse must fail
     expect(over.goodPerSecond).toBeGreaterThan(0.2 * Math.min(best.goodPerSecond, after.goodPerSecond));
-    // a fast machine completes all 640 before the first one times out
-    expect(over.refusedPerSecond > 0 || over.acceptedP99Ms < 2_000).toBe(true);
-    expect([over.acceptedP99Ms < 15_000, over.refusedP99Ms < 15_000, over.others]).toEqual([true, true, 0]);
+    expect([over.acceptedP99Ms < 15_000, over.refusedPerSecond, over.others]).toEqual([true, 0, 0]);
   });
 
 const smallBesideLarge = ({ largeBodies }: OverloadScale) =>

@@ -75,9 +75,12 @@ async function tlsArguments(folder: string): Promise<string[]> {
 const servers = variants(
   [
     { server: 'fast', hasTls: false },
+    { server: 'fast', hasTls: true },
+  ],
+  [
+    { server: 'portable', hasTls: false },
     { server: 'portable', hasTls: true },
   ],
-  [{ server: 'portable', hasTls: false }],
 );
 
 test.skipIf(process.platform !== 'linux').each(servers)(

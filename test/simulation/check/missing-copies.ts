@@ -6,7 +6,7 @@
 import { partitionOf } from '../../../src/base/block-name.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { repairKey } from '../../../src/store/catalog/records/repair-entry.ts';
-import { copysetOf } from '../../../src/store/layout/layout.ts';
+import { wanted } from '../../../src/store/replica/core/wanted.ts';
 import type { Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';
 import type { World } from '../world.ts';
@@ -43,10 +43,11 @@ async function lackingOn(world: World, life: Life, { name, classId }: Needed): P
   if (layout.moving.has(partitionOf(name))) return [];
   const spared = world.machine.slots.filter(({ device }) => device === world.impaired).map(({ id }) => id);
   const lacking: VolumeId[] = [];
-  for (const id of copysetOf(layout, name)) {
+  for (const { volume: id, address } of wanted(layout, name)) {
+    if (id === undefined) continue;
     const volume = registry.volume(id);
     if (volume === undefined || spared.includes(id)) continue;
-    if ((await volume.stat({ name, classId, fragment: 0 })) === undefined) lacking.push(id);
+    if ((await volume.stat(address)) === undefined) lacking.push(id);
   }
   return lacking;
 }

@@ -2,6 +2,9 @@
  * Checks that an idle store without faults has nothing left to repair and nothing to delete. It computes the needed
  * blocks from the records and asks each volume what it stores.
  */
+
+import { present } from '../../../src/base/assert.ts';
+import type { BlockAddress } from '../../../src/base/block-address.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { allCursors, cursorCodec } from '../../../src/store/catalog/records/cursor.ts';
 import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
@@ -9,13 +12,14 @@ import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repa
 import { allTrash, trashCodec } from '../../../src/store/catalog/records/trash.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
+import { wanted } from '../../../src/store/replica/core/wanted.ts';
 import { readWholeBlock } from '../../../src/store/volume/read-block.ts';
 import type { BlockStat } from '../../../src/store/volume/volume.ts';
 import { graceMs, type Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';
 import { buckets } from '../workload/contents.ts';
 import type { World } from '../world.ts';
-import { type Needed, neededBlocks } from './needed-blocks.ts';
+import { neededBlocks } from './needed-blocks.ts';
 import { untilSettled } from './settled.ts';
 import { verifyObjects } from './verify-objects.ts';
 
@@ -44,18 +48,22 @@ async function checkPlaced(life: Life): Promise<void> {
   const { storage } = life;
   for (const block of await neededBlocks(life)) {
     const { name, classId } = block;
-    const copyset = copysetOf(await storage.layouts.refresh(classId), name);
+    const layout = await storage.layouts.refresh(classId);
+    const copyset = copysetOf(layout, name);
     const domains = new Set(copyset.map((id) => storage.registry.domainOf(id)));
-    if (domains.size < classId) throw new Violation(`block ${name} has ${domains.size} domains of ${classId}`);
-    for (const id of copyset) await checkCopy(life, block, id);
+    if (domains.size < layout.copies)
+      throw new Violation(`block ${name} has ${domains.size} domains of ${layout.copies}`);
+    for (const { volume, address } of wanted(layout, name))
+      await checkCopy(life, address, present(volume, 'the volume of a slot'));
   }
 }
 
-async function checkCopy({ storage }: Life, { name, classId }: Needed, id: VolumeId): Promise<void> {
+async function checkCopy({ storage }: Life, address: BlockAddress, id: VolumeId): Promise<void> {
+  const { name, classId } = address;
   const volume = storage.registry.volume(id);
   if (volume === undefined) throw new Violation(`volume ${id}, where block ${name} belongs, is not open`);
   try {
-    await readWholeBlock(volume, { name, classId, fragment: 0 });
+    await readWholeBlock(volume, address);
   } catch (error) {
     throw new Violation(`block ${name} of class ${classId} has no good copy on volume ${id}: ${String(error)}`, {
       cause: error,
@@ -81,7 +89,8 @@ async function checkNothingElse(life: Life): Promise<void> {
       const layout = await storage.layouts.refresh(address.classId);
       const isNeeded = needed.has(`${address.classId} ${address.name}`);
       if (!isNeeded) throw new Violation(`volume ${entry.id} keeps block ${address.name}, which nobody needs`);
-      if (!copysetOf(layout, address.name).includes(entry.id))
+      const slot = wanted(layout, address.name).find((each) => each.volume === entry.id);
+      if (slot?.address.fragment !== address.fragment)
         throw new Violation(`volume ${entry.id} keeps a copy of block ${address.name} beyond those of the layout`);
     }
   }

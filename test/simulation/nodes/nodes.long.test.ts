@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { isFullRun } from '../../../tools/long-share.ts';
 import { runSeeds } from '../run-seeds.ts';
-import { severalNodes } from './run-seed.ts';
+import { codedNodes, severalNodes } from './run-seed.ts';
 
 const seeds = 2_000;
 
@@ -10,6 +10,15 @@ test.skipIf(!isFullRun)(
   `${seeds} sites of several nodes live through crashes, pauses and network faults, and lose nothing`,
   async () => {
     const never = await runSeeds(severalNodes, seeds, 'test/simulation/nodes/nodes.long.test.ts');
+    expect(never, 'faults that never struck').toEqual([]);
+  },
+  6 * 3_600_000,
+);
+
+test.skipIf(!isFullRun)(
+  '1000 sites with coded buckets do so too',
+  async () => {
+    const never = await runSeeds(codedNodes, 1_000, 'test/simulation/nodes/nodes.long.test.ts');
     expect(never, 'faults that never struck').toEqual([]);
   },
   6 * 3_600_000,

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { fullRunTest } from '../../support/full-run.ts';
 import { runSeeds } from '../run-seeds.ts';
-import { runSeed, severalNodes } from './run-seed.ts';
+import { codedNodes, runSeed, severalNodes } from './run-seed.ts';
 
 const file = 'test/simulation/nodes/nodes.test.ts';
 /** One for each kind of site. */
@@ -14,6 +14,14 @@ test(
   `${seeds} sites of several nodes live through crashes, pauses and network faults, and lose nothing`,
   async () => {
     await runSeeds(severalNodes, seeds, file);
+  },
+  timeoutMs,
+);
+
+test(
+  '2 sites with coded buckets do so too',
+  async () => {
+    await runSeeds(codedNodes, 2, file);
   },
   timeoutMs,
 );

@@ -4,6 +4,8 @@
  *
  * Replay a seed with a trace: `node test/simulation/nodes/run-seed.ts SEED`
  */
+
+import { firstCodedSeed } from '../../support/seeds.ts';
 import type { Simulation } from '../seed-workers.ts';
 import type { Tally } from '../tally.ts';
 import { untilAllServe, untilTidy } from './check/settled.ts';
@@ -25,6 +27,8 @@ export const severalNodes: Simulation = {
   program: new URL('./seed-worker.ts', import.meta.url),
   seedsPerWorker: 50,
 };
+
+export const codedNodes: Simulation = { ...severalNodes, firstSeed: firstCodedSeed, seedsPerWorker: 25 };
 
 /** Throws if something went wrong. Returns counts of what happened. */
 export async function runSeed({ seed, trace }: { readonly seed: number; readonly trace?: Trace }): Promise<Tally> {
@@ -58,6 +62,7 @@ async function history(site: SimulatedSite): Promise<void> {
   await untilAllServe(site);
   await users;
   await clients.abortUploads();
+  await operator.fillHoles();
   await agreeOnTime(site);
   await untilTidy(site);
   await clients.verify();

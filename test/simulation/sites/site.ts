@@ -1,4 +1,5 @@
 /** One simulated site: the production code of objects and replication, on a catalog and volumes in memory. */
+
 import { setMaxListeners } from 'node:events';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
@@ -6,6 +7,7 @@ import { steadyClock } from '../../../src/base/clock.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
+import { DifferenceSender } from '../../../src/features/sites/differences/sender.ts';
 import { answerForwarded } from '../../../src/features/sites/forward.ts';
 import type { GroupView, PeerMethod, Peers } from '../../../src/features/sites/peers.ts';
 import type { Replication, ReplicationLimits, ReplicationOptions } from '../../../src/features/sites/replication.ts';
@@ -115,6 +117,8 @@ export class SimSite {
         limits,
         arbiter: this.arbiter,
         peers: peersOf(this),
+        // zstd runs outside the simulated time.
+        differences: new DifferenceSender('off', context.clock),
         readGroup: async () => groupOf(this),
         isCoordinator: () => true,
         isSpaceNeeded: () => this.isSpaceNeeded,

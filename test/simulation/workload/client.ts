@@ -12,7 +12,7 @@ import type { Life } from '../life.ts';
 import type { Content, Look, ObjectModel, Write } from '../model/object-model.ts';
 import { expectExcuse, Violation } from '../model/violation.ts';
 import type { World } from '../world.ts';
-import { buckets, contentOfBlock, copiesOf, drawContent, type Target, targets } from './contents.ts';
+import { buckets, classOfBucket, contentOfBlock, drawContent, type Target, targets } from './contents.ts';
 import type { Uploads } from './uploads.ts';
 
 const thinkMs = 1_200;
@@ -77,7 +77,7 @@ export class Client {
     const { bytes, classId } = pick(this.#random, trashed);
     const target = pick(
       this.#random,
-      targets.filter(({ bucket }) => copiesOf(bucket) === classId),
+      targets.filter(({ bucket }) => classOfBucket(bucket, this.#world.code) === classId),
     );
     this.#world.operate('put-from-trash');
     await this.#put(target, bytes);

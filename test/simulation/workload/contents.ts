@@ -4,6 +4,7 @@
  */
 import { type BlockName, nameBlock } from '../../../src/base/block-name.ts';
 import { concatBytes } from '../../../src/base/bytes.ts';
+import { codedClassId, type ErasureCode } from '../../../src/base/erasure-code.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 
 export const blockBytes = 1024;
@@ -46,9 +47,12 @@ export const buckets: readonly BucketPlan[] = [
   { name: 'two-two', copies: 2, writeQuorum: 2 },
 ];
 
-/** Number of copies (M), which determines the placement class. */
-export function copiesOf(bucket: string): number | undefined {
-  return buckets.find(({ name }) => name === bucket)?.copies;
+/** In a store with a code, the buckets with this number of copies are coded instead. */
+export const codedCopies = 3;
+
+export function classOfBucket(bucket: string, code: ErasureCode | undefined): number | undefined {
+  const copies = buckets.find(({ name }) => name === bucket)?.copies;
+  return code !== undefined && copies === codedCopies ? codedClassId(code) : copies;
 }
 
 export type Target = { readonly bucket: string; readonly key: string };

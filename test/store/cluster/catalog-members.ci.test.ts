@@ -1,5 +1,7 @@
 /** What `status`, `doctor` and the commands know about the servers of the catalog's database. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { readSiteState } from '../../../src/store/catalog/nodes.ts';
+import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
 import { addEtcdMember, startEtcd } from '../../../tools/engines/etcd.ts';
 import { startEtcdCluster, whyNoEtcdCluster } from '../../../tools/engines/etcd-cluster.ts';
 import { remedyByHand } from '../../support/advice.ts';
@@ -33,6 +35,8 @@ describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 
     expect(text).toContain(`db1 up ${db1.endpoint} a`);
 
     await db3.kill();
+    // If db3 was the leader, it may have swallowed a heartbeat. That node lapses until the call has timed out.
+    await untilLeasesRenewed(catalog);
     await remedyByHand('catalog.member_down', retrying(b), async () => {
       await expect
         .poll(() => b.status(), waiting)
@@ -92,4 +96,15 @@ function retrying(node: ServedNode) {
     if (status === undefined) await expect.poll(async () => (status = await node.status()), waiting).toBeDefined();
     return status ?? {};
   };
+}
+
+/** Waits for two heartbeats of each node. The second one shows that the node has got the answer to the first. */
+async function untilLeasesRenewed(catalog: string): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const kv = stack.adopt(await vi.waitFor(() => openCatalogAt(catalog), waiting), (opened) => opened.close());
+  const revisions = async () => (await readSiteState(kv)).nodes.map(({ entries }) => entries.heartbeat?.revision ?? 0);
+  for (let round = 0; round < 2; round++) {
+    const newest = Math.max(...(await vi.waitFor(revisions, waiting)));
+    await expect.poll(async () => Math.min(...(await revisions())), waiting).toBeGreaterThan(newest);
+  }
 }

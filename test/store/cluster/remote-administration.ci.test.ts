@@ -1,14 +1,16 @@
 /** Administers a site of three nodes over TLS. */
+
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { policy } from '../../api/admin/remote-store.ts';
+import { S3Client } from '../../support/client.ts';
 import { startDevSite } from '../../support/dev-site.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 
-test('every node accepts a key until it is disabled, and calls avoid a paused node', async () => {
+test('every node accepts a key until it is disabled and adds to its usage, and calls avoid a paused node', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-tls-'));
   onTestFinished(() => rm(folder, { recursive: true }));
   const pem = join(folder, 'both.pem');
@@ -20,6 +22,13 @@ test('every node accepts a key until it is disabled, and calls avoid a paused no
   const credentials = await root.createKey({ name: 'ann', policy: policy({ Action: 'admin:*' }) });
   const atNodes = urls.map((url) => connectAdmin({ url, credentials, tls }));
   for (const [at, admin] of atNodes.entries()) expect((await admin.status()).node).toBe(site.nodes[at]?.name);
+
+  for (const admin of atNodes) {
+    using client = new S3Client({ ...credentials, endpoint: (await admin.status()).endpoint });
+    await client.ask({ method: 'GET', target: '/' });
+  }
+  const usage = async () => (await root.status()).teams?.find(({ team }) => team === 'user:ann');
+  await expect.poll(usage, { timeout: 20_000 }).toMatchObject({ requests: 3 });
 
   await atNodes[1]?.setKey({ accessKeyId: credentials.accessKeyId, enabled: false });
   for (const admin of atNodes) await expect(admin.status()).rejects.toMatchObject({ code: 'access.denied' });

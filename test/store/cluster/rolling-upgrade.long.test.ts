@@ -14,7 +14,7 @@ import { freePorts } from '../../../tools/engines/child.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { isFullRun } from '../../../tools/long-share.ts';
 import type { S3Client } from '../../support/client.ts';
-import { fill, untilSettled, withEtcd } from './operated-site.ts';
+import { commandOn, fill, untilSettled, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
@@ -35,6 +35,15 @@ function findPrevious(): string | undefined {
 const previous = findPrevious();
 const whyNoPrevious = previous === undefined ? 'the history has no previous version with nodes' : undefined;
 const missing = isFullRun ? (whyNoPrevious ?? whyNoEtcd()) : 'only in a full run';
+
+/** Returns the directory of the previous version's program. */
+async function unpackPrevious(site: ServedSite): Promise<string> {
+  const old = join(site.folder, 'previous/');
+  await mkdir(old);
+  execFileSync('tar', ['-x', '-C', old], { input: git('archive', previous ?? '') });
+  await symlink(join(root, 'node_modules'), join(old, 'node_modules'));
+  return old;
+}
 
 type Load = { readonly clients: () => readonly S3Client[]; readonly signal: AbortSignal };
 
@@ -67,10 +76,7 @@ describe.skipIf(missing !== undefined)(`a rolling upgrade${missing ? `, skipped:
 
   test('and the way back cause no error for a client that retries once', async () => {
     await using site = await ServedSite.create(catalog('upgrade'));
-    const old = join(site.folder, 'previous/');
-    await mkdir(old);
-    execFileSync('tar', ['-x', '-C', old], { input: git('archive', previous ?? '') });
-    await symlink(join(root, 'node_modules'), join(old, 'node_modules'));
+    const old = await unpackPrevious(site);
     const ports = await freePorts(3);
     const start = (at: number, program: string) =>
       site.start(`node${at}`, { root: program, args: ['--volumes', '2', '--listen', `127.0.0.1:${ports[at]}`] });
@@ -100,5 +106,29 @@ describe.skipIf(missing !== undefined)(`a rolling upgrade${missing ? `, skipped:
     console.log(JSON.stringify(results));
     expect(results.flatMap(({ failures }) => failures)).toEqual([]);
     expect(Math.min(...results.map(({ retries }) => retries))).toBeGreaterThan(0);
+  });
+
+  test('allows an erasure code once all nodes are new, and then restarts each node without an error', async () => {
+    await using site = await ServedSite.create(catalog('coded'));
+    const old = await unpackPrevious(site);
+    const start = (at: number, program = root) => site.start(`node${at}`, { root: program, args: ['--volumes', '2'] });
+    const nodes = await Promise.all([start(0, old), start(1, old), start(2, old)]);
+    const expectObjects = await fill(nodes[0]);
+    const restart = async (at: number) => {
+      await untilSettled(nodes[0], { problems: [], survives: { nodesForWrites: 1 } });
+      await nodes[at]?.stop();
+      const other = nodes[(at + 1) % nodes.length] as ServedNode;
+      await other.client.put('models', `without-${at}`, randomBytes(500_000));
+      await expectObjects(other);
+      nodes[at] = await start(at);
+    };
+    const convert = () => commandOn(nodes[0], 'bucket', 'placement', 'models', '--erasure', '3+3');
+    for (const at of [0, 1]) await restart(at);
+    expect((await convert()).text).toContain('node2');
+    await restart(2);
+    await expect.poll(convert, { timeout: 90_000 }).toMatchObject({ code: 0 });
+    for (const at of nodes.keys()) await restart(at);
+    await nodes[2].stop();
+    await expect(start(2, old)).rejects.toThrow(/newer|format/);
   });
 });

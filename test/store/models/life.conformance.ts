@@ -145,7 +145,8 @@ class ModelLife {
   /** Checks the result with Copyset's own commands and with the independent code of this test. */
   async inspect(): Promise<void> {
     // A cut that has failed because of the lost volume would be repeated only after a minute.
-    expect(await copyset('bucket', 'cut-tensors', bucket, '--dir', this.#store)).toMatchObject({ code: 0 });
+    const cut = await copyset('bucket', 'cut-tensors', bucket, '--dir', this.#store);
+    expect(cut.code, cut.err + cut.out).toBe(0);
     const manifests = await this.#verifyObjects(this.#files.filter((file) => !file.includes('/')));
     expect(manifests.size).toBe(this.#plan.size.shards);
     const blocks = [...this.#blocks.keys(), ...manifests];

@@ -45,10 +45,11 @@ export class Load {
     await Promise.all(this.#writers.map((writer) => writer.run(client, () => signal.aborted)));
   }
 
-  /** Writes until this number of further writes were acknowledged. */
-  async runFor(client: S3Client, writes: number): Promise<void> {
+  /** Writes until this number of further writes were acknowledged, or until the signal aborts. */
+  async runFor(client: S3Client, writes: number, signal?: AbortSignal): Promise<void> {
     const goal = this.report.acknowledged + writes;
-    await Promise.all(this.#writers.map((writer) => writer.run(client, () => this.report.acknowledged >= goal)));
+    const isDone = () => this.report.acknowledged >= goal || signal?.aborted === true;
+    await Promise.all(this.#writers.map((writer) => writer.run(client, isDone)));
   }
 
   /** Reads everything back and returns one sentence per problem. What it finds now must not change later. */

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts Kubernetes with one real node in a network namespace of its own: start.sh FOLDER PROGRAMS NAMESPACE
-# Also needs the Debian packages containerd, runc, containernetworking-plugins, etcd-server, iptables and gcc.
+# Also needs the Debian packages containerd, runc, containernetworking-plugins, etcd-server, iptables, gcc
+# and dnsmasq-base.
 set -euo pipefail
 folder=$1 programs=$2 namespace=$3
 address=198.18.0.11
@@ -55,6 +56,7 @@ until_true 120 kubectl get --raw /readyz
 run controllers "$programs/kube-controller-manager" --kubeconfig "$kubeconfig" --cert-dir "$folder/cm" --leader-elect=false \
   --service-account-private-key-file "$folder/sa.key" --root-ca-file "$folder/certs/apiserver.crt" --use-service-account-credentials=false
 run scheduler "$programs/kube-scheduler" --kubeconfig "$kubeconfig" --cert-dir "$folder/sched" --leader-elect=false
+run dns "$(dirname "$0")/dns.sh" "$folder" $address
 
 # The runtime, and the image that holds the namespaces of a pod.
 cat >"$folder/containerd.toml" <<END
@@ -88,6 +90,9 @@ apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 address: $address
 healthzPort: 0
+clusterDNS: [$address]
+clusterDomain: cluster.local
+resolvConf: ""
 failCgroupV1: false
 containerRuntimeEndpoint: unix://$folder/containerd.sock
 cgroupDriver: cgroupfs

@@ -18,6 +18,25 @@ data:
     tls-cert: /etc/copyset/tls/tls.crt
     tls-key: /etc/copyset/tls/tls.key
     {{- end }}
+    {{- if .Values.tls.site }}
+    tls: site
+    tls-names:
+      {{- range list (include "copyset.fullname" .) (print (include "copyset.fullname" .) "-admin") }}
+      - {{ . }}
+      - {{ . }}.{{ $.Release.Namespace }}
+      - {{ . }}.{{ $.Release.Namespace }}.svc
+      - {{ . }}.{{ $.Release.Namespace }}.svc.cluster.local
+      {{- end }}
+      {{- range .Values.tls.names }}
+      - {{ quote . }}
+      {{- end }}
+    {{- end }}
+    {{- if (.Values.masterKey).existingSecret }}
+    master-key-file: /etc/copyset/master-key/key
+    {{- end }}
+    {{- if (.Values.backupKey).existingSecret }}
+    backup-key-file: /etc/copyset/backup-key/key
+    {{- end }}
     {{- if not (or (.Values.adminService).enabled (hasKey .Values.config "admin-listen")) }}
     admin-listen: 127.0.0.1:9003
     {{- end }}

@@ -1,5 +1,12 @@
 {{- $name := include "copyset.fullname" . -}}
-{{- $hasSeveralPods := gt (int .Values.replicaCount) 1 -}}
+{{- $mode := include "copyset.mode" . -}}
+{{- $isManaged := eq $mode "managed" -}}
+{{- $replicas := int (include "copyset.replicas" .) -}}
+{{- $hasSeveralPods := gt $replicas 1 -}}
+{{- /* `helm upgrade --reuse-values` does not add the defaults of a newer chart. */ -}}
+{{- $waitSeconds := int (.Values.safeStopSeconds | default 3600) -}}
+{{- $keysSecret := include "copyset.keysSecret" . -}}
+{{- $keyFiles := dict "master-key" .Values.masterKey "backup-key" .Values.backupKey -}}
 {{- $hasClaims := not .Values.storage.urls -}}
 {{- $readsTopology := or (.Values.topology).zoneLabel (.Values.topology).rackLabel -}}
 {{- $adminTlsSecret := and (.Values.adminService).enabled .Values.adminService.tlsSecret -}}
@@ -9,7 +16,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "copyset.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.replicaCount }}
+  replicas: {{ $replicas }}
   serviceName: {{ $name }}-pods
   # The nodes of a site need each other for writes, so none waits for another one to be ready.
   podManagementPolicy: Parallel
@@ -33,7 +40,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds ($hasSeveralPods | ternary $waitSeconds 0) }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -77,10 +84,26 @@ spec:
             {{- with .Values.catalog.existingSecret }}
             - name: COPYSET_CATALOG
               valueFrom: { secretKeyRef: { name: {{ . }}, key: {{ $.Values.catalog.key }} } }
+            {{- end }}
+            {{- if ne $mode "single" }}
             - name: COPYSET_NODE_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: COPYSET_MACHINE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            {{- end }}
+            {{- if $isManaged }}
+            - name: COPYSET_NODE_ADDRESS
+              value: $(COPYSET_NODE_NAME).{{ include "copyset.podDomain" . }}:9001
+            - name: COPYSET_NODE_PEERS
+              value: {{ include "copyset.peers" . }}
+            - name: COPYSET_SITE_KEY
+              valueFrom: { secretKeyRef: { name: {{ (.Values.siteKey).existingSecret | default $keysSecret }}, key: siteKey } }
+            {{- if not .Values.rootKey.existingSecret }}
+            - name: COPYSET_FIRST_ROOT_ACCESS_KEY_ID
+              valueFrom: { secretKeyRef: { name: {{ $keysSecret }}, key: accessKeyId } }
+            - name: COPYSET_FIRST_ROOT_SECRET_KEY
+              valueFrom: { secretKeyRef: { name: {{ $keysSecret }}, key: secretAccessKey } }
+            {{- end }}
             {{- end }}
             {{- with .Values.rootKey.existingSecret }}
             - name: COPYSET_ROOT_ACCESS_KEY_ID
@@ -105,13 +128,18 @@ spec:
             {{- if (.Values.siteService).enabled }}
             - { name: sites, containerPort: 9002 }
             {{- end }}
-            {{- if .Values.catalog.existingSecret }}
+            {{- if ne $mode "single" }}
             - { name: nodes, containerPort: 9001 }
+            {{- end }}
+            {{- if $isManaged }}
+            - { name: etcd-clients, containerPort: 9004 }
+            - { name: etcd-peers, containerPort: 9005 }
             {{- end }}
           {{- if $hasSeveralPods }}
           lifecycle:
-            # The node keeps serving until the Service has stopped sending clients to it.
-            preStop: { exec: { command: [sleep, "5"] } }
+            # The node keeps serving until the other nodes have all their copies, and then until the Service has
+            # stopped sending clients to it.
+            preStop: { exec: { command: [sh, -c, "copyset node wait --timeout {{ $waitSeconds }}s; sleep 5"] } }
           {{- end }}
           startupProbe:
             httpGet: { path: /healthz, port: metrics }
@@ -119,6 +147,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 120
           livenessProbe:
+            # This page does not depend on the catalog, because a restart cannot bring back a quorum.
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 10
@@ -143,6 +172,11 @@ spec:
             {{- end }}
             {{- if $adminTlsSecret }}
             - { name: admin-tls, mountPath: /etc/copyset/admin-tls, readOnly: true }
+            {{- end }}
+            {{- range $file, $source := $keyFiles }}
+            {{- if ($source).existingSecret }}
+            - { name: {{ $file }}, mountPath: /etc/copyset/{{ $file }}, readOnly: true }
+            {{- end }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
@@ -169,6 +203,14 @@ spec:
         {{- with $adminTlsSecret }}
         - name: admin-tls
           secret: { secretName: {{ . }} }
+        {{- end }}
+        {{- range $file, $source := $keyFiles }}
+        {{- if ($source).existingSecret }}
+        - name: {{ $file }}
+          secret:
+            secretName: {{ $source.existingSecret }}
+            items: [{ key: {{ $source.key | default "key" | quote }}, path: key }]
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- if $hasClaims }}

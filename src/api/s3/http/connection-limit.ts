@@ -5,11 +5,8 @@
 
 export type ConnectionUse = {
   readonly address: string;
-  /**
-   * The access key of the running request. It is empty for an anonymous request, and undefined if no authorized request
-   * is running.
-   */
-  readonly key: string | undefined;
+  /** The team of the running or waiting request. It is undefined unless that is correctly signed or authorized. */
+  readonly team: string | undefined;
   /** The monotonic time at which the connection was opened, or at which its latest request began or ended. */
   readonly sinceMs: number;
 };
@@ -25,15 +22,15 @@ const closedFraction = 1 / 128;
 /**
  * Chooses the connections to close. The first choice is connections without an authorized request: the oldest ones from
  * the address that has the most of them. If only a few connections are unused, the newest requests of the busiest
- * access key are chosen instead, so that its older requests can finish.
+ * team are chosen instead, so that its older requests can finish.
  */
 export function chooseConnectionsToClose<C extends ConnectionUse>(connections: readonly C[]): C[] {
-  const unused = connections.filter(({ key }) => key === undefined);
-  const used = connections.filter(({ key }) => key !== undefined);
+  const unused = connections.filter(({ team }) => team === undefined);
+  const used = connections.filter(({ team }) => team !== undefined);
   const candidates =
     unused.length > connections.length * reservedFraction
       ? largestGroup(unused, ({ address }) => address).sort((left, right) => left.sinceMs - right.sinceMs)
-      : largestGroup(used, ({ key }) => key).sort((left, right) => right.sinceMs - left.sinceMs);
+      : largestGroup(used, ({ team }) => team).sort((left, right) => right.sinceMs - left.sinceMs);
   return candidates.slice(0, Math.ceil(connections.length * closedFraction));
 }
 

@@ -1,14 +1,16 @@
 /** Handles one request from its head to the end of the response. Both HTTP servers use this code. */
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
-import { type Requester, shareOf } from '../../../base/async/fair-shares.ts';
+import type { Requester } from '../../../base/async/fair-shares.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
+import { anonymous, type Identity } from '../../../store/access/credentials.ts';
+import { requesterOf } from '../../../store/access/teams.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
-import type { EdgeRoute } from '../edge-requests.ts';
+import { type EdgeRoute, planInsteadOf } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
@@ -20,20 +22,20 @@ import type { RequestHead } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
 import type { Client } from '../trusted-proxies.ts';
+import { Admission, type Queues } from './admission.ts';
 import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import { chooseReply, sendWhiteSpace } from './late-reply.ts';
-import { type LoadLimiter, refuseAsOverloaded } from './load-limiter.ts';
 import type { Outcome } from './request-record.ts';
 import { checkForwardedHead, checkFraming, originForm } from './request-syntax.ts';
 import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
-import type { Transport } from './transport.ts';
+import type { ReplyHead, Transport } from './transport.ts';
 
 /** The settings and services that all requests of a server use. */
 export type ExchangeContext = Omit<HttpServerOptions, 'listen'> & {
   readonly date: HttpDate;
-  readonly work: LoadLimiter;
+  readonly queues: Queues;
   /** Whether the server is stopping. Each response is then the last on its connection. */
   readonly isDraining: () => boolean;
 };
@@ -44,6 +46,9 @@ const uncountedBytes = 64 * 1024;
 export class Exchange {
   /** Undefined until the request is authorized. */
   requester: Requester | undefined;
+  /** Undefined until the signature is verified or the request is authorized. */
+  team: string | undefined;
+  readonly #admission: Admission;
   readonly #context: ExchangeContext;
   readonly #transport: Transport;
   readonly #requestId: RequestId;
@@ -59,6 +64,7 @@ export class Exchange {
     const { head, tlsVersion } = transport;
     this.#context = context;
     this.#transport = transport;
+    this.#admission = new Admission(context, transport);
     this.#requestId = context.newRequestId();
     this.#head = head.target.startsWith('/') ? head : { ...head, target: originForm(head.target) };
     const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined, tlsVersion };
@@ -69,40 +75,47 @@ export class Exchange {
   /** Never rejects: a failure becomes an error response, or closes the connection if a response has started. */
   async run(): Promise<void> {
     const outcome: Outcome = { status: 0 };
-    const claimedKey = () =>
-      this.#context.s3Api.claimedKey(this.#head) ?? shareOf({ key: '', address: this.#client.address });
-    const work = this.#context.work.begin(this.#startedAtMs, this.#context.waiting(), claimedKey);
-    this.#transport.clientWait.work = work;
     try {
-      if (work === undefined) await refuseAsOverloaded();
       this.#checkHead();
       if (this.#head.headers.has('origin')) await this.#readCrossOrigin();
       const reply = await (this.#head.method === 'OPTIONS' ? this.#preflight(outcome) : this.#route(outcome));
       outcome.reply = reply;
       if (reply.failure !== undefined) throw reply.failure;
+      if (outcome.error !== undefined) await this.#admitFailure(outcome);
       const sending = reply.body.kind === 'late' ? this.#sendLate(reply, reply.body.reply, outcome) : this.#send(reply);
       if (sending !== undefined) await sending;
       outcome.status = reply.status;
     } catch (thrown) {
       outcome.error = explainMinioPath(this.#head, toCopysetError(thrown));
+      if (!this.#admission.hasEntered) await this.#admitFailure(outcome);
       await this.#fail(outcome.error, outcome);
     }
-    this.#transport.clientWait.work = undefined;
-    const endedAtMs = this.#context.clock.monotonicMs();
-    work?.end(endedAtMs);
-    this.#report(outcome, endedAtMs);
-    if (work === undefined) await this.#pauseClient();
+    this.#admission.end();
+    this.#report(outcome, this.#context.clock.monotonicMs());
+    if (this.#admission.isRefused) await this.#admission.pauseClient();
   }
 
-  /**
-   * Delays reading from a client that was refused because of overload. Clients that retry immediately would otherwise
-   * cost the server as much as the clients that it serves.
-   */
-  async #pauseClient(): Promise<void> {
-    const { clock, limits } = this.#context;
-    const { isArriving, signal } = this.#transport;
-    // The sleep rejects if the client disconnects.
-    if (!isArriving) await clock.sleep(limits.overloadPauseMs, { signal }).catch(() => undefined);
+  #admit(identity: Identity, outcome: Outcome, isUrgent = false): Promise<void> | undefined {
+    const requester = requesterOf(identity, this.#client.address);
+    if (identity.kind !== 'anonymous') {
+      outcome.accessKeyId = identity.accessKeyId;
+      outcome.team = requester.team;
+      this.team = requester.team;
+    }
+    return this.#admission.enter(requester, { isUrgent });
+  }
+
+  /** A request that fails before it is verified waits as an anonymous one. It keeps its error if it gets no turn. */
+  async #admitFailure(outcome: Outcome): Promise<void> {
+    await this.#admit(anonymous, outcome)?.catch(() => undefined);
+  }
+
+  #chargeTo(identity: Identity): Requester {
+    const requester = requesterOf(identity, this.#client.address);
+    const { waitedMs } = this.#admission;
+    this.team = requester.team;
+    this.requester = waitedMs === 0 ? requester : { ...requester, waitedMs };
+    return this.requester;
   }
 
   async #readCrossOrigin(): Promise<void> {
@@ -131,13 +144,14 @@ export class Exchange {
       if (!isCopysetError(error, 'site.not_home')) throw error;
     }
     this.#edgeHeaders = undefined;
-    return await this.#forward(destination, this.#transport.readBody(), outcome);
+    return await this.#forward(destination, this.#admission.readBody(), outcome);
   }
 
   async #serve(outcome: Outcome): Promise<Reply> {
     const { s3Api } = this.#context;
     const { signal } = this.#transport;
-    if (isStsRequest(this.#head)) return await this.#serveSts(outcome);
+    // The token service does not count as load, because a slow OpenID provider would then delay S3 requests.
+    if (isStsRequest(this.#head)) return await s3Api.serveSts(this.#sideCall(outcome));
     const hub = s3Api.hubFor(this.#head);
     if (hub !== undefined) return await (await hub).serve(this.#sideCall(outcome));
     const formBucket = s3Api.authorizer.bucketOfForm(this.#head);
@@ -146,48 +160,34 @@ export class Exchange {
       signal,
       client: this.#client,
       form,
-      sender: outcome,
+      admit: (identity, isUrgent) => this.#admit(identity, outcome, isUrgent),
     });
     outcome.target = authorized.target;
     outcome.versionId = authorized.query.get('versionId');
     outcome.operation = authorized.operation.name;
     outcome.action = actionOf(authorized.operation, authorized.query);
-    const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
-    this.requester = requester;
-    this.#transport.clientWait.work?.chargeTo(shareOf(requester));
+    const requester = this.#chargeTo(authorized.identity);
     const sizes = 'destination' in authorized ? undefined : authorized.formSizes;
-    const source = form?.file(sizes) ?? this.#transport.readBody();
+    const source = form?.file(sizes) ?? this.#admission.readBody();
     if ('destination' in authorized) return await this.#forward(authorized.destination, source, outcome);
-    const incoming = { source, requester, requestId: this.#requestId, signal, link: this.#transport };
+    const incoming = { source, requester, requestId: this.#requestId, signal, link: this.#admission.link };
     if (authorized.ownSite === undefined) return await this.#serveHere(authorized, incoming);
     return await this.#serveOrForward(authorized, incoming, outcome);
   }
 
-  #serveSts(outcome: Outcome): Promise<Reply> {
-    // Otherwise a slow OpenID provider would count as load, and make this server refuse S3 requests.
-    this.#stopCountingAsLoad();
-    return this.#context.s3Api.serveSts(this.#sideCall(outcome));
-  }
-
   #sideCall(outcome: Outcome): SideCall {
-    const { clientWait, signal } = this.#transport;
-    const chargeTo = (requester: Requester) => {
-      this.requester = requester;
-      clientWait.work?.chargeTo(shareOf(requester));
+    const { signal } = this.#transport;
+    const admit = async (identity: Identity) => {
+      await this.#admit(identity, outcome);
+      return this.#chargeTo(identity);
     };
-    const load = { chargeTo, link: this.#transport, stopCountingAsLoad: () => this.#stopCountingAsLoad() };
-    const source = this.#transport.readBody();
+    const load = { admit, link: this.#admission.link, stopCountingAsLoad: () => this.#admission.stopCountingAsLoad() };
+    const source = this.#admission.readBody();
     return { head: this.#head, client: this.#client, source, requestId: this.#requestId, signal, outcome, ...load };
   }
 
-  #stopCountingAsLoad(): void {
-    const { clientWait } = this.#transport;
-    clientWait.work?.pause();
-    clientWait.work = undefined;
-  }
-
   async #readForm(bucket: string, outcome: Outcome): Promise<Form> {
-    const form = await readForm(this.#head, bucket, this.#transport.readBody());
+    const form = await readForm(this.#head, bucket, this.#admission.readBody());
     this.#form = form;
     // The audit log gets these even if the form is refused.
     outcome.target = form.target;
@@ -233,10 +233,9 @@ export class Exchange {
     if (source === undefined) throw hasMoved(destination.site);
     const { signal } = this.#transport;
     outcome.forwardedTo = destination.site;
-    // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.
-    this.#stopCountingAsLoad();
+    this.#admission.stopCountingAsLoad();
     const { address: clientAddress, isSecure, tlsVersion } = this.#client;
-    const origin = { requestId: this.#requestId, clientAddress, isSecure, tlsVersion, key: this.requester?.key };
+    const origin = { requestId: this.#requestId, clientAddress, isSecure, tlsVersion, team: outcome.team };
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 
@@ -304,34 +303,40 @@ export class Exchange {
 
   /** Sends the reply. Returns undefined instead of a promise if everything was sent without waiting. */
   #send(reply: Reply, isCounted = true): Promise<void> | undefined {
+    const plan = planInsteadOf(reply.body, this.#head);
+    if (plan !== undefined) {
+      this.#begin(reply, plan);
+      return this.#transport.end();
+    }
     const sending =
       reply.body.kind === 'buffers'
-        ? sendBuffers(this.#transport, reply.body, () => this.#begin(reply))
+        ? sendBuffers(this.#admission.sink, reply.body, () => this.#begin(reply))
         : this.#sendWhole(reply, isCounted);
     return sending === undefined ? this.#transport.end() : sending.then(() => this.#transport.end());
   }
 
   #sendWhole(reply: Reply, isCounted: boolean): Promise<void> | undefined {
-    if (reply.body.kind === 'stream') return sendStream(this.#transport, reply.body.buffers, () => this.#begin(reply));
+    if (reply.body.kind === 'stream')
+      return sendStream(this.#admission.sink, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && this.#head.method !== 'HEAD' ? reply.body.bytes : undefined;
     // The reply to a write counts too. If it is refused, the client repeats the request as after a lost reply.
     const isLarge = bytes !== undefined && bytes.byteLength > uncountedBytes;
     if (isCounted && isLarge && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
     this.#begin(reply);
-    return bytes && this.#transport.send(bytes);
+    return bytes && this.#admission.sink.send(bytes);
   }
 
   async #sendCounted(reply: Reply, bytes: Uint8Array, requester: Requester): Promise<void> {
-    const transfer = { requester, signal: this.#transport.signal, link: this.#transport };
+    const transfer = { requester, signal: this.#transport.signal, link: this.#admission.link };
     using _held = await this.#context.s3Api.holdResponse(bytes.byteLength, transfer);
     this.#begin(reply);
-    await this.#transport.send(bytes);
+    await this.#admission.sink.send(bytes);
   }
 
-  #begin(reply: Reply): void {
+  #begin(reply: Reply, plan?: ReplyHead['plan']): void {
     // A request that was never authorized must not make the forwarding site hold back the key that it names.
     const changedKeys = this.requester === undefined ? [] : reply.changedKeys;
-    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys });
+    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys, plan });
     this.#firstByteMs ??= this.#context.clock.monotonicMs() - this.#startedAtMs;
   }
 
@@ -367,8 +372,12 @@ export class Exchange {
       objects: reply?.objects,
       remoteAddress: this.#client.address,
       forwardedTo: outcome.forwardedTo,
+      // Only a `SlowDown` response has the header Retry-After.
+      isRefusedThere: outcome.forwardedTo !== undefined && reply?.headers['retry-after'] !== undefined,
       forwardedBy: head.forwarded?.site,
       accessKeyId: accessKeyId ?? s3Api.claimedKey(head),
+      team: this.requester?.team ?? outcome.team,
+      delayMs: this.#admission.delayMs,
       action,
       operation,
       status,

@@ -7,15 +7,15 @@ import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-
 import type { PooledBuffer } from '../../../store/object/store.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';
+import { newQueues } from './admission.ts';
 import { Exchange } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
-import { LoadLimiter } from './load-limiter.ts';
 import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
 
 export function serveForwarded(options: Omit<HttpServerOptions, 'listen' | 'newRequestId'>): Forward {
   const { clock, limits } = options;
-  const shared = { ...options, date: new HttpDate(clock), work: new LoadLimiter(limits), isDraining: () => false };
+  const shared = { ...options, date: new HttpDate(clock), queues: newQueues(options), isDraining: () => false };
   return async (request, body, { signal } = {}) => {
     const call = new LinkedAbort(signal);
     const transport = new ForwardedTransport(request, body, { call, clientWait: new ClientWait(clock, limits) });
@@ -55,12 +55,23 @@ class ForwardedTransport implements Transport {
   readonly #interrupted = new AbortController();
 
   constructor(
-    { method, target, headers, site, domains, clientAddress, isSecure, tlsVersion, edge }: ForwardedRequest,
+    {
+      method,
+      target,
+      headers,
+      site,
+      domains,
+      clientAddress,
+      isSecure,
+      tlsVersion,
+      edge,
+      acceptsPlan,
+    }: ForwardedRequest,
     body: AsyncIterable<PooledBuffer>,
     { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
   ) {
     this.client = { address: clientAddress, isSecure, tlsVersion };
-    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge } };
+    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge, acceptsPlan } };
     this.remoteAddress = clientAddress;
     this.clientWait = clientWait;
     this.signal = call.signal;

@@ -7,11 +7,11 @@
  * - Requests of one connection run one after the other, and responses are sent in the same order.
  * - A client that closes its sending side still gets all responses. Slow and silent clients are disconnected, but never
  *   because of a delay that the server caused.
- * - If the server is overloaded, requests are refused before their body is read, with a Retry-After header.
+ * - If the server is overloaded, requests wait before their body is read. Refusals have a Retry-After header.
  * - The memory that one connection can use is limited, and no client can use up connections or memory for the others.
  */
 
-import { type AddressInfo, createServer, type Server } from 'node:net';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { createSecureContext, type SecureContextOptions, type TlsOptions } from 'node:tls';
 import { assert } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -205,6 +205,11 @@ export async function listenOn(server: Server, { host, port, isShared = false }:
   server.off('error', reject);
   const bound = server.address() as AddressInfo;
   return { host: bound.address, port: bound.port };
+}
+
+/** Identifies a connection. With TLS it has two socket objects, which have only their endpoints in common. */
+export function endpointsOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
 /** A TLS certificate and its private key, in PEM format. */

@@ -1,58 +1,78 @@
+import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
+import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { LoadLimiter, type Work } from './load-limiter.ts';
 
-const options = { minConcurrentRequests: 4, maxProcessingMs: 100 };
+const limits = { minConcurrentRequests: 4, maxProcessingMs: 100 };
 
-test('the minimum number of requests is always accepted, and one more only after another has ended', () => {
-  const all = new LoadLimiter(options);
-  const works = Array.from({ length: 4 }, () => all.begin(0, 0));
-  expect(works.every((work) => work !== undefined)).toBe(true);
-  expect(all.begin(0, 0)).toBeUndefined();
-  works[0]?.end(1);
-  expect(all.begin(1, 0)).toBeDefined();
-});
+function setUp() {
+  const state = { nowMs: 0, waiting: 0 };
+  const clock = { ...systemClock, monotonicMs: () => state.nowMs };
+  const all = new LoadLimiter({ clock, limits, waiting: () => state.waiting });
+  const fill = (team: string) => Array.from({ length: 10 }, () => all.tryBegin(team) ?? []).flat();
+  return { all, state, fill };
+}
 
-test('requests that wait for a client or for memory do not count', () => {
-  const all = new LoadLimiter(options);
-  const works = Array.from({ length: 4 }, () => all.begin(0, 0));
-  works[0]?.pause();
-  works[0]?.pause();
-  expect(all.inProgress).toBe(3);
-  expect(all.begin(0, 0)).toBeDefined();
+test('the minimum number of requests always starts, and one more only after another has ended', () => {
+  const { fill } = setUp();
+  const works = fill('a');
+  expect(works).toHaveLength(4);
+  works[0]?.end();
   works[0]?.resume();
-  expect([all.inProgress, all.begin(0, 0)]).toEqual([5, undefined]);
-  expect(all.begin(0, 2)).toBeDefined();
+  expect(fill('a')).toHaveLength(1);
 });
 
-test('under overload, a key with less than its share is still served, up to twice the limit in all', () => {
-  const all = new LoadLimiter(options);
-  for (let at = 0; at < 4; at++) all.begin(0, 0)?.chargeTo('busy');
-  const accepted = (key: (at: number) => string) =>
-    Array.from({ length: 10 }, (_, at) => all.begin(0, 0, () => key(at))).filter(Boolean).length;
-  expect([accepted(() => 'busy'), accepted(() => 'other'), accepted((at) => `forged${at}`)]).toEqual([0, 2, 2]);
+test('requests that wait for a client or for memory do not count', async () => {
+  const { all, state, fill } = setUp();
+  const works = fill('a');
+  works[0]?.pause();
+  works[0]?.pause();
+  expect(fill('a')).toHaveLength(1);
+  works[0]?.resume();
+  state.waiting = 1;
+  expect(fill('a')).toEqual([]);
+  const queued = all.begin('a');
+  state.waiting = 2;
+  await queued;
 });
 
-test('at ten times the possible load, throughput stays constant and latency is limited', () => {
+test('a team below its share starts at once, and then the team with the fewest running goes next', async () => {
+  const { all, fill } = setUp();
+  const busy = fill('busy');
+  const started: string[] = [];
+  const queue = (team: string) => all.begin(team).then(() => started.push(team));
+  const first = queue('busy');
+  const other = fill('other');
+  expect(other).toHaveLength(2);
+  const second = queue('other');
+  other[0]?.end();
+  await setImmediate();
+  expect(started).toEqual(['other']);
+  for (const work of busy) work.end();
+  await Promise.all([first, second]);
+});
+
+test('at ten times the possible load, throughput stays constant and the time of running requests is limited', () => {
   const perMs = 2;
-  const all = new LoadLimiter(options);
+  const { all, state } = setUp();
   const random = seededRandom(1);
   const queue: { readonly sinceMs: number; readonly work: Work }[] = [];
   const tookMs: number[] = [];
-  let refused = 0;
-  for (let nowMs = 0; nowMs < 10_000; nowMs++) {
+  let heldBack = 0;
+  for (; state.nowMs < 10_000; state.nowMs++) {
     for (let arrived = 0; arrived < 2 * 10 * perMs; arrived++) {
       if (random.integer(2) === 0) continue;
-      const work = all.begin(nowMs, 0);
-      if (work === undefined) refused += 1;
-      else queue.push({ sinceMs: nowMs, work });
+      const work = all.tryBegin('a');
+      if (work === undefined) heldBack += 1;
+      else queue.push({ sinceMs: state.nowMs, work });
     }
     for (const { sinceMs, work } of queue.splice(0, perMs)) {
-      work.end(nowMs);
-      tookMs.push(nowMs - sinceMs);
+      work.end();
+      tookMs.push(state.nowMs - sinceMs);
     }
   }
   expect(tookMs.length).toBeGreaterThan(0.99 * perMs * 10_000);
-  expect(refused).toBeGreaterThan(8 * perMs * 10_000);
-  expect(Math.max(...tookMs)).toBeLessThanOrEqual(options.maxProcessingMs + 10);
+  expect(heldBack).toBeGreaterThan(8 * perMs * 10_000);
+  expect(Math.max(...tookMs)).toBeLessThanOrEqual(limits.maxProcessingMs + 10);
 });

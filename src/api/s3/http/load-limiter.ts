@@ -1,108 +1,110 @@
 /**
- * Refuses requests when the server is overloaded. By Little's law, a request takes (requests in progress) / (requests
- * completed per second). If this time exceeds `maxProcessingMs`, new requests are refused before any work is done for
- * them, so throughput stays constant. Time spent waiting for clients or memory does not count.
+ * Limits how many requests run at once. By Little's law, a request takes (requests in progress) / (requests completed
+ * per second). While this time exceeds `maxProcessingMs`, new requests wait, and the team with the fewest running goes
+ * next. Time spent waiting for clients or memory does not count.
  *
- * An access key that has less than its fair share of the requests in progress is served even under overload, so that
- * the key that causes the overload cannot stop the others.
+ * A team that has less than its share of the running requests starts at once, because those of the others may hang.
  */
-import { CopysetError } from '../../../base/errors.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { TeamQueue } from '../../../base/async/team-queue.ts';
+import type { Clock } from '../../../base/clock.ts';
+import type { S3Limits } from '../limits.ts';
 
-type WorkOptions = {
-  /** This many concurrent requests are always accepted, because the achievable throughput is not known in advance. */
-  readonly minConcurrentRequests: number;
-  readonly maxProcessingMs: number;
+type LoadOptions = {
+  readonly clock: Clock;
+  readonly limits: Pick<S3Limits, 'minConcurrentRequests' | 'maxProcessingMs'>;
+  /** The number of requests in progress that wait for memory. */
+  readonly waiting: () => number;
 };
 
-/** An accepted request. Calls to `pause` and `resume` must alternate. */
+/** A running request. */
 export type Work = {
   /** Stops counting the request as load while it waits for its client. */
   pause(): void;
   resume(): void;
-  /** Attributes the request to this access key from now on. */
-  chargeTo(key: string): void;
-  end(nowMs: number): void;
+  end(): void;
 };
 
 const windowMs = 250;
 /** The best measured throughput is multiplied by this factor after each window in which throughput stays below it. */
 const decayFactor = 0.9;
+/** A request that begins to wait for memory makes room without notice, so a queue is also served at this interval. */
+const recheckMs = 20;
 
 export class LoadLimiter {
-  readonly #options: WorkOptions;
-  readonly #inProgressByKey = new Map<string, number>();
-  #inProgress = 0;
+  readonly #options: LoadOptions;
+  readonly #queue = new TeamQueue((team) => this.#hasRoomFor(team));
+  #cancelRecheck: (() => void) | undefined;
   #done = 0;
   #windowSinceMs = 0;
   #bestPerMs = 0;
 
-  constructor(options: WorkOptions) {
+  constructor(options: LoadOptions) {
     this.#options = options;
   }
 
-  get inProgress(): number {
-    return this.#inProgress;
+  /** Starts a request, or returns undefined if it has to wait. */
+  tryBegin(team: string): Work | undefined {
+    return this.#queue.tryTake(team, 1) ? this.#workOf(team) : undefined;
   }
 
-  /**
-   * Admits a request, or returns undefined if the request must be refused. `waiting` is the number of requests in
-   * progress that wait for memory. `claimedKey` is called only under overload. The key that it returns has not been
-   * verified yet, so even a key below its fair share is refused at twice the normal limit.
-   */
-  begin(nowMs: number, waiting: number, claimedKey?: () => string): Work | undefined {
-    this.#measureThroughput(nowMs);
-    const { minConcurrentRequests, maxProcessingMs } = this.#options;
-    const limit = Math.max(minConcurrentRequests, this.#bestPerMs * maxProcessingMs);
-    const running = this.#inProgress - waiting;
-    if (running < limit) return this.#admit(undefined);
-    const key = running < 2 * limit ? claimedKey?.() : undefined;
-    const share = limit / (this.#inProgressByKey.size + 1);
-    return key !== undefined && (this.#inProgressByKey.get(key) ?? 0) < share ? this.#admit(key) : undefined;
+  /** Waits for the team's turn. The caller must bound the time and the number of such waits. */
+  async begin(team: string, options: CallOptions = {}): Promise<Work> {
+    if (this.#cancelRecheck === undefined) this.#recheckLater();
+    try {
+      await this.#queue.take(team, 1, options);
+      return this.#workOf(team);
+    } finally {
+      if (!this.#queue.hasWaiters) {
+        this.#cancelRecheck?.();
+        this.#cancelRecheck = undefined;
+      }
+    }
   }
 
-  #admit(firstKey: string | undefined): Work {
-    let [counts, key]: [number, string | undefined] = [0, undefined];
-    const change = (to: number, toKey = key) => {
-      this.#count(key, -counts);
-      counts = to;
-      key = toKey;
-      this.#count(key, counts);
+  #recheckLater(): void {
+    this.#cancelRecheck = this.#options.clock.timer(recheckMs, () => {
+      this.#recheckLater();
+      this.#queue.serve();
+    });
+  }
+
+  #hasRoomFor(team: string): boolean {
+    const { limits, waiting } = this.#options;
+    const queue = this.#queue;
+    if (queue.held < limits.minConcurrentRequests) return true;
+    this.#measureThroughput();
+    const limit = Math.max(limits.minConcurrentRequests, this.#bestPerMs * limits.maxProcessingMs);
+    return queue.held - waiting() < limit || queue.heldBy(team) < limit / queue.holders;
+  }
+
+  #workOf(team: string): Work {
+    let state: 'running' | 'paused' | 'ended' = 'running';
+    const pause = () => {
+      if (state !== 'running') return;
+      state = 'paused';
+      this.#queue.release(team, 1);
     };
-    change(1, firstKey);
-    return {
-      pause: () => change(0),
-      resume: () => change(1),
-      chargeTo: (verifiedKey) => change(counts, verifiedKey),
-      end: (nowMs) => {
-        change(0);
-        this.#measureThroughput(nowMs);
-        this.#done += 1;
-      },
+    const resume = () => {
+      if (state !== 'paused') return;
+      state = 'running';
+      this.#queue.add(team, 1);
     };
+    const end = () => {
+      this.#measureThroughput();
+      this.#done += 1;
+      pause();
+      state = 'ended';
+    };
+    return { pause, resume, end };
   }
 
-  #count(key: string | undefined, requests: number): void {
-    this.#inProgress += requests;
-    if (key === undefined || requests === 0) return;
-    const ofKey = (this.#inProgressByKey.get(key) ?? 0) + requests;
-    if (ofKey === 0) this.#inProgressByKey.delete(key);
-    else this.#inProgressByKey.set(key, ofKey);
-  }
-
-  #measureThroughput(nowMs: number): void {
+  #measureThroughput(): void {
+    const nowMs = this.#options.clock.monotonicMs();
     const elapsedMs = nowMs - this.#windowSinceMs;
     if (elapsedMs < windowMs) return;
     this.#bestPerMs = Math.max(this.#done / elapsedMs, this.#bestPerMs * decayFactor);
     this.#done = 0;
     this.#windowSinceMs = nowMs;
   }
-}
-
-/**
- * Throws `busy`, but first lets the server read a body that arrived with the head, so that the connection can be
- * reused.
- */
-export async function refuseAsOverloaded(): Promise<never> {
-  await Promise.resolve();
-  throw new CopysetError('busy', 'the server has more requests than it can process in time');
 }

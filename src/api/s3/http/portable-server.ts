@@ -6,18 +6,20 @@ import { TLSSocket } from 'node:tls';
 import type { CopysetError } from '../../../base/errors.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import { http } from '../../../base/node-http.ts';
+import { closeOnError } from '../../../base/tls-errors.ts';
+import { newQueues } from './admission.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
 import { Exchange, type ExchangeContext } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
 import {
   contextOptions,
+  endpointsOf,
   type HttpConnection,
   type HttpServer,
   type HttpServerOptions,
   Listener,
   tlsOptions,
 } from './http-server.ts';
-import { LoadLimiter } from './load-limiter.ts';
 import { PortableTransport } from './portable-transport.ts';
 import { tooSlow } from './transport.ts';
 
@@ -32,10 +34,6 @@ class PortableHttpServer {
   readonly setCertificate: HttpServer['setCertificate'];
   readonly #options: HttpServerOptions;
   readonly #context: ExchangeContext;
-  /**
-   * The connections by their addresses and ports. With TLS, a connection has two socket objects, and these endpoints
-   * are all that the two have in common.
-   */
   readonly #byEndpoints = new Map<string, PortableConnection>();
   readonly #bySocket = new WeakMap<Socket, PortableConnection>();
 
@@ -49,7 +47,7 @@ class PortableHttpServer {
     this.#context = {
       ...options,
       date: new HttpDate(clock),
-      work: new LoadLimiter(options.limits),
+      queues: newQueues(options),
       isDraining: () => this.listener.isDraining,
     };
   }
@@ -114,6 +112,7 @@ class PortableHttpServer {
     const connection = this.#accept(socket);
     connection.socket = socket;
     this.#bySocket.set(socket, connection);
+    if (socket instanceof TLSSocket) closeOnError(socket);
   }
 
   /**
@@ -132,10 +131,6 @@ class PortableHttpServer {
     const exchange = new Exchange(this.#context, transport);
     this.#connection(request.socket)?.run(transport, exchange);
   }
-}
-
-function endpointsOf({ remoteAddress, remotePort, localAddress }: Socket): string {
-  return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
 const maxWaiting = 16;
@@ -164,8 +159,8 @@ class PortableConnection implements HttpConnection {
     this.#context = context;
   }
 
-  get key(): string | undefined {
-    return this.#running?.requester?.key;
+  get team(): string | undefined {
+    return this.#running?.team;
   }
 
   get isOpen(): boolean {

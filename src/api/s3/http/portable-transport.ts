@@ -9,6 +9,7 @@ import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
 import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
+import { writeAndWait } from './write-and-wait.ts';
 
 type PortableOptions = {
   readonly clock: Clock;
@@ -131,7 +132,8 @@ export class PortableTransport implements Transport {
     this.sentBytes += bytes.byteLength;
     const timeoutMs = this.clientWait.timeoutMs(bytes.byteLength);
     using tooLate = deadline(this.#options.clock, timeoutMs, 'the client that takes the reply');
-    await this.clientWait.during(raceAbort(raceAbort(write(this.#response, bytes), this.signal), tooLate.signal));
+    const written = writeAndWait(this.#response, bytes);
+    await this.clientWait.during(raceAbort(raceAbort(written, this.signal), tooLate.signal));
   }
 
   async end(): Promise<void> {
@@ -173,13 +175,4 @@ export class PortableTransport implements Transport {
  */
 function freeChunk({ buffer, byteLength }: Uint8Array): void {
   if (byteLength > 0 && byteLength === buffer.byteLength) freeMemory(buffer);
-}
-
-function write(response: ServerResponse, bytes: Uint8Array): Promise<void> {
-  const { promise, resolve, reject } = Promise.withResolvers<void>();
-  response.write(bytes, (cause) => {
-    if (cause) reject(new CopysetError('request.aborted', 'the client disconnected', { cause }));
-    else resolve();
-  });
-  return promise;
 }

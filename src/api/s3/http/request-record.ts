@@ -22,10 +22,16 @@ export type RequestRecord = {
   readonly remoteAddress: string;
   /** The home site that this site has passed the request to. That site authorizes it, and has a record of its own. */
   readonly forwardedTo?: string | undefined;
+  /** Whether the home site answered `SlowDown`. `code` cannot show this, because the reply is passed on unread. */
+  readonly isRefusedThere?: boolean | undefined;
   /** The replica site that has passed the request to this site. */
   readonly forwardedBy?: string | undefined;
   /** The access key id that the request names, if any. It is recorded even if the signature is invalid. */
   readonly accessKeyId: string | undefined;
+  /** The team of the verified sender. A request without one counts as anonymous. */
+  readonly team?: string | undefined;
+  /** How long the request has waited for its team's share or limits. */
+  readonly delayMs?: number | undefined;
   /** The policy action of the request, such as `s3:GetObject`, or undefined if the request is invalid. */
   readonly action: Action | `sts:${string}` | undefined;
   /** The name of the operation, or undefined if the request was not authorized. */
@@ -50,6 +56,7 @@ export type Outcome = {
   target?: Target;
   versionId?: string | undefined;
   accessKeyId?: string | undefined;
+  team?: string | undefined;
   reply?: Reply;
   forwardedTo?: string;
   status: number;

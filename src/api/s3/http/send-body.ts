@@ -11,13 +11,13 @@ import { utf8 } from '../../../base/bytes.ts';
 import type { FileRange, Piece, PooledBuffer } from '../../../store/object/store.ts';
 import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
 import { declaration } from '../xml.ts';
-import type { Transport } from './transport.ts';
+import type { BodySink } from './transport.ts';
 
 /**
  * Sends exactly `bytes` bytes or rejects. `begin` sends the head and is called only when the first part is available,
  * so that earlier errors can still be returned to the client. Returns undefined if everything was sent without waiting.
  */
-export function sendBuffers(transport: Transport, body: BuffersBody, begin: () => void): Promise<void> | undefined {
+export function sendBuffers(transport: BodySink, body: BuffersBody, begin: () => void): Promise<void> | undefined {
   const whole = transport.sendFile && body.reader.whole();
   if (whole === undefined) return sendAll(transport, body, begin);
   const send = (piece: Piece) =>
@@ -28,7 +28,7 @@ export function sendBuffers(transport: Transport, body: BuffersBody, begin: () =
   return whole instanceof Promise ? whole.then(send) : send(whole);
 }
 
-async function sendAll(transport: Transport, { bytes, reader }: BuffersBody, begin: () => void): Promise<void> {
+async function sendAll(transport: BodySink, { bytes, reader }: BuffersBody, begin: () => void): Promise<void> {
   let left = bytes;
   await sendInTurns<Piece>(transport.sendFile === undefined ? reader.buffers : reader.pieces, (piece) => {
     left -= bytesOf(piece);
@@ -42,7 +42,7 @@ async function sendAll(transport: Transport, { bytes, reader }: BuffersBody, beg
 }
 
 /** Sends the head and then all buffers. The stream is closed even if the head cannot be sent. */
-export async function sendStream(transport: Transport, buffers: AsyncIterable<PooledBuffer>, begin: () => void) {
+export async function sendStream(transport: BodySink, buffers: AsyncIterable<PooledBuffer>, begin: () => void) {
   try {
     begin();
   } catch (error) {
@@ -52,7 +52,7 @@ export async function sendStream(transport: Transport, buffers: AsyncIterable<Po
   await sendInTurns(buffers, (buffer) => sendBuffer(transport, buffer));
 }
 
-function sendPiece(transport: Transport, piece: Piece, before: () => void): Promise<void> | undefined {
+function sendPiece(transport: BodySink, piece: Piece, before: () => void): Promise<void> | undefined {
   try {
     before();
   } catch (error) {
@@ -66,7 +66,7 @@ function sendPiece(transport: Transport, piece: Piece, before: () => void): Prom
  * Sends a buffer and releases it. If sending fails, the socket may use the memory until it closes, so the buffer is
  * abandoned instead of reused.
  */
-function sendBuffer(transport: Transport, buffer: PooledBuffer): Promise<void> | undefined {
+function sendBuffer(transport: BodySink, buffer: PooledBuffer): Promise<void> | undefined {
   const giveUp = (error: unknown) => {
     if (buffer.abandon === undefined) buffer.release();
     else buffer.abandon();
@@ -82,7 +82,7 @@ function sendBuffer(transport: Transport, buffer: PooledBuffer): Promise<void> |
   return undefined;
 }
 
-function sendFileRange(transport: Transport, fileRange: FileRange): Promise<void> | undefined {
+function sendFileRange(transport: BodySink, fileRange: FileRange): Promise<void> | undefined {
   assert(transport.sendFile !== undefined, 'file ranges are only requested for a transport that sends files');
   let sent: Awaitable<number> = 0;
   try {
@@ -96,7 +96,7 @@ function sendFileRange(transport: Transport, fileRange: FileRange): Promise<void
   return undefined;
 }
 
-async function sendRest(transport: Transport, fileRange: FileRange, sending: Awaitable<number>): Promise<void> {
+async function sendRest(transport: BodySink, fileRange: FileRange, sending: Awaitable<number>): Promise<void> {
   try {
     const sent = await sending;
     if (sent === fileRange.span.bytes) return;

@@ -1,11 +1,15 @@
+import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import { Socket } from 'node:net';
-import type { PeerCertificate, TLSSocket } from 'node:tls';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { CLIENT_RENEG_LIMIT, connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
+import { connectFaultyClient } from '../../../../test/support/invalid-tls.ts';
 import { startTestS3Api, type TestS3Api } from '../../../../test/support/s3-api.ts';
 import { renewedCertificate, testCertificate } from '../../../../test/support/test-certificate.ts';
+import type { Certificate, HttpServerKind } from './http-server.ts';
 
 const trusted = { ca: [testCertificate.cert, renewedCertificate.cert], servername: 'localhost', agent: false };
 
@@ -28,15 +32,15 @@ async function answerOf(response: IncomingMessage): Promise<Answer> {
   return { status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString(), certificate };
 }
 
-async function apiWithKey(tls: typeof testCertificate & { readonly clientCa?: string }): Promise<TestS3Api> {
-  const s3Api = await startTestS3Api({ tls });
+async function apiWithKey(httpServer: HttpServerKind, tls: Certificate): Promise<TestS3Api> {
+  const s3Api = await startTestS3Api({ httpServer, tls });
   await s3Api.storage.store.put('bucket', 'key', { headers: { metadata: {} }, body: bodyOf(Buffer.from('hello')) });
   return s3Api;
 }
 
-describe('the S3 API with TLS', () => {
+describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (httpServer) => {
   test('serves HTTPS, and a renewed certificate to new connections', async () => {
-    await using s3Api = await apiWithKey(testCertificate);
+    await using s3Api = await apiWithKey(httpServer, testCertificate);
     expect(await get(s3Api)).toMatchObject({
       status: 200,
       text: 'hello',
@@ -47,14 +51,14 @@ describe('the S3 API with TLS', () => {
   });
 
   test('asks for client certificates if an authority is configured', async () => {
-    await using s3Api = await apiWithKey({ ...testCertificate, clientCa: testCertificate.cert });
+    await using s3Api = await apiWithKey(httpServer, { ...testCertificate, clientCa: testCertificate.cert });
     await expect(get(s3Api)).rejects.toThrow();
     await expect(get(s3Api, { ...trusted, ...renewedCertificate })).rejects.toThrow();
     expect((await get(s3Api, { ...trusted, ...testCertificate })).status).toBe(200);
   });
 
   test('closes connections that do not speak TLS, and goes on', async () => {
-    await using s3Api = await apiWithKey(testCertificate);
+    await using s3Api = await apiWithKey(httpServer, testCertificate);
     const socket = new Socket();
     const closed = new Promise((resolve) => socket.once('close', resolve));
     socket.on('error', () => undefined).resume();
@@ -63,8 +67,35 @@ describe('the S3 API with TLS', () => {
     expect((await get(s3Api)).status).toBe(200);
   });
 
+  test('closes a connection that sends an invalid record while its request waits', async () => {
+    const [started, rules] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()];
+    const corsOf = () => {
+      started.resolve();
+      return rules.promise;
+    };
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, corsOf });
+    using _release = { [Symbol.dispose]: () => rules.resolve(undefined) };
+    const head = 'GET /bucket/key HTTP/1.1\r\nhost: a\r\norigin: http://a\r\n\r\n';
+    const client = connectFaultyClient(s3Api.server.address.port, head);
+    await started.promise;
+    client.sendInvalidRecord();
+    await expect.poll(() => client.socket.closed).toBe(true);
+  });
+
+  test('closes a connection that renegotiates too often', async () => {
+    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    const socket = connect({ ...trusted, host: '127.0.0.1', port: s3Api.server.address.port, maxVersion: 'TLSv1.2' });
+    const closed = new Promise((resolve) => socket.on('error', () => undefined).once('close', resolve));
+    await once(socket.resume(), 'secureConnect');
+    for (let count = 0; count < CLIENT_RENEG_LIMIT + 2 && !socket.closed; count++) {
+      await nextTurn();
+      await Promise.race([closed, new Promise((resolve) => socket.renegotiate({}, resolve))]);
+    }
+    expect(socket.closed).toBe(true);
+  });
+
   test('tells policies that the transport is secure', async () => {
-    await using s3Api = await apiWithKey(testCertificate);
+    await using s3Api = await apiWithKey(httpServer, testCertificate);
     const policy = {
       Version: '2012-10-17',
       Statement: {
@@ -78,13 +109,20 @@ describe('the S3 API with TLS', () => {
     await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify(policy) });
     expect((await get(s3Api, { ...trusted, headers: { host: 'test' } })).status).toBe(200);
   });
-});
 
-test('policies see the version of TLS', async () => {
-  await using s3Api = await apiWithKey(testCertificate);
-  const Condition = { NumericLessThan: { 's3:TlsVersion': 1.3 } };
-  const Statement = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*', Condition };
-  await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement }) });
-  expect((await get(s3Api)).status).toBe(200);
-  expect((await get(s3Api, { ...trusted, maxVersion: 'TLSv1.2' })).status).toBe(403);
+  test('policies see the version of TLS', async () => {
+    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    const Condition = { NumericLessThan: { 's3:TlsVersion': 1.3 } };
+    const Statement = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*', Condition };
+    await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement }) });
+    expect((await get(s3Api)).status).toBe(200);
+    expect((await get(s3Api, { ...trusted, maxVersion: 'TLSv1.2' })).status).toBe(403);
+  });
+
+  test('closes a connection whose handshake takes too long', async () => {
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits: { headTimeoutMs: 100 } });
+    const socket = new Socket().on('error', () => undefined).resume();
+    socket.connect(s3Api.server.address.port, '127.0.0.1');
+    await expect.poll(() => socket.closed).toBe(true);
+  });
 });

@@ -13,7 +13,7 @@ import type { RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';
 import type { Work } from './load-limiter.ts';
 
-export type ReplyHead = Pick<ForwardedReply, 'status' | 'headers' | 'changedKeys'>;
+export type ReplyHead = Pick<ForwardedReply, 'status' | 'headers' | 'changedKeys' | 'plan'>;
 
 export type Transport = {
   readonly head: RequestHead;
@@ -71,6 +71,9 @@ export type Transport = {
    */
   cut(): void;
 };
+
+/** The part of a transport that sends the body of a response. */
+export type BodySink = Pick<Transport, 'hasBegun' | 'send' | 'sendFile'>;
 
 /**
  * Measures how long the server waits for the client, so that a client is never disconnected because the server is slow.

@@ -6,7 +6,7 @@ import type { LockInfo } from '../../../store/object/app-lock-contract.ts';
 import { s3Error } from '../errors.ts';
 import { printFence } from '../fields/fence.ts';
 import { countField, isoTime } from '../fields/values.ts';
-import { type AnyOperation, type Call, emptyReply, type Operation, type Reply, textReply } from '../operation.ts';
+import { type AnyOperation, type Call, emptyReply, jsonReply, type Operation } from '../operation.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
 import { createsNoObject } from './permissions.ts';
 
@@ -39,6 +39,7 @@ const renewLock = {
   name: 'RenewCopysetLock',
   method: 'PUT',
   query: ['token'],
+  isUrgent: true,
   handle: async (call) => jsonReply(describe(await call.store.renewLock(heldLock(call), { signal: call.signal }))),
 } as const satisfies Operation<ObjectTarget>;
 
@@ -48,6 +49,7 @@ const releaseLock = {
   name: 'ReleaseCopysetLock',
   method: 'DELETE',
   query: ['token'],
+  isUrgent: true,
   async handle(call) {
     await call.store.releaseLock(heldLock(call), { signal: call.signal, owner: call.requester.key });
     return emptyReply(204);
@@ -82,10 +84,6 @@ function heldLock({ target: { bucket, key: name }, query }: Call<ObjectTarget>) 
 function describe(lock: LockInfo) {
   const { name, token, holder, ttlMs, acquiredAtMs } = lock;
   return { name, token, fence: printFence(lock), holder, ttl: ttlMs / 1000, acquiredAt: isoTime(acquiredAtMs) };
-}
-
-function jsonReply(value: object): Reply {
-  return textReply('application/json', JSON.stringify(value));
 }
 
 export const appLockOperations: readonly AnyOperation[] = [acquireLock, renewLock, releaseLock, listLocks];

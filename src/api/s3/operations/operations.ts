@@ -9,6 +9,7 @@ import { appLockOperations } from './app-locks.ts';
 import { bucketAccessOperations } from './bucket-access.ts';
 import { bucketEncryptionOperations } from './bucket-encryption.ts';
 import { bucketOperations } from './buckets.ts';
+import { checkpointOperations } from './checkpoints.ts';
 import { copyOperations } from './copies.ts';
 import { deleteOperations } from './deletes.ts';
 import { formUploadOperations } from './form-uploads.ts';
@@ -35,5 +36,6 @@ export const operations: readonly AnyOperation[] = [
   ...aclOperations,
   ...taggingOperations,
   ...appLockOperations,
+  ...checkpointOperations,
   ...objectLockOperations,
 ];

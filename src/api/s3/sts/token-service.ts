@@ -15,6 +15,7 @@ import {
 } from '../../../store/access/credentials.ts';
 import { mayAssumeRoles } from '../../../store/access/decide.ts';
 import { StepBudget } from '../../../store/access/step-budget.ts';
+import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import { type Claims, holderOf, isTrusted } from '../../openid/claims.ts';
@@ -38,7 +39,7 @@ export type StsCall = CallOptions & {
   readonly source: BodySource;
   readonly requestId: string;
   /** Gets what the logs and metrics need, as soon as it is known. */
-  readonly outcome: { -readonly [Field in 'operation' | 'action' | 'accessKeyId']?: RequestRecord[Field] };
+  readonly outcome: { -readonly [Field in 'operation' | 'action' | 'accessKeyId' | 'team']?: RequestRecord[Field] };
 };
 
 type Request = StsCall & { readonly parameters: URLSearchParams; readonly bodySha256: string };
@@ -145,6 +146,7 @@ export class TokenService {
     if (signed === undefined || signed.identity.kind === 'anonymous')
       throw stsError('MissingAuthenticationToken', 'This request must be signed in the Authorization header');
     outcome.accessKeyId = signed.identity.accessKeyId;
+    outcome.team = teamOf(signed.identity).team;
     return { ...signed, identity: signed.identity };
   }
 
@@ -169,6 +171,7 @@ export class TokenService {
     const parts = { credentials: { find }, clock, random: systemRandom };
     const issued = await issueTemporaryCredentials(parts, grant, { signal }).catch(refuseLargeToken);
     outcome.accessKeyId = `${role.accessKeyId}/${holder}`;
+    outcome.team ??= teamOf(credential.identity).team;
     return {
       Credentials: {
         AccessKeyId: issued.accessKeyId,

@@ -1,6 +1,7 @@
 /**
  * Keeps a recent copy of the catalog in up to three volumes in storage engines, so that their data survives the loss of
- * all local disks. Once per period, the coordinator does this for each of them:
+ * all local disks. A site that runs its own etcd also keeps one on a disk of each of up to three nodes. The coordinator
+ * writes to the engines, and each node to its own disk. Once per period, the writer of a copy does this:
  *
  * 1. It makes sure that the catalog is not an old one, which would displace the good copy.
  * 2. If the catalog has a new mark, it adds a snapshot of the records and prunes the earlier ones.
@@ -9,6 +10,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { BackgroundJob } from '../../../base/jobs/background-job.ts';
@@ -29,7 +31,7 @@ import { createSnapshot } from '../create-snapshot.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
 import type { Source } from '../fence.ts';
 import { prune } from '../prune.ts';
-import { chooseHolders, copyUrl, openCopy } from './location.ts';
+import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
 
 export type CatalogCopiesOptions = {
   readonly source: Source;
@@ -37,6 +39,7 @@ export type CatalogCopiesOptions = {
   readonly history: HistoryGuard;
   readonly isCoordinator: () => boolean;
   readonly rootSecret: () => string;
+  readonly usesDisks: boolean;
   /** With 0, no copies are made. */
   readonly periodMs: number;
   readonly workDir: string;
@@ -50,27 +53,35 @@ const refreshMs = 60 * 60_000;
 /** A few earlier snapshots stay, in case the newest is damaged. */
 const keptPeriods = 5;
 const overduePeriods = 5;
+/** A writer that hangs or is down records no failure. It gets this long, because a large copy takes minutes. */
+const maxSilenceMs = 10 * 60_000;
 
 export class CatalogCopies {
   readonly #options: CatalogCopiesOptions;
   /** One job for each copy, so that an engine that hangs delays no other. */
   readonly #jobs: readonly BackgroundJob[];
   readonly #running = new Set<VolumeId>();
+  readonly #startedAtMs: number;
 
   constructor(options: CatalogCopiesOptions) {
-    const { clock, log, periodMs } = options;
+    const { clock, log, periodMs, usesDisks } = options;
     this.#options = options;
+    this.#startedAtMs = clock.monotonicMs();
     const common = { name: 'copy of the catalog', clock, log, pauseMs: Math.min(maxPauseMs, periodMs) };
     const start = (at: number) => new BackgroundJob({ ...common, round: (signal) => this.#round(at, { signal }) });
-    this.#jobs = periodMs === 0 ? [] : [0, 1, 2].map(start);
+    const length = usesDisks ? 2 * maxCopies : maxCopies;
+    this.#jobs = periodMs === 0 ? [] : Array.from({ length }, (_, at) => start(at));
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
-    const { clock, periodMs } = this.#options;
+    const { clock, periodMs, history } = this.#options;
     const describe = async ({ id, addedAtMs }: VolumeEntry) => {
       const { currentAtMs, failure } = (await this.#read(id, call)) ?? {};
-      const ageMs = Math.max(0, Math.floor(clock.wallMs()) - (currentAtMs ?? addedAtMs));
-      const isOverdue = failure !== undefined && ageMs > overduePeriods * periodMs;
+      // A date in the future comes from a wrong clock, and must not make the copy look fresh until then.
+      const ageMs = Math.abs(Math.floor(clock.wallMs()) - (currentAtMs ?? addedAtMs));
+      // No copy is expected of a site that was off, or of an old catalog.
+      const isSilent = !history.isOld && Math.min(ageMs, clock.monotonicMs() - this.#startedAtMs) > maxSilenceMs;
+      const isOverdue = (failure !== undefined || isSilent) && ageMs > overduePeriods * periodMs;
       return { volume: id, exists: currentAtMs !== undefined, ageMs, isOverdue, failure };
     };
     return Promise.all(this.#holders().map(describe));
@@ -81,8 +92,15 @@ export class CatalogCopies {
   }
 
   #holders(): VolumeEntry[] {
-    const { registry, periodMs } = this.#options;
-    return periodMs === 0 ? [] : chooseHolders(registry.all().map(({ entry }) => entry));
+    const { registry, periodMs, usesDisks } = this.#options;
+    if (periodMs === 0) return [];
+    const volumes = registry.all().map(({ entry }) => entry);
+    return [...chooseEngineHolders(volumes), ...(usesDisks ? chooseDiskHolders(volumes) : [])];
+  }
+
+  #isWriterOf({ id, path }: VolumeEntry): boolean {
+    const { registry, isCoordinator } = this.#options;
+    return isUrl(path) ? isCoordinator() : registry.get(id)?.isOnOtherNode === false;
   }
 
   async #read(volume: VolumeId, call: CallOptions): Promise<CatalogCopyRecord | undefined> {
@@ -90,9 +108,9 @@ export class CatalogCopies {
   }
 
   async #round(at: number, call: CallOptions): Promise<void> {
-    const { isCoordinator, history } = this.#options;
+    const { history } = this.#options;
     const holder = this.#holders()[at];
-    if (holder === undefined || !isCoordinator() || history.isOld || this.#running.has(holder.id)) return;
+    if (holder === undefined || !this.#isWriterOf(holder) || history.isOld || this.#running.has(holder.id)) return;
     this.#running.add(holder.id);
     try {
       await this.#updateIfDue(holder, call);
@@ -105,8 +123,10 @@ export class CatalogCopies {
     const { source, clock, periodMs } = this.#options;
     const last = await this.#read(holder.id, call);
     const triedAtMs = Math.floor(clock.wallMs());
+    // A disk gets its first copy at once, because the catalog of a new site has no other.
+    const sinceMs = last?.triedAtMs ?? (isUrl(holder.path) ? holder.addedAtMs : 0);
     // The difference is negative if the clock was set back.
-    if (Math.abs(triedAtMs - (last?.triedAtMs ?? holder.addedAtMs)) < periodMs) return;
+    if (Math.abs(triedAtMs - sinceMs) < periodMs) return;
     const save = (change: Partial<CatalogCopyRecord>) => {
       const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...change });
       return source.kv.commit({ put: [{ key: catalogCopyKey(holder.id), value }], isEssential: true }, call);
@@ -134,7 +154,9 @@ export class CatalogCopies {
     const nowMs = Math.floor(clock.wallMs());
     const isFresh = Math.abs(nowMs - (last?.writtenAtMs ?? 0)) < refreshMs;
     if (last?.mark === mark && last.rootKeyId === rootKeyId && isFresh) return {};
-    const repository = await openCopy(path, rootSecret, workDir);
+    // A full disk needs its remaining space for compaction.
+    if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
+    const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
       await createSnapshot(repository, source, { ...call, scope: 'catalog' });
       await confirmCatalog(call);

@@ -1,14 +1,15 @@
-/** Connects the copies of the catalog in storage engines to a starting server. */
+/** Connects the copies of the catalog in volumes to a starting server. */
 import { join } from 'node:path';
 import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { managedCatalog } from '../../../base/config/value.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
 import { CatalogCopies } from './copies.ts';
 
 export type CatalogCopySettings = {
-  /** How often the catalog is copied to volumes in storage engines. By default every minute, and never with 0. */
+  /** How often the catalog is copied to volumes. By default every minute, and never with 0. */
   readonly catalogCopyPeriodMs?: number | undefined;
 };
 
@@ -23,6 +24,7 @@ export function startCatalogCopies(host: Host<CatalogCopySettings>, history: Cat
     history,
     isCoordinator: () => duties.isCoordinator(),
     rootSecret: () => account.current.key.secretAccessKey,
+    usesDisks: options.catalog === managedCatalog,
     periodMs: options.catalogCopyPeriodMs ?? defaultPeriodMs,
     workDir: join(options.directory, 'catalog-copy'),
     clock: systemClock,
@@ -40,6 +42,7 @@ export function startCatalogCopies(host: Host<CatalogCopySettings>, history: Cat
 }
 
 function describeOverdue({ volume, failure }: CatalogCopyStatus): Issue {
-  const message = `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`;
+  const reason = failure ?? 'its node is down, or the volume hangs or is too slow';
+  const message = `The copy of the catalog in volume ${volume} cannot be updated: ${reason}`;
   return issue('catalog.copy_failed', { volume }, message);
 }

@@ -1,5 +1,6 @@
 /** Limits concurrent work, so that one client can use only half of the slots and a part of the queue. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { shareOf } from '../../../base/async/fair-shares.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import type { Cause } from './contract.ts';
@@ -37,7 +38,7 @@ export class FairSlots {
   }
 }
 
-/** A client is an access key, or the address of an anonymous sender. */
+/** A client is a team, or the address of an anonymous sender. */
 function clientOf({ requester }: Cause): string {
-  return requester?.key || (requester?.address ?? '');
+  return requester === undefined ? '' : shareOf(requester);
 }

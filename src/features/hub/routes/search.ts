@@ -2,6 +2,7 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { afterTurn } from '../../../base/clock.ts';
+import { isCopysetError } from '../../../base/errors.ts';
 import { findPlaces, type ListedPage } from '../../../clients/hub/format/browse.ts';
 import { commitOfRevision, maxDocumentBytes } from '../../../clients/hub/format/documents.ts';
 import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../../clients/hub/format/layout.ts';
@@ -79,7 +80,9 @@ async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
 async function describe(call: HubCall, place: RepositoryPlace): Promise<object | undefined> {
   if (!(await call.may('s3:ListBucket', repositoryPrefix(place)))) return undefined;
   if (!(await call.may('s3:GetObject', repositoryKey(place)))) return undefined;
-  const repository = await call.bucket.readRepository(place).catch(unlessDamaged);
+  // The store refuses an encrypted document to the key of an edge.
+  const skip = (error: unknown) => (isCopysetError(error, 'access.denied') ? undefined : unlessDamaged(error));
+  const repository = await call.bucket.readRepository(place).catch(skip);
   if (repository === undefined || repository.document.aliasOf !== undefined || repository.document.isDeleted)
     return undefined;
   const lastModified = new Date(repository.modifiedAtMs).toISOString();

@@ -3,9 +3,8 @@
 import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { EdgeStatus } from '../../../clients/admin/edge-service.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import type { Issue } from '../../../clients/admin/issues.ts';
 import {
   type BucketReplicationStatus,
   type LinkStatus,
@@ -15,6 +14,8 @@ import {
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { warnAboutEdge } from '../edges/edge-issues.ts';
+import { warnAboutPins } from '../edges/pin-status.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
@@ -66,6 +67,7 @@ export async function groupHealth(
       ...kept.flatMap(describeMassDeletion),
       ...describeUnreplicated(unreplicated),
       ...kept.flatMap(describeGivenUp),
+      ...edges.flatMap(warnAboutPins),
       ...edges.flatMap(warnAboutEdge),
       ...conflictWarnings(conflicts),
     ],
@@ -75,20 +77,6 @@ export async function groupHealth(
       verified.degradation ??
       (dropped.length > 0 ? `${nameBuckets(dropped)} can only be read here` : undefined),
   };
-}
-
-/** An edge has no data of its own, so its outage is only a warning for this site. */
-function warnAboutEdge({ name, state }: EdgeStatus): Issue[] {
-  if (state !== 'disconnected') return [];
-  return [
-    issue(
-      'edge.disconnected',
-      { edge: name },
-      (offer) =>
-        `Edge ${name} does not call, so it may serve outdated objects. Check its machine and its link. If it is gone ` +
-        `or was stolen, run ${offer(`copyset edge rm ${name}`)}.`,
-    ),
-  ];
 }
 
 /**

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../clients/admin/edge-service.ts';
@@ -19,13 +19,14 @@ import {
   type EdgeRecord,
   edgeCodec,
   edgeKey,
-  edgeReportCodec,
   edgeReportKey,
   maxEdges,
 } from '../../../store/catalog/records/edge.ts';
+import { membersOf } from '../../../store/catalog/records/edge-member.ts';
 import {
   asRead,
   collectRecords,
+  deleteRange,
   readRecord,
   type Stored,
   scanRecords,
@@ -35,11 +36,13 @@ import {
 import type { OtherCallers } from '../group/parts.ts';
 import type { Peer, PeerMethod } from '../peers.ts';
 import type { Caller } from '../wire/answer.ts';
-import { edgeMethodPrefix, reportEveryMs } from './messages.ts';
+import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
+import { edgeMethodPrefix } from './messages.ts';
+import type { Roster } from './roster.ts';
 import type { EdgesParts, Upstream } from './serve-edges.ts';
 import { linkKeyOf, printToken } from './token.ts';
+import { keepPins, type WarmedEdge, warmUp } from './warm-up.ts';
 
-const silentMs = 3 * reportEveryMs;
 /** A removed edge that calls within this time is told to delete its data. */
 const keepRemovedMs = 30 * dayMs;
 /** Every answer to an edge has the settings of all its buckets. */
@@ -49,9 +52,12 @@ const methodNames = ['sync', 'blocks', 'forward'].map((name) => edgeMethodPrefix
 export class Edges implements OtherCallers, Upstream {
   readonly parts: EdgesParts;
   readonly reportedMs = new Map<string, number>();
+  readonly rosters = new Map<string, Roster>();
   readonly methods: readonly PeerMethod[];
   /** The callers by their TLS identity. */
   #callers = new Map<string, Caller>();
+  /** The names of the edges by their id. */
+  #names = new Map<string, string>();
 
   constructor(parts: EdgesParts) {
     this.parts = parts;
@@ -61,11 +67,16 @@ export class Edges implements OtherCallers, Upstream {
       loading ??= import('./serve-edges.ts').then(({ serveEdges }) => serveEdges(this));
       return loading;
     };
+    const sentTo = ({ name: id }: Peer) => parts.sentToEdges?.with({ edge: this.#names.get(id) ?? id });
     this.methods = methodNames.map((name) => ({
       name,
       isBulk: name.endsWith('blocks'),
-      async *answer(...call) {
-        yield* (await load()).find((method) => method.name === name)?.answer(...call) ?? [];
+      async *answer(peer, ...call) {
+        const method = (await load()).find((each) => each.name === name);
+        for await (const piece of method?.answer(peer, ...call) ?? []) {
+          sentTo(peer)?.add(piece.byteLength);
+          yield piece;
+        }
       },
     }));
   }
@@ -78,10 +89,26 @@ export class Edges implements OtherCallers, Upstream {
       const isNew = !known.has(edge.id) && this.#box.canDecrypt(edge.id, edge.encryptedSecret);
       const key = isNew ? linkKeyOf(this.open(edge)).key : known.get(edge.id)?.key;
       const isEdge = edge.removedAtMs === undefined;
-      return key === undefined ? [] : [[`edge-${edge.id}`, { key, peer, onlyMethods: methodNames, isEdge }]];
+      const machines = this.rosters.get(edge.id)?.list?.members.length;
+      return key === undefined ? [] : [[`edge-${edge.id}`, { key, peer, onlyMethods: methodNames, isEdge, machines }]];
     };
     this.#callers = new Map(edges.flatMap(entryOf));
+    this.#names = new Map(edges.map(({ id, name }) => [id, name]));
+    await this.#dropFormerMembers(edges, options).catch(throwIfBug);
     return edges.length > 0;
+  }
+
+  /** Deletes the members of the edges that have called this process, and were then removed or taken over. */
+  async #dropFormerMembers(edges: readonly EdgeRecord[], options: CallOptions): Promise<void> {
+    const { kv } = this.parts.context;
+    const active = new Set(edges.filter(({ removedAtMs }) => removedAtMs === undefined).map(({ id }) => id));
+    for (const id of this.rosters.keys().filter((each) => !active.has(each))) {
+      // The edge may have been added after the list was read.
+      const stored = await readRecord(kv, edgeCodec, edgeKey(id), options);
+      if (stored !== undefined && stored.record.removedAtMs === undefined) continue;
+      await deleteRange(kv, membersOf(id), [asRead(edgeKey(id), stored)], options);
+      this.rosters.delete(id);
+    }
   }
 
   findCaller(identity: string): Caller | undefined {
@@ -113,25 +140,22 @@ export class Edges implements OtherCallers, Upstream {
 
   async status(options: CallOptions): Promise<EdgeStatus[]> {
     const { context, clock } = this.parts;
-    const describe = async ({ id, name, buckets }: EdgeRecord): Promise<EdgeStatus> => {
-      const report = (await readRecord(context.kv, edgeReportCodec, edgeReportKey(id), options))?.record;
-      if (report === undefined) return { name, buckets, state: 'new' };
-      const { atMs, unknownFields: _, viewAgeMs, ...usage } = report;
-      const sinceMs = Math.max(0, clock.wallMs() - atMs);
-      const state = sinceMs > silentMs ? 'disconnected' : 'connected';
-      const ageMs = viewAgeMs === undefined || state === 'connected' ? viewAgeMs : viewAgeMs + sinceMs;
-      return { name, buckets, state, lastContactMs: atMs, viewAgeMs: ageMs, ...usage };
-    };
+    const describe = (edge: EdgeRecord) => readEdgeStatus(context.kv, edge, clock.wallMs(), options);
     const edges = (await this.#readAll(options)).filter(({ removedAtMs }) => removedAtMs === undefined);
     return Promise.all(edges.sort((left, right) => left.name.localeCompare(right.name)).map(describe));
   }
 
   readonly service: EdgeService = {
     addEdge: (grant, options = {}) => this.#add(grant, options),
-    setEdge: async ({ name, buckets }, options = {}) =>
-      this.#change(name, { buckets: await this.#checkBuckets(buckets, options) }, options),
+    setEdge: async ({ name, buckets: given }, options = {}) => {
+      const buckets = await this.#checkBuckets(given, options);
+      const pinsOf = (edge: EdgeRecord) =>
+        keepPins(edge, (pin) => buckets.includes(pin.bucket), this.parts.context.random);
+      return this.#change(name, (edge) => ({ buckets, ...pinsOf(edge) }), options);
+    },
     removeEdge: ({ name }, options = {}) =>
-      this.#change(name, { removedAtMs: Math.floor(this.parts.clock.wallMs()) }, options),
+      this.#change(name, () => ({ removedAtMs: Math.floor(this.parts.clock.wallMs()), pins: undefined }), options),
+    warmEdgeFromSite: (input, options = {}) => warmUp(this.#warmed(input.name, options), input, options),
     statusAtEdge: async () => refuseAsStore(),
     warmEdge: refuseAsStore,
   };
@@ -154,6 +178,7 @@ export class Edges implements OtherCallers, Upstream {
       if (active.length >= maxEdges)
         throw new CopysetError('request.too_large', `A site has at most ${maxEdges} edges`);
       const forgotten = all.filter((edge) => this.#isForgotten(edge)).slice(0, 16);
+      for (const edge of forgotten) await deleteRange(kv, membersOf(edge.id), [], options);
       const commit = {
         expect: [asRead(additionKey, before && { ...before, record: undefined })],
         put: [
@@ -174,20 +199,40 @@ export class Edges implements OtherCallers, Upstream {
     return { name, buckets, addresses, token: printToken(token), ...readerKeyOf(token) };
   }
 
-  async #change(name: string, change: Partial<EdgeRecord>, options: CallOptions): Promise<EdgeGrant> {
+  async #change(
+    name: string,
+    change: (edge: EdgeRecord) => Partial<EdgeRecord>,
+    options: CallOptions,
+  ): Promise<EdgeGrant> {
     const { kv } = this.parts.context;
     const attempt = async () => {
-      const all: Stored<EdgeRecord>[] = await Array.fromAsync(scanRecords(kv, edgeCodec, allEdges, options));
-      const stored = all.find(({ record }) => record.name === name && record.removedAtMs === undefined);
-      if (stored === undefined)
-        throw new CopysetError('not_found', `There is no edge ${name}; \`copyset edge ls\` shows the names`);
-      const record = { ...stored.record, ...change };
+      const stored = await this.#findByName(name, options);
+      const record = { ...stored.record, ...change(stored.record) };
       const put = [{ key: stored.key, value: edgeCodec.encode(record) }];
       return { commit: { expect: [unchanged(stored)], put }, value: { name, buckets: record.buckets } };
     };
     const grant = await transact(kv, attempt, options);
     await this.refresh(options);
     return grant;
+  }
+
+  async #findByName(name: string, options: CallOptions): Promise<Stored<EdgeRecord>> {
+    for await (const stored of scanRecords(this.parts.context.kv, edgeCodec, allEdges, options))
+      if (stored.record.name === name && stored.record.removedAtMs === undefined) return stored;
+    throw new CopysetError('not_found', `There is no edge ${name}; \`copyset edge ls\` shows the names`);
+  }
+
+  #warmed(name: string, options: CallOptions): WarmedEdge {
+    const { context, clock } = this.parts;
+    const { kv, random } = context;
+    return {
+      kv,
+      clock,
+      random,
+      read: async () => (await this.#findByName(name, options)).record,
+      change: (change) => this.#change(name, change, options),
+      readMachines: async ({ id }) => machinesOf(name, await readReports(kv, id, options), clock.wallMs()),
+    };
   }
 
   async #checkBuckets(names: readonly string[], options: CallOptions): Promise<string[]> {

@@ -12,12 +12,16 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
+import { memberClaimField } from '../../../store/catalog/records/edge-member.ts';
+import { sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';
 
 /** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
 export const edgeMethodPrefix = 'edge-';
 
 /** The upstream stores an edge's report only this often, because that takes a commit. */
 export const reportEveryMs = 10_000;
+/** An edge or a member whose last report is older than this counts as silent. */
+export const silentMs = 3 * reportEveryMs;
 
 const positionFields = {
   incarnation: required(1, textField),
@@ -45,6 +49,25 @@ const grantedFields = {
 
 export type GrantedBucket = RecordOf<typeof grantedFields>;
 
+const listedFields = {
+  name: required(1, textField),
+  address: required(2, textField),
+  /** The site has not heard from the member for 30 seconds. It keeps its rank, but the others skip it. */
+  isSilent: required(3, flagField),
+};
+
+export type ListedMember = RecordOf<typeof listedFields>;
+
+const listFields = {
+  /** Equal lists have equal digests, on every node of the site. */
+  digest: required(1, textField),
+  /** The members are sorted by name. */
+  members: required(2, listField(recordField(defineRecord('member in a list', 1, listedFields)))),
+};
+
+export type MemberList = RecordOf<typeof listFields>;
+export const memberListCodec = defineRecord('list of members', 1, listFields);
+
 const requestFields = {
   after: optional(1, changePositionField),
   /** With these fields, the edge also asks for the versions of this bucket that follow this catalog key. */
@@ -53,6 +76,8 @@ const requestFields = {
   report: required(4, recordField(edgeReportCodec)),
   /** The `moves` of the last answer. A site that knows of fewer moves is no longer the upstream, and refuses. */
   moves: optional(5, uintField),
+  /** Only a member of a fleet sends this field. */
+  member: optional(6, memberClaimField),
 };
 
 const answerFields = {
@@ -73,6 +98,12 @@ const answerFields = {
   otherSites: optional(10, listField(textField)),
   /** How often the edge has moved to another site. */
   moves: optional(11, uintField),
+  /** The members of the fleet, unless the caller has this list already. It may lack the caller. */
+  list: optional(12, recordField(memberListCodec)),
+  /** The operator's pins, unless the caller's report has their revision. */
+  pins: optional(13, recordField(sitePinsCodec)),
+  /** The option `differences` is `off`, so the edge must not search for bases. */
+  forbidsBases: optional(14, flagField),
 };
 
 export type SyncRequest = RecordOf<typeof requestFields>;

@@ -3,24 +3,33 @@
  * stored for the edge, so it cannot hold anything up. An edge scans if the change log no longer reaches back to its
  * position.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { compareBytes, equalBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { hmacSha256, sha256 } from '../../../base/hash.ts';
 import type { BucketId } from '../../../base/ids.ts';
+import { memoize } from '../../../base/memoize.ts';
 import { MiB } from '../../../base/units.ts';
 import { keyPrefixes } from '../../../store/catalog/codec/keys.ts';
 import { bucketOfVersion, versionCodec, versionKey, versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Change, Kv } from '../../../store/kv/kv.ts';
 import { rangeAfter, readPage } from '../link/serve-links.ts';
 import type { ChangePosition, SyncAnswer, VersionEntry } from './messages.ts';
+import { versionForEdge } from './read-plans.ts';
+
+export type ChangeSource = Pick<Kv, 'status' | 'changes'>;
 
 /** `digestKey` keeps an edge from testing guesses about the changes of other buckets. */
-export type ChangeLog = { readonly kv: Kv; readonly digestKey: Uint8Array; readonly buckets: ReadonlySet<BucketId> };
+export type ChangeLog = {
+  readonly kv: ChangeSource;
+  readonly digestKey: Uint8Array;
+  readonly buckets: ReadonlySet<BucketId>;
+};
 
 type Changes = Pick<SyncAnswer, 'changes' | 'position' | 'needsScan' | 'hasMore'>;
 
-const revisionsPerRead = 200;
+export const revisionsPerRead = 200;
 const maxReadsPerAnswer = 25;
 /** An answer ends after the revision that exceeds this size. */
 const bytesPerAnswer = MiB / 2;
@@ -68,12 +77,19 @@ async function follow(log: ChangeLog, after: ChangePosition, goal: number, optio
   return { changes: [...entries.values()], position, needsScan: false, hasMore: !isDone() } as Changes;
 }
 
-function entriesOf({ buckets }: ChangeLog, { puts, deletes }: Change): VersionEntry[] {
-  const isGranted = (key: Uint8Array) => key[0] === versionPrefix && buckets.has(bucketOfVersion(key));
-  return [
-    ...deletes.filter(isGranted).map((key) => ({ key })),
-    ...puts.filter(({ key }) => isGranted(key)).map(({ key, value }) => ({ key, value: withoutSecrets(value) })),
-  ];
+/** The members of a fleet get the same changes from recent-changes.ts, so the work for each change is done once. */
+const versionsByBucket = memoize(({ puts, deletes }: Change) => {
+  const entries: VersionEntry[] = [...deletes.map((key) => ({ key })), ...puts];
+  const versions = entries.filter(({ key }) => key[0] === versionPrefix);
+  return [...Map.groupBy(versions, ({ key }) => bucketOfVersion(key))];
+});
+
+const forEdges = memoize((entries: readonly VersionEntry[]) =>
+  entries.map(({ key, value }) => ({ key, value: value && withoutSecrets(value) })),
+);
+
+function entriesOf({ buckets }: ChangeLog, change: Change): VersionEntry[] {
+  return versionsByBucket(change).flatMap(([bucket, entries]) => (buckets.has(bucket) ? forEdges(entries) : []));
 }
 
 /** Returns the next versions of a bucket in key order. */
@@ -82,15 +98,9 @@ export async function readVersionPage(kv: Kv, bucket: BucketId, after: Uint8Arra
   return versions.map((each) => ({ key: versionKey(bucket, each), value: withoutSecrets(versionCodec.encode(each)) }));
 }
 
-/** An edge lists encrypted objects, but gets no wrapped keys, no names of blocks and no digests of their content. */
 function withoutSecrets(value: Uint8Array): Uint8Array {
   const { encryption } = encryptionDecoder.decode(value);
-  if (encryption === undefined) return value;
-  const blank = { kind: encryption.kind, wrappedKey: new Uint8Array() };
-  const version = versionCodec.decode(value);
-  const checksum = version.checksum && { ...version.checksum, digest: new Uint8Array() };
-  const digests = { checksum, digests: undefined, partDigests: undefined };
-  return versionCodec.encode({ ...version, ...digests, blocks: [], manifest: undefined, encryption: blank });
+  return encryption === undefined ? value : versionCodec.encode(versionForEdge(versionCodec.decode(value)));
 }
 
 /** Returns the digest of the change at a revision. A revision has no change if another user of the database made it. */
@@ -107,12 +117,15 @@ function digestOfRevision({ digestKey }: ChangeLog, revision: number): Uint8Arra
   return hmacSha256(digestKey, utf8(`revision ${revision}`));
 }
 
-function digestOf({ digestKey }: ChangeLog, { puts, deletes }: Change): Uint8Array {
-  const sorted = puts.toSorted((left, right) => compareBytes(left.key, right.key));
-  const digest = sha256(...sorted.flatMap(({ key, value }) => [key, value]), ...deletes.toSorted(compareBytes));
-  return hmacSha256(digestKey, digest);
+function digestOf({ digestKey }: ChangeLog, change: Change): Uint8Array {
+  return hmacSha256(digestKey, hashOfChange(change));
 }
 
-function unlessCompacted(error: unknown): undefined {
+export const hashOfChange = memoize(({ puts, deletes }: Change) => {
+  const sorted = puts.toSorted((left, right) => compareBytes(left.key, right.key));
+  return sha256(...sorted.flatMap(({ key, value }) => [key, value]), ...deletes.toSorted(compareBytes));
+});
+
+export function unlessCompacted(error: unknown): undefined {
   if (!isCopysetError(error, 'kv.compacted')) throw error;
 }

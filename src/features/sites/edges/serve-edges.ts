@@ -3,24 +3,22 @@
  * says is believed:
  *
  * - `edge-sync` returns only the records of its buckets.
- * - `edge-blocks` returns a block only if the edge names a version in one of its buckets that contains the block.
+ * - `edge-blocks` returns a block only if the edge names a version in one of its buckets that contains the block,
+ *   or has the pass of such a version (read-plans.ts).
  * - `edge-forward` passes a request to the S3 API, with the address from which the edge has called.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { Semaphore } from '../../../base/async/semaphore.ts';
+import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import { type EdgeSecret, readerKeyOf } from '../../../store/access/edge-keys.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import {
-  type EdgeRecord,
-  type EdgeReport,
-  edgeReportCodec,
-  edgeReportKey,
-} from '../../../store/catalog/records/edge.ts';
+import { type EdgeRecord, edgeReportCodec, edgeReportKey } from '../../../store/catalog/records/edge.ts';
+import { boundedPinsReport, noSitePins } from '../../../store/catalog/records/edge-pins.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions, readOwnReport, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
@@ -28,12 +26,15 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
+import type { DifferenceSender } from '../differences/sender.ts';
 import { answerForwarded } from '../forward.ts';
 import type { GroupParts } from '../group/parts.ts';
 import { peersOf } from '../group/site-list.ts';
 import type { WantedBlock } from '../link/messages.ts';
 import { serveBlocks } from '../link/serve-blocks.ts';
-import { answering, type Peer, type PeerMethod } from '../peers.ts';
+import { answering, type CallerAddress, decodeMessage, type Peer, type PeerMethod } from '../peers.ts';
+import { callLimits, limited } from './call-limits.ts';
+import { checkReport } from './member-report.ts';
 import {
   edgeMethodPrefix,
   type GrantedBucket,
@@ -42,10 +43,14 @@ import {
   type SyncRequest,
   syncEdge,
 } from './messages.ts';
-import { readChanges, readVersionPage } from './read-changes.ts';
+import { type ChangeSource, readChanges, readVersionPage } from './read-changes.ts';
+import { contentOfPass, planForEdge } from './read-plans.ts';
+import { shareRecentChanges } from './recent-changes.ts';
+import { Roster } from './roster.ts';
 
 export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> & {
   readonly context: ObjectContext;
+  readonly differences: DifferenceSender;
   /** Opens the listener for other sites if necessary, and returns the addresses of all nodes. */
   readonly listen: (options: CallOptions) => Promise<readonly string[]>;
   readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
@@ -53,23 +58,23 @@ export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> & {
   readonly whenCurrent: (options: CallOptions) => Promise<void>;
   /** The S3 API for the requests that edges forward. */
   readonly s3: Forward;
+  /** Counts the bytes of all answers, with the name of the edge as the label `edge`. */
+  readonly sentToEdges?: Counter | undefined;
 };
 
 export type Upstream = {
   readonly parts: EdgesParts;
   /** When this process last stored the report of each edge. */
   readonly reportedMs: Map<string, number>;
+  /** The members of the edges that have called this process, by the id of the edge. */
+  readonly rosters: Map<string, Roster>;
   find(peer: Peer, options: CallOptions): Promise<EdgeRecord>;
   open(edge: EdgeRecord): EdgeSecret;
 };
 
-/** An edge makes one call to sync and twelve for blocks at a time. The rest is for calls on connections that broke. */
-const maxSyncs = 8;
-const maxBlockCalls = 64;
-
 export function serveEdges(edges: Upstream): PeerMethod[] {
   const { context, clock, s3 } = edges.parts;
-  const blocks = serveBlocks(context.blocks, async (peer, options) => {
+  const blocks = serveBlocks(context.blocks, edges.parts.differences, async (peer, options) => {
     const granted = await readGranted(edges, await requireEdge(edges, peer, options), options);
     return (block) => findInVersion(edges, granted, block, options);
   });
@@ -77,32 +82,58 @@ export function serveEdges(edges: Upstream): PeerMethod[] {
     const edge = await requireEdge(edges, peer, options);
     const from = { accessKeyId: readerKeyOf(edges.open(edge)).accessKeyId, buckets: edge.buckets };
     const origin = { site: `edge ${edge.name}`, clientAddress: options.address ?? 'unknown', edge: from };
-    const serve: Forward = (request, ...rest) => s3({ ...request, ...origin }, ...rest);
+    const serve: Forward = async (request, ...rest) => {
+      const reply = await s3({ ...request, ...origin }, ...rest);
+      return { ...reply, plan: reply.plan && planForEdge(edges.parts, reply.plan) };
+    };
     yield* answerForwarded(serve, clock).answer(peer, message, options);
   };
-  const syncing = answering(syncEdge, async (request, peer, options) =>
-    sync(edges, await edges.find(peer, options), request, options),
-  );
   return [
-    limited(syncing, maxSyncs),
-    limited({ ...blocks, name: edgeMethodPrefix + blocks.name }, maxBlockCalls),
+    serveSyncs(edges),
+    limited({ ...blocks, name: edgeMethodPrefix + blocks.name }, callLimits.blocks, clock),
     { name: `${edgeMethodPrefix}forward`, answer: forward },
   ];
 }
 
-/**
- * Refuses with `busy` while the edge has `max` calls of the method running, including answers that it does not read.
- */
-function limited(method: PeerMethod, max: number): PeerMethod {
-  const running = new Map<string, Semaphore>();
+/** The syncs of one edge share their reads of the catalog. Scans wait apart, so that they delay no other member. */
+function serveSyncs(edges: Upstream): PeerMethod {
+  const { context, clock } = edges.parts;
+  const readRecent = shareRecentChanges(context.kv, clock);
+  const settingsByEdge = new Map<string, (options: CallOptions) => Promise<Settings | undefined>>();
+  const syncing = answering(syncEdge, async (request, peer, options) => {
+    const share = () => shareNextCall((call) => readSettings(edges, peer, call));
+    const settings = await getOrCreate(settingsByEdge, `${peer.number} ${peer.name}`, share)(options);
+    const nothing = { accountId: '', addresses: [], buckets: [], changes: [], needsScan: false, hasMore: false };
+    if (settings === undefined) return { ...nothing, isRemoved: true };
+    const readLog = request.member === undefined ? async () => context.kv : readRecent;
+    return await sync(edges, { ...settings, readLog }, request, options);
+  });
+  const single = limited(syncing, callLimits.syncsOfSingleEdge, clock);
+  const following = limited(syncing, callLimits.syncsOfMembers, clock);
+  const scanning = limited(syncing, callLimits.scansOfMembers, clock);
   return {
-    ...method,
+    name: syncEdge.name,
     async *answer(peer, message, options) {
-      const calls = getOrCreate(running, peer.name, () => new Semaphore(`${method.name} calls of one edge`, max, 0));
-      using _ = await calls.acquire(1, options);
-      yield* method.answer(peer, message, options);
+      const { member, scanBucket } = decodeMessage(syncEdge.request, message, {
+        site: peer.name,
+        method: syncEdge.name,
+      });
+      const ofMember = scanBucket === undefined ? following : scanning;
+      yield* (member === undefined ? single : ofMember).answer(peer, message, options);
     },
   };
+}
+
+type Settings = Pick<SyncAnswer, 'buckets' | 'addresses' | 'otherSites'> & { readonly edge: EdgeRecord };
+
+/** Reads the part of the answer that is equal for all members. Resolves with undefined if the edge was removed. */
+async function readSettings(edges: Upstream, peer: Peer, options: CallOptions): Promise<Settings | undefined> {
+  const edge = await edges.find(peer, options);
+  if (edge.removedAtMs !== undefined) return undefined;
+  const granted = await readGranted(edges, edge, options);
+  const buckets = await Promise.all(granted.map((bucket) => describe(edges, bucket, options)));
+  const otherSites = await readOtherSites(edges, granted, options);
+  return { edge, buckets, otherSites, addresses: [...(await edges.parts.readAddresses(options)), ...otherSites] };
 }
 
 async function requireEdge(edges: Upstream, peer: Peer, options: CallOptions): Promise<EdgeRecord> {
@@ -122,34 +153,45 @@ async function readGranted({ parts }: Upstream, edge: EdgeRecord, options: CallO
  */
 async function sync(
   edges: Upstream,
-  edge: EdgeRecord,
+  {
+    edge,
+    readLog,
+    buckets,
+    ...routes
+  }: Settings & { readonly readLog: (options: CallOptions) => Promise<ChangeSource> },
   request: SyncRequest,
-  options: CallOptions,
+  options: CallOptions & CallerAddress,
 ): Promise<SyncAnswer> {
   const { kv } = edges.parts.context;
-  const nothing = { accountId: '', addresses: [], buckets: [], changes: [], needsScan: false, hasMore: false };
-  if (edge.removedAtMs !== undefined) return { ...nothing, isRemoved: true };
   const { moves = 0 } = edge;
   if ((request.moves ?? 0) > moves)
     throw new CopysetError('site.refused', `The site that answers has not heard that edge ${edge.name} has moved`);
-  await storeReport(edges, edge, request.report, options);
-  const granted = await readGranted(edges, edge, options);
-  const buckets = await Promise.all(granted.map((bucket) => describe(edges, bucket, options)));
+  const list = await hearMember(edges, edge, request, options);
+  await storeReport(edges, edge, request, options);
   const ids = new Set(buckets.filter(({ behindMs }) => behindMs !== undefined).map(({ record }) => record.id));
   const { scanBucket, scanAfter } = request;
   const page =
     scanBucket && ids.has(scanBucket) ? await readVersionPage(kv, scanBucket, scanAfter, options) : undefined;
-  const digestKey = deriveKey(Buffer.from(edges.parts.dataKey ?? []).toString('hex'), 'copyset edge position v1');
-  const changes = await readChanges({ kv, digestKey, buckets: ids }, request.after, options);
+  const digestKey = deriveKey(Buffer.from(edges.parts.dataKey ?? []).toString('hex'), 'copyset edge position v2');
+  const changes = await readChanges({ kv: await readLog(options), digestKey, buckets: ids }, request.after, options);
   const { accountId } = edges.parts.account.current;
-  const otherSites = await readOtherSites(edges, granted, options);
-  const upstream = {
-    accountId,
-    moves,
-    otherSites,
-    addresses: [...(await edges.parts.readAddresses(options)), ...otherSites],
-  };
+  const { pins = noSitePins } = edge;
+  const lacksPins = request.report.pins !== undefined && request.report.pins.revision !== pins.revision;
+  const forbidsBases = edges.parts.differences.isOff || undefined;
+  const upstream = { ...routes, accountId, moves, list, forbidsBases, pins: lacksPins ? pins : undefined };
   return { ...changes, ...upstream, isRemoved: false, buckets, page: changes.hasMore ? undefined : page };
+}
+
+/** Passes the call on to the edge's roster. Resolves with the list if the caller is a member that does not have it. */
+async function hearMember(
+  { parts: { context, clock }, rosters }: Upstream,
+  { id }: EdgeRecord,
+  { member: claim, report }: SyncRequest,
+  { address, signal }: CallOptions & CallerAddress,
+) {
+  const roster = getOrCreate(rosters, id, () => new Roster({ kv: context.kv, clock }, id));
+  await roster.hear(claim && checkReport({ claim, report }, { address, atMs: clock.wallMs() }), { signal });
+  return claim === undefined || claim.listDigest === roster.list?.digest ? undefined : roster.list;
 }
 
 /** Returns the addresses of the sites that could take the edge over. The edge learns of no other sites. */
@@ -163,16 +205,29 @@ async function readOtherSites({ parts }: Upstream, granted: readonly BucketRecor
 /** A full or failing catalog must not keep edges from reading, so a report that cannot be stored is dropped. */
 async function storeReport(
   { parts, reportedMs }: Upstream,
-  { id }: EdgeRecord,
-  report: EdgeReport,
+  { id, pins = noSitePins }: EdgeRecord,
+  { report, member }: SyncRequest,
   options: CallOptions,
 ) {
   const { clock, context } = parts;
   const nowMs = clock.monotonicMs();
-  if (nowMs - getOrCreate(reportedMs, id, () => Number.NEGATIVE_INFINITY) < reportEveryMs) return;
+  const sinceMs = nowMs - getOrCreate(reportedMs, id, () => Number.NEGATIVE_INFINITY);
+  // `warmup` follows a single edge through this record, so news about pins is stored sooner.
+  const isFollowed = member === undefined && pins.list.length > 0;
+  if (sinceMs < (isFollowed ? reportEveryMs / 20 : reportEveryMs)) return;
+  const progress = report.pins && boundedPinsReport(report.pins);
+  if (sinceMs < reportEveryMs) {
+    const last = (await readRecord(context.kv, edgeReportCodec, edgeReportKey(id), options))?.record.pins;
+    if (JSON.stringify(last && boundedPinsReport(last)) === JSON.stringify(progress)) return;
+  }
   // The first report has no view yet, so the next one follows sooner.
   reportedMs.set(id, report.viewAgeMs === undefined ? nowMs - 0.9 * reportEveryMs : nowMs);
-  const value = edgeReportCodec.encode({ ...report, unknownFields: [], atMs: Math.floor(clock.wallMs()) });
+  const value = edgeReportCodec.encode({
+    ...report,
+    pins: progress,
+    unknownFields: [],
+    atMs: Math.floor(clock.wallMs()),
+  });
   await context.kv.commit({ put: [{ key: edgeReportKey(id), value }] }, options).catch(throwIfBug);
 }
 
@@ -191,17 +246,18 @@ async function describe({ parts }: Upstream, bucket: BucketRecord, options: Call
 
 /** Returns the block as the version has it, or undefined if the edge may not have it. */
 async function findInVersion(
-  { parts: { context } }: Upstream,
+  { parts }: Upstream,
   granted: readonly BucketRecord[],
   block: WantedBlock,
   options: CallOptions,
 ): Promise<WantedBlock | undefined> {
   const { name, bytes, from, of } = block;
   if (of === undefined || !granted.some(({ id }) => id === of.bucket) || from > (bytes ?? from)) return undefined;
-  const version = (await readRecord(context.kv, versionCodec, versionKey(of.bucket, of), options))?.record;
-  if (version === undefined || version.encryption !== undefined) return undefined;
+  const { context } = parts;
+  const version = contentOfPass(parts, of.bucket, of.pass) ?? (await readCacheable(context, of, options));
+  if (version === undefined) return undefined;
   // A block without a size is a node of the manifest, and may be anywhere in it.
-  const window = bytes === undefined ? { from: 0, to: version.bytes } : { from: of.at, to: of.at + 1 };
+  const window = bytes === undefined ? { from: 0, to: Infinity } : { from: of.at, to: of.at + 1 };
   let isFound = false;
   const onManifest = (node: { readonly name: string }) => {
     isFound ||= bytes === undefined && node.name === name;
@@ -211,4 +267,9 @@ async function findInVersion(
     if (isFound) return { ...block, classId: version.classId };
   }
   return undefined;
+}
+
+async function readCacheable({ kv }: ObjectContext, place: NonNullable<WantedBlock['of']>, options: CallOptions) {
+  const version = (await readRecord(kv, versionCodec, versionKey(place.bucket, place), options))?.record;
+  return version?.encryption?.kind === 'sse-c' ? undefined : version;
 }

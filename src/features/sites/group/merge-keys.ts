@@ -6,6 +6,7 @@
  * version vector). So if a site has seen a key's creation and lacks the key, the key was revoked. Times of different
  * homes are never compared.
  */
+import { areSameLimits } from '../../../base/team.ts';
 import type { KeyStamp } from '../../../store/catalog/records/access-key.ts';
 import type { GroupPosition } from '../../../store/catalog/records/group.ts';
 import type { SharedKey } from './messages.ts';
@@ -79,7 +80,9 @@ export function afterMove(meeting: Meeting, stamp: KeyStamp, report: MergeReport
     // The other site has a change that this home lacks. It wins only if it was made on top of this home's last change.
     const newer = isKnownThere(own.record.changed) ? theirs : own;
     const isDisabled = own.record.isDisabled === true || theirs.record.isDisabled === true;
-    const isTaken = newer.record.policy === theirs.record.policy && isDisabled === (theirs.record.isDisabled === true);
+    const hasTheirRules =
+      newer.record.policy === theirs.record.policy && areSameLimits(newer.record.limits, theirs.record.limits);
+    const isTaken = hasTheirRules && isDisabled === (theirs.record.isDisabled === true);
     report[isTaken ? 'changed' : 'notTaken'].push(accessKeyId);
     return newer === theirs && isTaken ? theirs : { ...newer, record: { ...newer.record, isDisabled, changed: stamp } };
   };

@@ -1,37 +1,40 @@
 /**
  * Downloads blocks from another site. Small blocks are requested together, and several requests run at once, so that
  * the delay of the link does not limit the rate. If a connection breaks, each block continues at the byte where it
- * stopped.
+ * stopped, or at the last whole unit of a difference.
  */
-import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
+import type { Base } from '../differences/base.ts';
 import type { Peers } from '../peers.ts';
-import { readBlocks, sizeFieldBytes, unavailableSize, type WantedBlock } from './messages.ts';
+import { AnswerReader } from './answer-reader.ts';
+import { readBlocks, type WantedBlock } from './messages.ts';
+import { type ReceiveOptions, Transfer } from './transfer.ts';
 
-const maxRequests = 6;
+export const maxRequests = 6;
 const maxBlocksPerRequest = 256;
 const maxBytesPerRequest = MiB;
+/**
+ * A difference takes far less time than a round trip, so a large block with a base counts as this share of its size.
+ * With a smaller share, a link's 64 MiB would not use all requests if the sender answers with plain blocks.
+ */
+const differenceShare = 0.1;
 /** A manifest block has at most 4,096 entries of 41 bytes. */
 export const maxManifestBytes = MiB / 4;
 /** A link that is cut for longer than this gives up the partial blocks that it has in memory. */
 const patienceMs = 60_000;
 const retryPauseMs = 250;
 
-export type DownloadOptions = CallOptions & {
+export type DownloadOptions = ReceiveOptions & {
   readonly peers: Peers;
   readonly site: string;
   readonly clock: Clock;
   readonly onBytes: (bytes: number) => void;
 };
 
-type Transfer = {
-  readonly wanted: Omit<WantedBlock, 'from'>;
-  readonly result: PromiseWithResolvers<Uint8Array>;
-  content?: Uint8Array;
-  received: number;
-};
+type Wanted = Omit<WantedBlock, 'from' | 'base'>;
 
 export class Downloader {
   readonly #options: DownloadOptions;
@@ -46,10 +49,21 @@ export class Downloader {
   /**
    * Resolves with the bytes that the other site sent, which the caller must verify. Rejects with `block.unavailable` if
    * that site cannot read the block. The caller limits how many bytes it requests at once.
+   *
+   * With a base, the block may come as a difference. A base that is invalid, lost or damaged only costs time.
    */
-  download(wanted: Omit<WantedBlock, 'from'>): Promise<Uint8Array> {
-    const result = Promise.withResolvers<Uint8Array>();
-    this.#waiting.push({ wanted, result, received: 0 });
+  download(wanted: Wanted, base?: Base): Promise<Uint8Array> {
+    return this.#enqueue(new Transfer({ ...wanted, from: 0 }, wanted.bytes ?? maxManifestBytes, base));
+  }
+
+  /** Works like `download` for at most the last `bytes` of a block. They cannot be verified. */
+  downloadEnd(wanted: Wanted & { readonly bytes: number }, bytes: number): Promise<Uint8Array> {
+    const from = Math.max(0, wanted.bytes - bytes);
+    return this.#enqueue(new Transfer({ ...wanted, from }, wanted.bytes - from, undefined));
+  }
+
+  #enqueue(transfer: Transfer): Promise<Uint8Array> {
+    this.#waiting.push(transfer);
     if (!this.#isScheduled) {
       this.#isScheduled = true;
       // The short pause lets the blocks of neighboring versions join the same request.
@@ -58,14 +72,14 @@ export class Downloader {
         this.#startRequests();
       });
     }
-    return raceAbort(result.promise, this.#options.signal);
+    return raceAbort(transfer.result.promise, this.#options.signal);
   }
 
   #startRequests(): void {
     while (this.#requests < maxRequests && this.#waiting.length > 0) {
       const transfers = this.#waiting.splice(0, countForRequest(this.#waiting));
       this.#requests += 1;
-      void patiently(this.#options, (onProgress) => this.#request(transfers, onProgress))
+      void patiently(this.#options, (onProgress) => this.#requestWithFallback(transfers, onProgress))
         .catch((error: unknown) => {
           for (const { result } of transfers) result.reject(error);
         })
@@ -76,78 +90,49 @@ export class Downloader {
     }
   }
 
+  /** A difference must never stop a link, so after any failure but that of the connection, the blocks come plain. */
+  async #requestWithFallback(transfers: Transfer[], onProgress: () => void): Promise<void> {
+    try {
+      await this.#request(transfers, onProgress);
+    } catch (error) {
+      throwIfAborted(this.#options.signal);
+      if (isPassing(error) || !transfers.some(({ hasBase }) => hasBase)) throw error;
+      for (const transfer of transfers) transfer.dropBase();
+      // Each large block now gets its own request, so one that is damaged in its middle cannot fail the others.
+      this.#waiting.unshift(...transfers.splice(0));
+    }
+  }
+
   /**
    * Makes one request. Each transfer leaves the list when it has ended, so a retry requests only the unfinished ones.
    */
   async #request(transfers: Transfer[], onProgress: () => void): Promise<void> {
     const { peers, site, signal, onBytes } = this.#options;
     if (transfers.length === 0) return;
-    const blocks = transfers.map(({ wanted, received }) => ({ ...wanted, from: received }));
-    const parser = new AnswerParser(site, transfers);
-    for await (const piece of peers.call(site, readBlocks.name, readBlocks.request.encode({ blocks }), { signal })) {
-      onBytes(piece.byteLength);
+    const request = readBlocks.request.encode({ blocks: transfers.map((transfer) => transfer.request) });
+    await using answer = new AnswerReader(site, peers.call(site, readBlocks.name, request, { signal }), (bytes) => {
+      onBytes(bytes);
       onProgress();
-      parser.push(piece);
+    });
+    for (let [transfer] = transfers; transfer !== undefined; [transfer] = transfers) {
+      await transfer.receive(answer, this.#options);
+      transfers.shift();
     }
-    if (transfers.length > 0) throw malformed(site, 'fewer blocks than were requested');
+    if (await answer.hasMore()) throw answer.malformed('more bytes than were requested');
   }
 }
 
 function countForRequest(waiting: readonly Transfer[]): number {
   let bytes = 0;
-  const beyond = waiting.findIndex(({ wanted }, at) => {
-    bytes += wanted.bytes ?? maxManifestBytes;
+  const beyond = waiting.findIndex(({ maxBytes, hasBase }, at) => {
+    bytes += hasBase && maxBytes > maxBytesPerRequest ? differenceShare * maxBytes : maxBytes;
     return at === maxBlocksPerRequest || bytes > maxBytesPerRequest;
   });
   return beyond < 0 ? waiting.length : Math.max(1, beyond);
 }
 
-/** Distributes the bytes of one answer to its transfers. */
-class AnswerParser {
-  readonly #site: string;
-  readonly #transfers: Transfer[];
-  readonly #size = Buffer.alloc(sizeFieldBytes);
-  #sizeBytes = 0;
-
-  constructor(site: string, transfers: Transfer[]) {
-    this.#site = site;
-    this.#transfers = transfers;
-  }
-
-  push(piece: Uint8Array): void {
-    for (let rest = piece; rest.byteLength > 0; ) {
-      const [transfer] = this.#transfers;
-      if (transfer === undefined) throw malformed(this.#site, 'more bytes than were requested');
-      const isSize = this.#sizeBytes < sizeFieldBytes;
-      const target = isSize ? this.#size.subarray(this.#sizeBytes) : transfer.content?.subarray(transfer.received);
-      const taken = rest.subarray(0, target?.byteLength);
-      target?.set(taken);
-      rest = rest.subarray(taken.byteLength);
-      if (isSize) this.#sizeBytes += taken.byteLength;
-      else transfer.received += taken.byteLength;
-      if (this.#sizeBytes === sizeFieldBytes) this.#advance(transfer);
-    }
-  }
-
-  #advance(transfer: Transfer): void {
-    const size = this.#size.readUInt32BE();
-    const { wanted, result } = transfer;
-    if (size === unavailableSize) {
-      result.reject(new CopysetError('block.unavailable', `site ${this.#site} cannot read block ${wanted.name}`));
-    } else {
-      const expected = wanted.bytes ?? transfer.content?.byteLength ?? Math.min(size, maxManifestBytes);
-      if (size !== expected) throw malformed(this.#site, `${size} bytes for block ${wanted.name}`);
-      transfer.content ??= Buffer.allocUnsafeSlow(size);
-      if (transfer.received < size) return;
-      result.resolve(transfer.content);
-    }
-    this.#transfers.shift();
-    this.#sizeBytes = 0;
-  }
-}
-
-function malformed(site: string, what: string): CopysetError {
-  return new CopysetError('site.refused', `Site ${site} sent ${what}`);
+function isPassing(error: unknown): boolean {
+  return isCopysetError(error, 'site.unreachable', 'busy');
 }
 
 /**
@@ -166,8 +151,7 @@ export async function patiently<T>(
     try {
       return await attempt(onProgress);
     } catch (error) {
-      if (!isCopysetError(error, 'site.unreachable', 'busy') || clock.monotonicMs() - progressMs > patienceMs)
-        throw error;
+      if (!isPassing(error) || clock.monotonicMs() - progressMs > patienceMs) throw error;
       await clock.sleep(retryPauseMs, { signal });
     }
   }

@@ -18,12 +18,18 @@ import { type VersionName, type VersionRecord, versionKey } from '../../../store
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import { decodeNode, type ManifestNode, walkContent } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
+import { BaseFinder } from '../bases/base-finder.ts';
+import { mayHaveBase } from '../bases/candidates.ts';
+import { siteReceiver } from '../bases/site-receiver.ts';
 import { idOf } from '../core/merge.ts';
 import { Downloader, maxManifestBytes } from './download.ts';
 import type { LinkRun } from './link-run.ts';
 
 /** `bytes` is undefined for a manifest block. */
 export type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
+
+/** A block can arrive as a difference only if `at`, its offset in the version, is known. */
+type PlacedBlock = Block & { readonly at?: number };
 
 /** A tiny block counts as this large, which limits how many are staged at once. */
 const minChargedBytes = 256 * 1024;
@@ -39,16 +45,19 @@ export class ContentFetcher {
   readonly #run: LinkRun;
   readonly #call: CallOptions;
   readonly #downloader: Downloader;
+  readonly #bases: BaseFinder;
 
   constructor(run: LinkRun, call: CallOptions) {
-    const { peers, source, context, inbound } = run.parts;
+    const { peers, source, context, inbound, onSaved } = run.parts;
     const onBytes = (bytes: number) => {
       inbound.receivedBytes += bytes;
     };
     this.classId = classOf(run.bucket);
     this.#run = run;
     this.#call = call;
-    this.#downloader = new Downloader({ peers, site: source, clock: context.clock, onBytes, ...call });
+    this.#downloader = new Downloader({ peers, site: source, clock: context.clock, onBytes, onSaved, ...call });
+    const receiver = siteReceiver(context, this.#downloader, this.classId);
+    this.#bases = new BaseFinder({ candidates: run.parts.candidates, receiver, clock: context.clock, ...call });
   }
 
   newSession(): WriteSession {
@@ -56,7 +65,7 @@ export class ContentFetcher {
   }
 
   /** Stores one block of the version. The block is protected until the session ends. */
-  async store(session: WriteSession, version: VersionRecord, block: Block): Promise<void> {
+  async store(session: WriteSession, version: VersionRecord, block: PlacedBlock): Promise<void> {
     const { storing, source, context } = this.#run.parts;
     const earlier = storing.get(block.name);
     const work = (async () => {
@@ -82,14 +91,14 @@ export class ContentFetcher {
       await largeBytes.use(maxManifestBytes, () => this.#stageBlock(version, { name }), this.#call);
       return decodeNode(await context.blocks.read({ name, classId: this.classId }, this.#call));
     };
-    for await (const { ref } of walkContent(context.blocks, version, { ...this.#call, readNode })) {
+    for await (const { ref, at } of walkContent(context.blocks, version, { ...this.#call, readNode })) {
       const charged = Math.min(largeBytes.capacity, Math.max(minChargedBytes, ref.bytes));
       const memory = await largeBytes.acquire(charged, this.#call);
-      track(this.#stageBlock(version, ref).finally(memory.release));
+      track(this.#stageBlock(version, { ...ref, at }).finally(memory.release));
     }
   }
 
-  async #stageBlock(version: VersionRecord, block: Block): Promise<void> {
+  async #stageBlock(version: VersionRecord, block: PlacedBlock): Promise<void> {
     const { context, bucket, source, onProgress } = this.#run.parts;
     const { kv } = context;
     const record = {
@@ -128,10 +137,12 @@ export class ContentFetcher {
     }
   }
 
-  async #download(session: WriteSession, version: VersionRecord, { name, bytes }: Block): Promise<void> {
-    const { source } = this.#run.parts;
+  async #download(session: WriteSession, version: VersionRecord, { name, bytes, at }: PlacedBlock): Promise<void> {
+    const { source, differences } = this.#run.parts;
+    const wantsBase = !differences.isOff && bytes !== undefined && at !== undefined && mayHaveBase(version);
+    const base = wantsBase ? await this.#bases.find(version, { ref: { name, bytes }, at }) : undefined;
     const content = await this.#downloader
-      .download({ name, bytes, classId: version.classId })
+      .download({ name, bytes, classId: version.classId }, base)
       .catch((error: unknown) => {
         throw isCopysetError(error, 'block.unavailable') ? unreadable(version, error) : error;
       });

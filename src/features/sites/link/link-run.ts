@@ -10,6 +10,7 @@ import { type LinkRecord, linkCodec, linkKey } from '../../../store/catalog/reco
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
+import type { Candidates } from '../bases/candidates.ts';
 import type { SiteParts } from '../parts.ts';
 import type { Question } from '../peers.ts';
 import { askAbout } from '../roles/agree.ts';
@@ -33,11 +34,15 @@ export type LinkParts = SiteParts & {
   readonly inbound: Inbound;
   /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
   readonly storing: Map<string, { readonly source: string; readonly ended: Promise<unknown> }>;
+  /** The versions that may serve as bases. The list outlives a run, so that a failure causes no scan of the catalog. */
+  readonly candidates: Candidates;
   /** The bucket's record when the link was started. The link ends when this site's role in the bucket changes. */
   readonly bucket: ReplicatedBucket;
   readonly source: string;
   /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
   readonly onProgress: () => void;
+  /** Called with the bytes that a difference has kept off the link. */
+  readonly onSaved?: (bytes: number) => void;
 };
 
 export type LinkCommit = Commit & {

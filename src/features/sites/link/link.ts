@@ -17,6 +17,7 @@ import { BackgroundJob } from '../../../base/jobs/background-job.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
+import { Candidates } from '../bases/candidates.ts';
 import type { Peer } from '../peers.ts';
 import { askAbout } from '../roles/agree.ts';
 import { replicate } from './follow-log.ts';
@@ -24,7 +25,7 @@ import { type LinkParts, LinkRun } from './link-run.ts';
 import { reportProgress } from './messages.ts';
 import { changeReport } from './reports.ts';
 
-export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
+export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates'> & {
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;
@@ -36,6 +37,7 @@ const minReportPauseMs = 50;
 
 export class Link {
   readonly #options: LinkOptions;
+  readonly #candidates: Candidates;
   readonly #following: BackgroundJob;
   readonly #reporting: BackgroundJob;
   #run: { readonly run: LinkRun; readonly abort: LinkedAbort } | undefined;
@@ -45,10 +47,13 @@ export class Link {
   #problem: string | undefined;
   /** The token that the link's record had when the last run failed. */
   #lastToken: string | undefined;
+  /** What differences have saved since the last report was stored. */
+  #newlySavedBytes = 0;
 
   constructor(options: LinkOptions) {
     this.#options = options;
     const { context, bucket, source, periodMs } = options;
+    this.#candidates = new Candidates(context, bucket.id);
     const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, source }) };
     const round = (signal: AbortSignal) => this.#report(signal);
     this.#reporting = new BackgroundJob({
@@ -74,8 +79,12 @@ export class Link {
       this.#problem = undefined;
       this.#reporting.wake();
     };
+    const onSaved = (bytes: number) => {
+      this.#newlySavedBytes += bytes;
+    };
     try {
-      const run = await LinkRun.begin({ ...this.#options, onProgress }, { signal: abort.signal });
+      const parts = { ...this.#options, candidates: this.#candidates, onProgress, onSaved };
+      const run = await LinkRun.begin(parts, { signal: abort.signal });
       this.#forgetProblemIfChanged(run.link);
       this.#run = { run, abort };
       await replicate(run, (event) => {
@@ -116,7 +125,9 @@ export class Link {
     const before = (await readOwnReport(context.kv, bucket, source, { signal }))?.record;
     const link = await this.#readLink(signal);
     const isScanning = link?.applied === undefined || link.scan !== undefined;
-    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem };
+    const newlySavedBytes = this.#newlySavedBytes;
+    const savedBytes = (before?.savedBytes ?? 0) + newlySavedBytes || undefined;
+    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem, savedBytes };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
@@ -133,6 +144,7 @@ export class Link {
       const contact = { site: self.name, siteNumber: self.number, revision: 0, contactMs: Math.floor(wallMs()) };
       const next = (stored: LinkReport | undefined) => ({ ...own, ...answer, ...contact, floor: stored?.floor });
       await changeReport(context.kv, { bucket, from: source, to: self.name }, next, { signal });
+      this.#newlySavedBytes -= newlySavedBytes;
     } catch (error) {
       if (!isCopysetError(error, 'site.unreachable', 'busy', 'conflict')) throw error;
     }

@@ -150,6 +150,7 @@ const progressFields = {
   leftBytes: required(7, uintField),
   periodMs: required(8, uintField),
   problem: optional(9, textField),
+  savedBytes: optional(10, uintField),
 };
 
 export type Progress = RecordOf<typeof progressFields>;
@@ -193,9 +194,30 @@ export const lookUpVersions = question(
   { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))) },
 );
 
-const placeFields = { ...versionNameFields, bucket: required(4, idField<BucketId>()), at: required(5, uintField) };
+const placeFields = {
+  ...versionNameFields,
+  bucket: required(4, idField<BucketId>()),
+  at: required(5, uintField),
+  /** The pass of a read plan. See edges/read-plans.ts. */
+  pass: optional(6, bytesField),
+};
 
-const wantedFields = {
+const placeField = recordField(defineRecord('place of a block', 1, placeFields));
+
+const baseRangeFields = {
+  name: required(1, blockNameField),
+  /** The size of the whole block to which the range belongs. */
+  bytes: required(2, uintField),
+  from: required(3, uintField),
+  to: required(4, uintField),
+  /** An edge must name the place of this block too. It must be in the bucket of the wanted block. */
+  of: optional(5, placeField),
+};
+
+export type BaseRange = RecordOf<typeof baseRangeFields>;
+export const maxBaseRanges = 16;
+
+export const wantedFields = {
   name: required(1, blockNameField),
   /** The placement class of the block in the source. */
   classId: required(2, uintField),
@@ -204,7 +226,9 @@ const wantedFields = {
   /** The caller already has the bytes before this offset. */
   from: required(4, uintField),
   /** An edge must name a version that contains the block, and the block's offset in that version. */
-  of: optional(5, recordField(defineRecord('place of a block', 1, placeFields))),
+  of: optional(5, placeField),
+  /** Similar bytes that the caller has; see differences/base.ts. Older releases ignore the field. */
+  base: optional(6, listField(recordField(defineRecord('range of a base', 1, baseRangeFields)))),
 };
 
 export type WantedBlock = RecordOf<typeof wantedFields>;
@@ -214,6 +238,8 @@ export type WantedBlock = RecordOf<typeof wantedFields>;
  *
  *     size     4 bytes, big-endian: the size of the whole block, or `unavailableSize` if the source cannot read it
  *     content  the bytes from the requested offset to the end of the block
+ *
+ * For a block with a base, the size may be `differenceSize`. The units of docs/formats/differences.md then follow.
  */
 export const readBlocks = {
   name: 'blocks',
@@ -224,3 +250,10 @@ export const readBlocks = {
 
 export const sizeFieldBytes = 4;
 export const unavailableSize = 0xffff_ffff;
+export const differenceSize = 0xffff_fffe;
+
+export function sizeField(size: number): Uint8Array {
+  const field = Buffer.alloc(sizeFieldBytes);
+  field.writeUInt32BE(size);
+  return field;
+}

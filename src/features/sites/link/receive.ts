@@ -16,6 +16,7 @@ import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/rec
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';
+import { mayHaveBase } from '../bases/candidates.ts';
 import { idOf } from '../core/merge.ts';
 import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
 import { ContentFetcher, unstage } from './fetch-content.ts';
@@ -116,8 +117,8 @@ class Pipeline {
   readonly #abort: LinkedAbort;
   readonly #fetcher: ContentFetcher;
   readonly #slots = new Semaphore('units of a link', maxUnitsAhead, 1);
-  /** The ids of the versions that units in the pipeline will add. */
-  readonly #arriving = new Set<string>();
+  /** The versions that units in the pipeline will add, by their ids. */
+  readonly #arriving = new Map<string, VersionRecord>();
   /**
    * Resolves when the last unit has committed or was given up. Each unit waits for it, which keeps the commits in
    * order.
@@ -168,6 +169,7 @@ class Pipeline {
     };
     for (const version of versions.filter((each) => !isSmall(each))) {
       unit.hasStaged = true;
+      if (mayHaveBase(version)) await this.#awaitBase(version);
       await this.#fetcher.stage(version, track);
     }
     const small = versions.filter(isSmall);
@@ -178,6 +180,13 @@ class Pipeline {
     unit.resources.defer(session.end);
     for (const version of small)
       for (const block of version.blocks) track(this.#fetcher.store(session, version, block));
+  }
+
+  /** Waits for the earlier units if one brings the version's likely base. Nothing that they need is held meanwhile. */
+  async #awaitBase(version: VersionRecord): Promise<void> {
+    const { candidates, differences } = this.#run.parts;
+    if (differences.isOff) return;
+    if (await candidates.isWorthWaiting(version, [...this.#arriving.values()], this.#abort)) await this.#committed;
   }
 
   /**
@@ -191,9 +200,9 @@ class Pipeline {
     const locals = await Promise.all(unseen.map((version) => readLocal(this.#run, version)));
     const isMissing = locals.map(({ record, isRemoved }) => record === undefined && !isRemoved);
     const missing = new Map(unseen.filter((_, at) => isMissing[at]).map((version) => [idOf(version), version]));
-    for (const id of missing.keys()) {
+    for (const [id, version] of missing) {
       fetched.add(id);
-      this.#arriving.add(id);
+      this.#arriving.set(id, version);
       resources.defer(() => void this.#arriving.delete(id));
     }
     return [...missing.values()];
@@ -216,6 +225,7 @@ class Pipeline {
     try {
       if (unit.failure !== undefined) throw unit.failure.error;
       await this.#commitInParts(unit, unit.steps);
+      for (const { change } of unit.steps) if (change.version) this.#run.parts.candidates.note(change.version);
       this.#run.parts.onProgress();
       if (unit.hasStaged) await unstage(this.#run);
     } catch (error) {

@@ -49,6 +49,7 @@ export async function recordProgress(
       pendingBytes: leftBytes,
       periodMs,
       problem,
+      savedBytes: progress.savedBytes,
     };
   });
   return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };

@@ -1,44 +1,125 @@
 /** The source's side of the transfer of blocks. It sends only bytes that it has verified. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { concatBytes } from '../../../base/bytes.ts';
-import { isCopysetError } from '../../../base/errors.ts';
+import { isCodedClass } from '../../../base/erasure-code.ts';
+import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockStore } from '../../../store/replica/block-store.ts';
+import { type Base, isValidBase } from '../differences/base.ts';
+import { unitBytes } from '../differences/codec.ts';
+import type { DifferenceSender, UnitEncoder } from '../differences/sender.ts';
 import { decodeMessage, type Peer, type PeerMethod } from '../peers.ts';
-import { readBlocks, sizeFieldBytes, unavailableSize, type WantedBlock } from './messages.ts';
+import {
+  type BaseRange,
+  differenceSize,
+  readBlocks,
+  sizeField,
+  unavailableSize,
+  type WantedBlock,
+} from './messages.ts';
 
-/** An answer holds about this much memory at a time. */
-const pieceBytes = MiB;
+/** An answer holds about this much memory at a time. In a difference, each piece becomes one unit. */
+const pieceBytes = unitBytes;
 /** Small blocks are read in parallel, because a volume may be on another node or in a storage engine. */
 const maxBlocksAtOnce = 32;
+const maxRememberedBlocks = 4096;
+/** Limits the whole blocks that are in memory for a check. A larger block is checked alone. */
+const maxCheckedBytes = 16 * MiB;
 
 /**
  * Checks a requested block, and returns the block to send. If the result is undefined, the block counts as unavailable.
  */
 type Admit = (block: WantedBlock) => Promise<WantedBlock | undefined>;
 
+/** A block that the caller may have. Without an encoder, it is sent plain. */
+type Outgoing = WantedBlock & { readonly encode?: UnitEncoder | undefined };
+
+type AdmittedRange = BaseRange & { readonly classId: number };
+
 /** Without `admitFor`, the caller may read every block. */
 export function serveBlocks(
   blocks: BlockStore,
+  differences: DifferenceSender,
   admitFor?: (peer: Peer, options: CallOptions) => Promise<Admit>,
 ): PeerMethod {
+  const checkIfRepeated = repeatCheck(blocks);
   return {
     name: readBlocks.name,
     isBulk: true,
     async *answer(peer, bytes, options) {
       const request = decodeMessage(readBlocks.request, bytes, { site: peer.name, method: readBlocks.name });
-      const admit = await admitFor?.(peer, options);
+      const admit: Admit = (await admitFor?.(peer, options)) ?? (async (block) => block);
+      const encodes = differences.encodesFor(peer, options.limitBytesPerSecond);
+      const prepare = async (wanted: WantedBlock): Promise<Outgoing | undefined> => {
+        const block = await admit(wanted);
+        if (block === undefined) return undefined;
+        if (isCodedClass(block.classId)) await checkIfRepeated(peer, block, options);
+        const base = encodes ? await admitBase(blocks, block, admit) : undefined;
+        return { ...block, encode: base && differences.encoderFor(peer, base, options) };
+      };
       for (const wanted of inGroups(request.blocks)) {
-        const group = admit === undefined ? wanted : await Promise.all(wanted.map(admit));
-        const beginnings = await Promise.all(group.map((block) => readBeginning(blocks, block, options)));
-        yield concatBytes(...beginnings.flat());
-        // A block that is larger than one piece is alone in its group. If it was readable, its other pieces follow.
-        const [block] = group as [WantedBlock];
-        if (beginnings[0]?.length === 1) continue;
-        for (let from = pieceEnd(block.from); from < (block.bytes ?? 0); from = pieceEnd(from))
-          yield await readPiece(blocks, { ...block, from }, options);
+        const group = await Promise.all(wanted.map(prepare));
+        const pieces = readGroup(blocks, group, options);
+        yield* group.some((block) => block?.encode !== undefined) ? pieces : differences.measure(peer, pieces);
       }
     },
+  };
+}
+
+/**
+ * Returns the base that the caller has named, or undefined if the block must be sent plain. A difference reveals its
+ * base, so each range is checked like a requested block.
+ */
+async function admitBase(
+  blocks: BlockStore,
+  block: WantedBlock,
+  admit: Admit,
+): Promise<Base<AdmittedRange> | undefined> {
+  const { base = [], bytes = 0 } = block;
+  if (!isValidBase(base, bytes) || block.from % unitBytes !== 0 || block.from >= bytes) return undefined;
+  const ranges: AdmittedRange[] = [];
+  for (const range of base) {
+    if (range.of?.bucket !== block.of?.bucket) return undefined;
+    const admitted = await admit({ ...range, classId: block.classId });
+    if (admitted === undefined) return undefined;
+    ranges.push({ ...range, classId: admitted.classId });
+  }
+  return { ranges, read: (range, options) => readBaseRange(blocks, range, options) };
+}
+
+function readBaseRange(blocks: BlockStore, { name, classId, bytes, from, to }: AdmittedRange, { signal }: CallOptions) {
+  const range = { from, to, of: bytes };
+  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true });
+}
+
+async function* readGroup(blocks: BlockStore, group: readonly (Outgoing | undefined)[], options: CallOptions) {
+  const beginnings = await Promise.all(group.map((block) => readBeginning(blocks, block, options)));
+  yield concatBytes(...beginnings.flat());
+  // A block that is larger than one piece is alone in its group. If it was readable, its other pieces follow.
+  const [block] = group as [Outgoing];
+  if (beginnings[0]?.length === 1) return;
+  for (let from = pieceEnd(block.from); from < (block.bytes ?? 0); from = pieceEnd(from))
+    yield await readPiece(blocks, { ...block, from }, options);
+}
+
+/**
+ * A peer rejects a block with a wrong fragment, and asks for it again and again. The returned function therefore reads
+ * a block without a range when it is requested a second time, which queues such a fragment for repair.
+ */
+function repeatCheck(blocks: BlockStore) {
+  const requested = new BoundedMap<string, true>(maxRememberedBlocks);
+  const memory = new Semaphore('checks of repeated blocks', maxCheckedBytes, 0);
+  return async (peer: Peer, { name, classId, bytes }: WantedBlock, { signal }: CallOptions): Promise<void> => {
+    const key = `${peer.name} ${name}`;
+    if (!requested.has(key)) return void requested.set(key, true);
+    // Without memory, the check is left to the peer's next attempt.
+    using permit = memory.tryAcquire(Math.min(bytes || pieceBytes, maxCheckedBytes));
+    if (permit === undefined) return;
+    requested.delete(key);
+    // If the block is unreadable, the transfer that follows reports it.
+    await blocks.read({ name, classId, bytes }, { signal, skipsTiers: true }).catch(throwIfBug);
   };
 }
 
@@ -62,29 +143,28 @@ function* inGroups(wanted: readonly WantedBlock[]): Generator<WantedBlock[]> {
 /** Returns the size field and the first piece. For a block that cannot be read, it returns only the size field. */
 async function readBeginning(
   blocks: BlockStore,
-  block: WantedBlock | undefined,
+  block: Outgoing | undefined,
   options: CallOptions,
 ): Promise<Uint8Array[]> {
-  const size = Buffer.alloc(sizeFieldBytes);
-  size.writeUInt32BE(unavailableSize);
-  if (block === undefined) return [size];
+  if (block === undefined) return [sizeField(unavailableSize)];
   try {
     const piece = await readPiece(blocks, block, options);
-    size.writeUInt32BE(block.bytes ?? block.from + piece.byteLength);
-    return [size, piece];
+    const size = block.encode === undefined ? (block.bytes ?? block.from + piece.byteLength) : differenceSize;
+    return [sizeField(size), piece];
   } catch (error) {
     if (!isCopysetError(error, 'block.unavailable')) throw error;
-    return [size];
+    return [sizeField(unavailableSize)];
   }
 }
 
 /** Replication reads each block once, so it bypasses the cache tiers. */
-async function readPiece(blocks: BlockStore, block: WantedBlock, { signal }: CallOptions): Promise<Uint8Array> {
-  const { name, classId, bytes, from } = block;
+async function readPiece(blocks: BlockStore, block: Outgoing, { signal }: CallOptions): Promise<Uint8Array> {
+  const { name, classId, bytes, from, encode } = block;
   if (bytes === undefined || bytes === 0)
     return (await blocks.read({ name, classId }, { signal, skipsTiers: true })).subarray(from);
   const range = { from, to: Math.min(bytes, pieceEnd(from)), of: bytes };
-  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
+  const piece = await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
+  return encode === undefined ? piece : await encode(piece, range);
 }
 
 function pieceEnd(from: number): number {

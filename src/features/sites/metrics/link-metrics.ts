@@ -19,6 +19,7 @@ export function defineLinks(gauge: StatusGauge, clock: Clock): void {
   each('lag_seconds', 'The age of the watermark.', (link) => inSeconds(lagMsOf(link, clock.wallMs())));
   each('pending_bytes', 'The size of the versions that the replica lacks.', ({ pendingBytes }) => pendingBytes);
   each('pending_changes', 'Writes and deletes that the replica lacks.', ({ pendingChanges }) => pendingChanges);
+  each('saved_bytes', 'Bytes that differences have kept off the link.', ({ savedBytes = 0 }) => savedBytes);
   gauge('copyset_link_state', 'Always 1; the state is in the label.', ({ replication = [] }) =>
     linksOf(replication).map((link) => ({ value: 1, labels: { ...labelsOf(link), state: link.state } })),
   );

@@ -9,6 +9,7 @@ import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { idOf } from '../core/merge.ts';
 import type { LinkRun } from '../link/link-run.ts';
 import { hasLosses, withDeletion, withNewObjects } from './losses.ts';
+import { rotationCheck } from './rotation.ts';
 
 /** A version that a change has added or removed, as this site stores it. */
 export type Effect = { readonly version: VersionRecord; readonly isRemoval: boolean };
@@ -33,6 +34,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
   let tally: Tally = before;
   const kept: Put[] = [];
   const histories = await readHistories(run, effects);
+  const isRotation = rotationCheck(run);
   for (const { version, isRemoval } of effects) {
     const earlier = histories.get(version.key) ?? [];
     const others = earlier.filter((each) => idOf(each) !== idOf(version));
@@ -41,7 +43,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
     const was = objectOf(earlier);
     const is = objectOf(later);
     if (was === undefined && is !== undefined) tally = withNewObjects(tally, 1);
-    if (was !== undefined && is === undefined) {
+    if (was !== undefined && is === undefined && !(await isRotation(was.key))) {
       const sinceMs = isRemoval ? nowMs : Math.min(nowMs, version.modifiedAtMs);
       tally = withDeletion(tally, { key: was.key, bytes: was.bytes, sinceMs }, nowMs);
     }

@@ -3,7 +3,7 @@
  *
  * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.
- * 3. It sends the versions that become current to the home, in batches.
+ * 3. It sends the versions that become current to the home, in batches. The last files of checkpoints follow the rest.
  * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
  *    appears as current.
  */
@@ -20,6 +20,7 @@ import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
 import { acceptDeletion, giveUp } from './kept-monitor.ts';
+import { lastFileFinder } from './last-files.ts';
 import { type Decision, planUndo } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome, restoreInOrder } from './restore-versions.ts';
 
@@ -67,12 +68,13 @@ async function* undoDeletes(
   const { record: bucket } = await findBucket(parts.context.kv, name, options);
   const scope = { parts, bucket, prefix, sinceMs, signal: options.signal };
 
-  const passes = new Set<boolean>();
+  const passOf = passChooser(bucket);
+  const passes = new Set<Pass>();
   let seen = 0;
   for await (const decision of planUndo(scope)) {
     if (decision.kind === 'restore') {
       counts.total += 1;
-      passes.add(decision.becomesCurrent);
+      passes.add(passOf(decision));
       if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
     } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
     else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
@@ -83,16 +85,27 @@ async function* undoDeletes(
     throw new CopysetError('precondition_failed', `This site has nothing to restore. ${elsewhere}`);
   if (elsewhere !== undefined && isReplicated(bucket)) notes.push(`${elsewhere}.`);
 
-  for (const becomesCurrent of [true, false].filter((pass) => !dryRun && passes.has(pass))) {
+  for (const pass of passOrder.filter((each) => !dryRun && passes.has(each))) {
     yield report();
-    for await (const batch of inBatches(planUndo(scope), becomesCurrent)) {
+    for await (const batch of inBatches(planUndo(scope), (decision) => passOf(decision) === pass)) {
       const results = await sendToHome(parts, bucket, { restorations: batch }, options);
-      for (const [at, decision] of batch.entries()) finish(decision, becomesCurrent, outcomeOf(results[at]));
+      for (const [at, decision] of batch.entries()) finish(decision, decision.becomesCurrent, outcomeOf(results[at]));
       yield report();
     }
     await catchUpWithHome(parts, name, options);
   }
   yield { ...report(), isDone: true, notes };
+}
+
+const passOrder = ['current', 'last-files', 'older'] as const;
+type Pass = (typeof passOrder)[number];
+
+function passChooser(bucket: BucketRecord): (decision: Planned) => Pass {
+  const lastFilesOf = lastFileFinder(bucket);
+  return ({ becomesCurrent, version: { key } }) => {
+    if (!becomesCurrent) return 'older';
+    return lastFilesOf(key).includes(key) ? 'last-files' : 'current';
+  };
 }
 
 type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;
@@ -151,12 +164,15 @@ function whereElse(bucket: BucketRecord): string | undefined {
 
 type Planned = Extract<Decision, { kind: 'restore' }>;
 
-async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: boolean): AsyncGenerator<Planned[]> {
+async function* inBatches(
+  decisions: AsyncIterable<Decision>,
+  isWanted: (decision: Planned) => boolean,
+): AsyncGenerator<Planned[]> {
   let batch: Planned[] = [];
   let recordBytes = 0;
   let contentBytes = 0;
   for await (const decision of decisions) {
-    if (decision.kind !== 'restore' || decision.becomesCurrent !== becomesCurrent) continue;
+    if (decision.kind !== 'restore' || !isWanted(decision)) continue;
     batch.push(decision);
     recordBytes += versionCodec.encode(decision.version).byteLength;
     contentBytes += decision.version.bytes;

@@ -12,6 +12,7 @@ import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../store/catalog/stamps.ts';
+import { Candidates } from '../bases/candidates.ts';
 import { idOf } from '../core/merge.ts';
 import { Inbound, LinkRun } from '../link/link-run.ts';
 import type { ProgressOptions } from '../long-calls.ts';
@@ -92,7 +93,8 @@ function explain(error: unknown, { signal }: CallOptions): string {
 
 /** Starts a run that fetches blocks from the partner and changes the bucket while the link keeps running. */
 export function runBeside({ parts, bucket, site: source }: Partner, options: CallOptions): Promise<LinkRun> {
-  const own = { inbound: new Inbound(), storing: new Map(), onProgress: () => undefined };
+  const candidates = new Candidates(parts.context, bucket.id);
+  const own = { inbound: new Inbound(), storing: new Map(), candidates, onProgress: () => undefined };
   return LinkRun.beside({ ...parts, ...own, bucket, source }, options);
 }
 

@@ -17,6 +17,8 @@ export type Caller = {
   readonly onlyMethods?: readonly string[] | undefined;
   /** An edge has the limits of a member, and loses its running calls when it is removed. */
   readonly isEdge?: boolean | undefined;
+  /** The number of machines that share the key, if the edge is a fleet. */
+  readonly machines?: number | undefined;
 };
 
 /** A guest makes a few short calls, such as the one that uses up its invitation. */
@@ -89,13 +91,15 @@ async function run(call: Call, answering: Answering): Promise<void> {
   const method = findMethod(request, caller, answering.methods);
   const bytes = messageBytes(request);
   using held = new DisposableStack();
-  if (method.isBulk === true) held.use(await share.bulkAnswers.acquire(1, { signal }));
+  // The methods for edges have their own limits, at which calls wait.
+  if (method.isBulk === true && caller.isEdge !== true) held.use(await share.bulkAnswers.acquire(1, { signal }));
   if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
   const { message, upload } = await readMessage(call, bytes);
   for await (const piece of method.answer(caller.peer, message, {
     signal,
     upload,
     address: request.socket.remoteAddress,
+    limitBytesPerSecond: share.bandwidth.limit,
   })) {
     for (let rest = piece; rest.byteLength > 0; ) {
       const wanted = Math.min(rest.byteLength, maxPieceBytes);

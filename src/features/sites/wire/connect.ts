@@ -45,6 +45,8 @@ const maxIdleConnections = 128;
  * connection just as a call begins to use it.
  */
 const idleStalls = 2;
+/** Without a return to their favorite addresses, all callers would gather at a few nodes during a rolling restart. */
+const retryFavoriteMs = 5 * 60_000;
 
 /** Does not connect before the first call. */
 export function connectToPeers(options: PeerClientOptions): PeerClient {
@@ -89,6 +91,9 @@ class Pool {
   #route: Route;
   /** The address that new connections try first. */
   #preferred: string | undefined;
+  /** The address that was left for the favorite. It is tried second, because all others may be unreachable. */
+  #left: string | undefined;
+  #triedFavorite: { readonly address: string; readonly atMs: number } | undefined;
   #agent: Agent;
   /** The agents that were replaced and may still have running calls. */
   #retired: Agent[] = [];
@@ -107,6 +112,17 @@ class Pool {
     this.#route = route;
     if (!isSameKey || (this.#preferred !== undefined && !route.addresses.includes(this.#preferred)))
       this.#prefer(undefined);
+    if (route.favorite !== undefined) this.#tryFavorite(route.favorite);
+  }
+
+  #tryFavorite(address: string): void {
+    const atMs = this.#settings.clock.monotonicMs();
+    if (this.#triedFavorite?.address === address && atMs - this.#triedFavorite.atMs < retryFavoriteMs) return;
+    this.#triedFavorite = { address, atMs };
+    const left = this.#preferred;
+    if (left === address) return;
+    this.#prefer(address);
+    this.#left = left;
   }
 
   async *call(method: string, message: Uint8Array, options: PeerCallOptions): AsyncGenerator<Uint8Array> {
@@ -185,13 +201,15 @@ class Pool {
   #addresses(): readonly string[] {
     const { addresses } = this.#route;
     const first = Math.max(0, addresses.indexOf(this.#preferred ?? ''));
-    return [...addresses.slice(first), ...addresses.slice(0, first)];
+    const inTurn = [...addresses.slice(first), ...addresses.slice(0, first)];
+    return [...new Set([...inTurn.slice(0, 1), ...inTurn.filter((each) => each === this.#left), ...inTurn])];
   }
 
   /** Replaces the agent. The calls that are running continue, and their connections are closed afterwards. */
   #prefer(address: string | undefined): void {
     const old = this.#agent;
     this.#preferred = address;
+    this.#left = undefined;
     this.#agent = this.#newAgent();
     old.keepSocketAlive = () => false;
     for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();

@@ -14,6 +14,8 @@ export type Route = {
    * key.
    */
   readonly fallbacks?: readonly string[] | undefined;
+  /** The address to use whenever it works. Without one, the caller stays with the address that has answered last. */
+  readonly favorite?: string | undefined;
   readonly identity: string;
   readonly key: Uint8Array;
 };

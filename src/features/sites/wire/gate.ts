@@ -4,6 +4,7 @@ import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { type Newcomer, Newcomers } from '../../../base/newcomers.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import { closeOnError } from '../../../base/tls-errors.ts';
 import { newSecureContext } from './protocol.ts';
 
 /** The keys are read again at most this often. */
@@ -60,7 +61,7 @@ export class Gate {
     };
     const options = { isServer: true, secureContext: this.#secureContext, pskCallback };
     const secure = new TLSSocket(socket, options as TLSSocketOptions);
-    secure.on('error', () => secure.destroy());
+    closeOnError(secure);
     secure.once('secure', () => {
       if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
       newcomer.admit();

@@ -40,6 +40,7 @@ export type PeerListener = {
 };
 
 export const maxConnections = { member: 2048, guest: 8 } as const;
+const connectionsPerMachine = 32;
 /** A connection is closed after this many stall timeouts without a request. Callers close it sooner. */
 const idleStalls = 4;
 const closeWaitMs = 5000;
@@ -111,7 +112,10 @@ class Connections {
       if (sockets.delete(socket) && sockets.size === 0) this.#accounts.delete(proof.identity);
     });
     // A cut link leaves dead connections behind, so at the limit an old connection is closed, preferably an idle one.
-    if (sockets.size > maxConnections[isGuest(caller) ? 'guest' : 'member']) {
+    if (
+      sockets.size >
+      maxConnections[isGuest(caller) ? 'guest' : 'member'] + connectionsPerMachine * (caller.machines ?? 0)
+    ) {
       const [oldest = socket] = sockets;
       const idle = sockets.values().find((each) => each !== socket && this.#connections.get(each)?.isBusy === false);
       sockets.delete((idle ?? oldest).destroy());

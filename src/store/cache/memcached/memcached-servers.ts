@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { scorerOf, seedOf } from '../../../base/rendezvous.ts';
 import { type CacheServers, keyOfPart, type PartName } from '../cache-servers.ts';
 import { CacheConnection, type ClientTls, type Frame, type Protocol, type ServerAddress } from '../connection.ts';
 
@@ -101,22 +102,9 @@ export class MemcachedServers implements CacheServers {
 
 /** The server with the highest score for the block. */
 export function selectServer(servers: readonly string[], name: BlockName): string {
-  const digest = Number.parseInt(name.slice(0, 8), 16);
-  const scored = servers.map((server) => ({ server, score: mix(mix(hashText(server)) ^ digest) }));
+  const scoreOf = scorerOf(name);
+  const scored = servers.map((server) => ({ server, score: scoreOf(seedOf(server)) }));
   return scored.reduce((best, other) => (other.score > best.score ? other : best)).server;
-}
-
-function hashText(text: string): number {
-  let hash = 0x811c9dc5;
-  for (const character of text) hash = Math.imul(hash ^ character.charCodeAt(0), 0x01000193);
-  return hash;
-}
-
-/** The finalizer of MurmurHash3. Flipping any input bit flips about half of the output bits. */
-function mix(value: number): number {
-  let mixed = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
-  mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35);
-  return (mixed ^ (mixed >>> 16)) >>> 0;
 }
 
 function expectReply(reply: Frame, ...expected: readonly string[]): Frame {

@@ -1,7 +1,8 @@
 /**
- * Removes what lifecycle rules have made due. The removal is the transaction of a client's delete, so quotas,
- * tombstones and object lock apply in the same way. Its commit also expects the bucket and the basis of the decision to
- * be unchanged. So it cannot follow an overwrite, a change of tags, the removal of the rule or a move of the home.
+ * Removes what lifecycle or checkpoint rules have made due. The removal is the transaction of a client's delete, so
+ * quotas, tombstones and object lock apply in the same way. Its commit also expects the bucket and the basis of the
+ * decision to be unchanged. So it cannot follow an overwrite, a change of tags, the removal of the rule or a move of
+ * the home.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -28,7 +29,15 @@ export type Expiry = CallOptions & {
 /** `changed` means that the decision is outdated. The next pass decides again. */
 export type ExpiryOutcome = 'expired' | 'changed' | 'protected';
 
-export async function expireVersion(kv: Kv, due: DueVersion, expiry: Expiry): Promise<ExpiryOutcome> {
+type Removable = Pick<DueVersion, 'kind' | 'version' | 'isProtected' | 'basis'>;
+type Abortable = Pick<DueUpload, 'upload'> & { readonly basis?: readonly Expectation[] };
+
+/** Concurrent removals share syncs. In a bucket with a quota, many of them would conflict on its counters. */
+export function removalsAtOnce({ quotaBytes }: BucketRecord): number {
+  return quotaBytes === undefined ? 64 : 4;
+}
+
+export async function expireVersion(kv: Kv, due: Removable, expiry: Expiry): Promise<ExpiryOutcome> {
   const { bucket, stamps, signal } = expiry;
   requireHome(bucket.record);
   if (due.isProtected) return 'protected';
@@ -40,20 +49,20 @@ export async function expireVersion(kv: Kv, due: DueVersion, expiry: Expiry): Pr
   );
 }
 
-export async function expireUpload(kv: Kv, { upload }: DueUpload, expiry: Expiry): Promise<ExpiryOutcome> {
+export async function expireUpload(kv: Kv, { upload, basis = [] }: Abortable, expiry: Expiry): Promise<ExpiryOutcome> {
   const { bucket, stamps, signal } = expiry;
-  const guarded = expecting(kv, [unchanged(bucket)]);
+  const guarded = expecting(kv, [unchanged(bucket), ...basis]);
   const outcome = await outcomeOf(removeUpload(guarded, { bucket, upload, stamps }, { signal }));
   if (outcome === 'expired') await removeParts(kv, upload.record.id, { signal });
   return outcome;
 }
 
 /** Whether the version's data is deleted. Otherwise it is only hidden by a delete marker. */
-export function isPermanent(bucket: BucketRecord, { kind, version }: DueVersion): boolean {
+export function isPermanent(bucket: BucketRecord, { kind, version }: Removable): boolean {
   return kind !== 'current' || !keepsVersions(bucket) || (bucket.versioning === 'suspended' && version.isNull);
 }
 
-function exactIdOf(bucket: BucketRecord, { version }: DueVersion): string {
+function exactIdOf(bucket: BucketRecord, { version }: Removable): string {
   return mayHaveSeveralNulls(bucket) ? realIdOf(version) : versionIdOf(version);
 }
 
@@ -62,7 +71,7 @@ function exactIdOf(bucket: BucketRecord, { version }: DueVersion): string {
  * hide it, so it sorts right after the expired version. The distance is random and at most a second: if a client
  * removes the marker, the next one needs another id.
  */
-function markerStamp({ version }: DueVersion, { bucket, random }: Expiry): number | undefined {
+function markerStamp({ version }: Removable, { bucket, random }: Expiry): number | undefined {
   return bucket.record.sites?.writers === undefined
     ? undefined
     : version.stamp + 1 + random.integer(1000 * stampsPerMs);

@@ -29,6 +29,13 @@ const trustFields = {
 
 export type TrustRecord = RecordOf<typeof trustFields>;
 
+/** The fields of `TeamLimits` in base/team.ts. */
+const limitFields = {
+  requests: optional(1, uintField),
+  readBytes: optional(2, uintField),
+  writeBytes: optional(3, uintField),
+};
+
 const fields = {
   accessKeyId: required(1, textField),
   /** The user name by which bucket policies refer to this key. Several keys can have the same name. */
@@ -47,6 +54,8 @@ const fields = {
   /** The stamps of the key's creation and of its last change. A key that is older than its group has none. */
   created: optional(10, keyStampField),
   changed: optional(11, keyStampField),
+  /** The limits of the team. Each of its keys without a parent has them. */
+  limits: optional(12, recordField(defineRecord('limits', 1, limitFields))),
   /** Only roles have this field. */
   trust: optional(50, recordField(defineRecord('trust', 1, trustFields))),
 };

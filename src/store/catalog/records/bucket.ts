@@ -1,6 +1,7 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
 
 import { cannedAcls, objectOwnerships } from '../../../base/acl.ts';
+import { codeOfClass, fragmentCount } from '../../../base/erasure-code.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import {
   enumField,
@@ -17,6 +18,7 @@ import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
+import { checkpointRuleCodec } from './checkpoint-rule.ts';
 import { bucketEncryptionField } from './encryption.ts';
 import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
@@ -79,7 +81,7 @@ const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
   createdAtMs: required(3, uintField),
-  /** The number of replicas of each block (M). */
+  /** The number of replicas of each block (M). A coded bucket has m+1, which survive as many lost disks. */
   copies: required(4, uintField),
   /** The number of replicas that must be durable before a write is acknowledged (W). */
   writeQuorum: required(5, uintField),
@@ -102,8 +104,10 @@ const fields = {
   quotaBytes: optional(15, uintField),
   /** Writes are refused until this time, because the objects are being counted for a new quota. */
   pausedUntilMs: optional(16, uintField),
-  /** The placement class of the bucket. It is set only if the bucket has a placement rule. */
+  /** The placement class of the bucket. It is set only if the bucket has a placement rule or an erasure code. */
   classId: optional(17, uintField),
+  /** The classes in which the bucket had data when its placement last changed. See catalog/used-classes.ts. */
+  formerClasses: optional(63, listField(uintField)),
   /** The ownership controls were deleted. `ownership` is then ObjectWriter, which has the same effect. */
   isOwnershipDeleted: optional(18, flagField),
   /** This field is set if the bucket is or once was replicated. */
@@ -132,6 +136,7 @@ const fields = {
   unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
   /** Which owners of repositories are local. */
   hubOwners: optional(55, recordField(defineRecord('owners of a hub', 1, hubOwnersFields))),
+  checkpointRules: optional(66, listField(recordField(checkpointRuleCodec))),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;
@@ -141,6 +146,12 @@ export const bucketCodec = decodeOnce(defineRecord('bucket', 2, fields, ({ encry
 /** Returns the placement class of new objects. Without a placement rule, the class id equals the number of copies. */
 export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'copies'>): number {
   return classId ?? copies;
+}
+
+/** Returns the quorum with which a write waits for every copy or fragment of a block. */
+export function fullQuorumOf(bucket: Pick<BucketRecord, 'classId' | 'copies'>): number {
+  const code = codeOfClass(classOf(bucket));
+  return code === undefined ? bucket.copies : fragmentCount(code);
 }
 
 export function bucketKey(name: string): Uint8Array {

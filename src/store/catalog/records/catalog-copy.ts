@@ -1,4 +1,4 @@
-/** The state of the copy of the catalog that a volume in a storage engine keeps. All nodes report it from here. */
+/** The state of the copy of the catalog that a volume keeps. All nodes report it from here. */
 import type { VolumeId } from '../../../base/ids.ts';
 import { textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf } from '../codec/keys.ts';

@@ -1,7 +1,8 @@
 /** The edges of a site, and what each has last reported. docs/decisions/edges.md explains the design. */
-import { bytesField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { pinsReportField, sitePinsCodec } from './edge-pins.ts';
 
 const fields = {
   /** A random id. An edge that is added again under the same name gets a new one. */
@@ -15,6 +16,7 @@ const fields = {
   removedAtMs: optional(6, uintField),
   /** How often the edge has moved to another site. */
   moves: optional(7, uintField),
+  pins: optional(8, recordField(sitePinsCodec)),
 };
 
 /** Every node keeps all edges of its site in memory, and reads them once a second. */
@@ -39,9 +41,20 @@ const reportFields = {
   viewAgeMs: optional(5, uintField),
   /** The time at which the report arrived, by the upstream's clock. */
   atMs: required(6, uintField),
+  /** The bytes of blocks that the process has received from the site, and from other members, since it started. */
+  fromSiteBytes: optional(7, uintField),
+  fromMembersBytes: optional(8, uintField),
+  /** The bytes that the process has served from its own disk without fetching them, since it started. */
+  fromDiskBytes: optional(9, uintField),
+  /** What differences have kept off the link since the process started. */
+  savedBytes: optional(11, uintField),
+  /** Older edges omit this field. */
+  pins: optional(10, pinsReportField),
+  /** The last write of a block or of the view has failed. */
+  isDiskFailing: optional(12, flagField),
 };
 
-/** An edge is not trusted, so its report has only numbers, and nothing but `status` reads them. */
+/** An edge is not trusted, so only `status` and `warmup` read its report, and they show none of its texts. */
 export type EdgeReport = RecordOf<typeof reportFields>;
 export const edgeReportCodec = defineRecord('edge report', 1, reportFields);
 

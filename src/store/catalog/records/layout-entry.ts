@@ -2,13 +2,15 @@
  * The layout of a placement class. Its epoch has a small key of its own: every commit that depends on block placement
  * expects that epoch, so a write that raced with a layout change checks its placement again.
  */
+
 import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { ClassLayout, Copyset, PlacementRule } from '../../layout/layout.ts';
 import { type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
-import { defineRecord, optional, required } from '../codec/record.ts';
+import { defineRecord, optional, type RecordCodec, required } from '../codec/record.ts';
+import { codedLayoutVersion, decodeCodedLayout, encodeCodedLayout } from './coded-layout.ts';
 
 const copysetField = listField(idField<VolumeId>());
 
@@ -75,7 +77,13 @@ const fields = {
   plannedEpoch: optional(8, uintField),
 };
 
-export const layoutCodec = defineRecord('layout', 1, fields);
+const replicatedCodec = defineRecord('layout', 1, fields);
+
+export const layoutCodec: RecordCodec<ClassLayout> = {
+  encode: (layout) =>
+    layout.coded === undefined ? replicatedCodec.encode(layout) : encodeCodedLayout(layout, layout.coded),
+  decode: (bytes) => ((bytes[0] ?? 0) < codedLayoutVersion ? replicatedCodec.decode(bytes) : decodeCodedLayout(bytes)),
+};
 
 export function layoutKey(classId: number): Uint8Array {
   return keyOf('layout', uint16Key(classId));

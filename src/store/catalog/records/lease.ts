@@ -77,7 +77,15 @@ export const heartbeatCodec = defineRecord('heartbeat', 1, heartbeatFields);
 
 export type LeaseKeys = { readonly lease: Uint8Array; readonly heartbeat: Uint8Array };
 
-const tags = { lockHeartbeat: 0, nodeLease: 1, nodeHeartbeat: 2, settings: 3, barrier: 4, maintenance: 5 } as const;
+const tags = {
+  lockHeartbeat: 0,
+  nodeLease: 1,
+  nodeHeartbeat: 2,
+  settings: 3,
+  barrier: 4,
+  maintenance: 5,
+  members: 6,
+} as const;
 
 /** The lock is held briefly by a node that starts, and for the whole of a migration. */
 export const lockKeys: LeaseKeys = {
@@ -107,5 +115,8 @@ export const settingsKey = keyOf('lease', Uint8Array.of(tags.settings));
 
 /** The garbage collector writes this key to learn when all writes that are running now have ended. */
 export const barrierKey = keyOf('lease', Uint8Array.of(tags.barrier));
+
+/** The key of the record in member-changes.ts. It describes one etcd cluster, so it must not be migrated either. */
+export const memberChangesKey = keyOf('lease', Uint8Array.of(tags.members));
 
 export const allLeaseRecords = rangeOf('lease');

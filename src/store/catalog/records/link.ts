@@ -107,6 +107,8 @@ const reportFields = {
    * Invariant: only a writer raises a floor, in its own report, and the floor never falls while the report exists.
    */
   floor: optional(12, uintField),
+  /** The bytes that differences have kept off the link. The reader counts them. */
+  savedBytes: optional(13, uintField),
 };
 
 /** The state of a link at the last contact. The source and the reader each have their own report. */

@@ -23,8 +23,12 @@ const fields = {
 export type MoveRecord = RecordOf<typeof fields>;
 export const moveCodec = defineRecord('move', 1, fields);
 
+export function moveKey(bucket: BucketId): Uint8Array {
+  return keyOf('move', idKey(bucket));
+}
+
 export function movePut({ id, name }: BucketRecord, mark: number): Put {
-  return { key: keyOf('move', idKey(id)), value: moveCodec.encode({ bucketId: id, bucket: name, mark }) };
+  return { key: moveKey(id), value: moveCodec.encode({ bucketId: id, bucket: name, mark }) };
 }
 
 export const allMoves = rangeOf('move');

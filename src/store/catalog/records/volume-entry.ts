@@ -42,6 +42,8 @@ const fields = {
   capacityBytes: optional(10, uintField),
   /** Whether an operator chose the weight. */
   isWeightChosen: optional(11, flagField),
+  /** The number of finished scrubs. It selects the coded blocks that the next one checks in full. */
+  scrubs: optional(12, uintField),
 };
 
 export type VolumeEntry = RecordOf<typeof fields>;

@@ -13,7 +13,7 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RangeResult } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
 import { type Call, type Endpoint, generated, type HistoryRequest } from './endpoint.ts';
-import { KV, type WatchResponse } from './generated/rpc_pb.js';
+import { Cluster, KV, type WatchResponse } from './generated/rpc_pb.js';
 import { decodeRange, decodeRanges } from './ranges.ts';
 import { Survey, type SurveyOptions } from './survey.ts';
 
@@ -28,8 +28,8 @@ const comparisonPauseMs = 1_000;
 export class EtcdClient {
   readonly options: SurveyOptions;
   readonly #survey: Survey;
-  /** The position in `options.endpoints` of the endpoint to use. */
-  #current = 0;
+  /** The address of the endpoint to use. The first one applies if this one is not among the endpoints. */
+  #current = '';
   #checked: Checked | undefined;
   #checking: Promise<Checked> | undefined;
   /** No call is timed before this time. Only one is timed at once, which saves a timer for each of the others. */
@@ -39,6 +39,11 @@ export class EtcdClient {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
     this.options = options;
     this.#survey = new Survey(options);
+  }
+
+  /** The `host:port` of each member that calls may go to now. */
+  get endpoints(): readonly string[] {
+    return this.#survey.addresses;
   }
 
   range(request: MessageInitShape<typeof KV.method.range.input>, options?: CallOptions) {
@@ -87,6 +92,12 @@ export class EtcdClient {
     return this.#survey.members();
   }
 
+  async voters(options: CallOptions): Promise<string[]> {
+    const { members } = await this.#call(generated(Cluster.method.memberList), {}, options);
+    const urls = members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs));
+    return urls.map((url) => url.replace(/^\w+:\/\//, '')).toSorted();
+  }
+
   close(): void {
     this.#checked = undefined;
     this.#survey.close();
@@ -113,6 +124,7 @@ export class EtcdClient {
   /** Returns the connection that was checked, if it still exists. */
   #connected(): Checked | undefined {
     const checked = this.#checked;
+    if (!this.endpoints.includes(this.#current)) return undefined;
     return checked?.endpoint.isConnected && checked.endpoint.connections === checked.connection ? checked : undefined;
   }
 
@@ -125,8 +137,10 @@ export class EtcdClient {
   }
 
   async #check(): Promise<Checked> {
-    const { endpoints } = this.options;
-    const wanted = endpoints[this.#current] as string;
+    const { endpoints } = this;
+    if (!endpoints.includes(this.#current)) this.#current = endpoints[0] as string;
+    const wanted = this.#current;
+    this.#checked = undefined;
     try {
       return this.#use(await this.#survey.ownMember(wanted));
     } catch (error) {
@@ -136,16 +150,16 @@ export class EtcdClient {
   }
 
   #use({ address, connection }: { readonly address: string; readonly connection: number }): Checked {
-    this.#current = this.options.endpoints.indexOf(address);
+    this.#current = address;
     this.#checked = { endpoint: this.#survey.endpoint(address), connection };
     return this.#checked;
   }
 
   /** Switches to a faster member, if the call is slow and there is one. */
   async #leaveIfSlow(checked: Checked, call: Promise<unknown>): Promise<void> {
-    const { clock, endpoints } = this.options;
+    const { clock } = this.options;
+    if (this.endpoints.length === 1) return;
     this.#nextTimingMs = Number.POSITIVE_INFINITY;
-    if (endpoints.length === 1) return;
     const isFast = await settlesWithin(call, slowCallMs, { clock });
     const faster = isFast ? undefined : await this.#survey.fasterMember(checked.endpoint.address);
     if (faster !== undefined && this.#checked === checked) this.#use(faster);
@@ -154,9 +168,9 @@ export class EtcdClient {
 
   /** Switches to the next endpoint if the error shows that the current one does not answer. */
   #leave(address: string, error: unknown): void {
-    const { endpoints } = this.options;
-    if (!isCopysetError(error, 'kv.unreachable', 'timeout') || address !== endpoints[this.#current]) return;
-    this.#current = (this.#current + 1) % endpoints.length;
+    const { endpoints } = this;
+    if (!isCopysetError(error, 'kv.unreachable', 'timeout') || address !== this.#current) return;
+    this.#current = endpoints[(endpoints.indexOf(address) + 1) % endpoints.length] as string;
     this.#checked = undefined;
   }
 }

@@ -35,7 +35,13 @@ import {
 } from './generated/rpc_pb.js';
 
 /** PEM files. Certificate and key are for client authentication, if etcd requires it. */
-export type EtcdTls = { readonly ca: Uint8Array; readonly certificate?: Uint8Array; readonly key?: Uint8Array };
+export type EtcdTls = {
+  readonly ca: Uint8Array;
+  readonly certificate?: Uint8Array;
+  readonly key?: Uint8Array;
+  /** The name that every member's certificate has. With it, the members are called directly, never through a proxy. */
+  readonly serverName?: string;
+};
 
 export type EtcdUser = { readonly name: string; readonly password: string };
 
@@ -47,7 +53,7 @@ export type EndpointOptions = {
 };
 
 /** With `needsLeader`, a member that has no leader refuses the call at once instead of waiting for one. */
-type Sending = CallOptions & { readonly needsLeader?: boolean };
+type Sending = CallOptions & { readonly needsLeader?: boolean; readonly timeoutMs?: number };
 
 export type HistoryRequest = MessageInitShape<typeof WatchCreateRequestSchema> & { readonly key: Uint8Array };
 
@@ -82,6 +88,8 @@ const channelOptions = {
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 2_000,
+  // A pod keeps its name but gets a new address. By default, gRPC would not look it up again for 30 s.
+  'grpc.dns_min_time_between_resolutions_ms': 1_000,
 };
 
 /** This limit ends a watch that is stuck although its member answers. */
@@ -98,7 +106,9 @@ export class Endpoint {
   constructor(address: string, options: EndpointOptions) {
     this.address = address;
     this.#options = options;
-    this.#channel = new GrpcClient(address, credentialsOf(options.tls), channelOptions);
+    const name = options.tls?.serverName;
+    const named = name === undefined ? {} : { 'grpc.ssl_target_name_override': name, 'grpc.enable_http_proxy': 0 };
+    this.#channel = new GrpcClient(address, credentialsOf(options.tls), { ...channelOptions, ...named });
     this.#countConnections();
   }
 
@@ -198,13 +208,13 @@ export class Endpoint {
   async #send<I extends DescMessage, Answer>(
     call: Call<I, Answer>,
     { request, metadata }: { readonly request: MessageInitShape<I>; readonly metadata: Metadata },
-    options: CallOptions,
+    options: Sending,
   ): Promise<Answer> {
     throwIfAborted(options.signal);
     if (this.#channel.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN)
       throw new CopysetError('closed', 'the store was closed');
     const { clock, callTimeoutMs } = this.#options;
-    using expiry = deadline(clock, callTimeoutMs, `etcd's ${call.method.name}`, options);
+    using expiry = deadline(clock, options.timeoutMs ?? callTimeoutMs, `etcd's ${call.method.name}`, options);
     const { signal } = expiry;
     try {
       const { method, decode } = call;
@@ -281,6 +291,10 @@ const rules: readonly Rule[] = [
   { code: status.INVALID_ARGUMENT, text: 'authentication failed', meaning: 'access.denied' },
   { code: status.INVALID_ARGUMENT, text: 'user name is empty', meaning: 'access.denied' },
   { code: status.FAILED_PRECONDITION, text: 'authentication is not enabled', meaning: 'access.denied' },
+  { code: status.FAILED_PRECONDITION, text: 'not supported for learner', meaning: 'kv.unreachable' },
+  { code: status.FAILED_PRECONDITION, meaning: 'precondition_failed' },
+  { code: status.NOT_FOUND, text: 'member not found', meaning: 'not_found' },
+  { code: status.UNAVAILABLE, text: 'unhealthy cluster', meaning: 'busy' },
   { code: status.PERMISSION_DENIED, meaning: 'access.denied' },
   { code: status.UNAUTHENTICATED, meaning: 'access.denied' },
   { code: status.CANCELLED, meaning: 'kv.unreachable' },

@@ -36,6 +36,7 @@ import type { KeyValue } from './generated/kv_pb.js';
 import type { RangeRequestSchema } from './generated/rpc_pb.js';
 import { checkNotCancelled, collectChanges } from './history.ts';
 import { readSpace, type SpaceUsage } from './space.ts';
+import type { ManagedCluster } from './survey.ts';
 import {
   groupResults,
   groupTransaction,
@@ -49,6 +50,7 @@ import {
 export type EtcdKvOptions = {
   /** `host:port` of each member. */
   readonly endpoints: readonly string[];
+  readonly managed?: ManagedCluster | undefined;
   /** Prefix of all keys of this store. Nothing else may write below it. */
   readonly prefix: Uint8Array;
   readonly tls?: EtcdTls | undefined;
@@ -119,12 +121,13 @@ export class EtcdKv implements Kv {
   });
   #closing: Promise<void> | undefined;
 
-  constructor({ endpoints, prefix, tls, user, ...timing }: EtcdKvOptions) {
+  constructor({ endpoints, managed, prefix, tls, user, ...timing }: EtcdKvOptions) {
     const { callTimeoutMs = defaultCallTimeoutMs, clock = systemClock } = timing;
     this.#space = new KeySpace(prefix);
     const addressesKey = this.#space.addresses;
     this.#client = new EtcdClient({
       endpoints: [...new Set(endpoints)],
+      managed,
       addressesKey,
       tls,
       user,
@@ -201,11 +204,20 @@ export class EtcdKv implements Kv {
 
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */
   space(options: CallOptions = {}): Promise<SpaceUsage | undefined> {
-    return this.#admit(options, () => readSpace(this.#client.options, options));
+    const { endpoints } = this.#client;
+    return this.#admit(options, async () => {
+      const usage = await readSpace({ ...this.#client.options, endpoints }, options);
+      return usage && this.#client.options.managed ? { ...usage, isManaged: true } : usage;
+    });
   }
 
   members(options: CallOptions = {}): Promise<DatabaseMembers> {
     return this.#admit(options, () => this.#client.members());
+  }
+
+  /** Returns the sorted client addresses of the voting members, as one of them knows them. */
+  voters(options: CallOptions = {}): Promise<string[]> {
+    return this.#admit(options, () => this.#client.voters(options));
   }
 
   close(): Promise<void> {

@@ -20,6 +20,8 @@ export type SpaceUsage = {
   readonly quotaBytes: number;
   /** The URL of the member. */
   readonly member?: string;
+  /** Whether Copyset runs this etcd, and so defragments it. */
+  readonly isManaged?: boolean;
 };
 
 const timeoutMs = 5_000;

@@ -11,9 +11,20 @@ import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
 import { Cluster, KV } from './generated/rpc_pb.js';
 import { addressesIn, describeMembers, haveSameMembers, isSameCluster, ownViews, type View } from './own-cluster.ts';
 
+/** A cluster that Copyset runs itself. Its id is known, and its members change while the store is open. */
+export type ManagedCluster = {
+  /** The cluster id in hexadecimal. Members of other clusters are refused. */
+  readonly cluster: string;
+  /** Returns the `host:port` of the voters that calls may go to now. While there are none, `endpoints` applies. */
+  readonly voters: () => readonly string[];
+  /** Rejects with `kv.unreachable` if a member that lists no other voter must not be believed. */
+  readonly checkSoleVoter?: ((endpoint: Endpoint) => Promise<void>) | undefined;
+};
+
 export type SurveyOptions = EndpointOptions & {
   /** The `host:port` of each etcd member that calls may go to. */
   readonly endpoints: readonly string[];
+  readonly managed?: ManagedCluster | undefined;
   /** The key that records the addresses of all members. */
   readonly addressesKey: Uint8Array;
 };
@@ -42,6 +53,12 @@ export class Survey {
     this.#options = options;
   }
 
+  /** The `host:port` of each member that calls may go to now. */
+  get addresses(): readonly string[] {
+    const voters = this.#options.managed?.voters() ?? [];
+    return voters.length > 0 ? voters : this.#options.endpoints;
+  }
+
   endpoint(address: string): Endpoint {
     // A survey can outlast the call that started it, and must open no connection then.
     if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
@@ -54,8 +71,12 @@ export class Survey {
    */
   async ownMember(wanted: string): Promise<Answer> {
     if (this.#own !== undefined) {
-      const answer = await this.#list(wanted);
-      if (haveSameMembers(answer, this.#own)) return answer;
+      const answer = await this.#list(wanted).catch((error: unknown) => {
+        // A managed member stops with every restart of its node. That must not fail calls which were not sent yet.
+        if (this.#options.managed === undefined || !isCopysetError(error, 'kv.unreachable')) throw error;
+        return undefined;
+      });
+      if (answer !== undefined && haveSameMembers(answer, this.#own)) return answer;
     }
     const own = this.#choose(await this.#askEndpoints({ untilMajority: true }));
     const working = own.filter(({ works }) => works);
@@ -69,7 +90,7 @@ export class Survey {
    * or undefined if there is none. It never rejects.
    */
   fasterMember(current: string): Promise<Answer | undefined> {
-    const { clock, endpoints } = this.#options;
+    const { clock } = this.#options;
     const compare = async (address: string) => {
       // This call also connects and logs in, which must not count as the member's time.
       const answer = await this.#list(address);
@@ -81,14 +102,14 @@ export class Survey {
       return (await settlesWithin(rival, leadMs, { clock })) ? undefined : answer;
     };
     const { promise, resolve } = Promise.withResolvers<Answer | undefined>();
-    const others = endpoints.filter((address) => address !== current);
+    const others = this.addresses.filter((address) => address !== current);
     const comparisons = others.map((address) => compare(address).then((answer) => answer && resolve(answer)));
     void Promise.allSettled(comparisons).then(() => resolve(undefined));
     return promise;
   }
 
   async members(): Promise<DatabaseMembers> {
-    const { endpoints } = this.#options;
+    const endpoints = this.addresses;
     const answers = await this.#askEndpoints({ untilMajority: false });
     const own = this.#choose(answers);
     const chosen = own.find(({ works }) => works) ?? (own[0] as TestedAnswer);
@@ -104,6 +125,15 @@ export class Survey {
   }
 
   #choose(answers: readonly TestedAnswer[]): readonly TestedAnswer[] {
+    const { managed } = this.#options;
+    if (managed !== undefined) {
+      const ofCluster = answers.filter(({ cluster }) => cluster.toString(16) === managed.cluster);
+      if (ofCluster.length > 0) return ofCluster;
+      throw new CopysetError(
+        'kv.unreachable',
+        `etcd at ${answers[0]?.address} belongs to another cluster than this node`,
+      );
+    }
     const own = ownViews(this.#options.endpoints, answers);
     if (typeof own !== 'string') return own;
     const known = answers.filter((answer) => this.#own !== undefined && haveSameMembers(answer, this.#own));
@@ -114,7 +144,7 @@ export class Survey {
 
   /** Asks the endpoints, and the former members that their clusters no longer list. Rejects if no endpoint answers. */
   async #askEndpoints({ untilMajority }: { readonly untilMajority: boolean }): Promise<TestedAnswer[]> {
-    const { endpoints } = this.#options;
+    const endpoints = this.addresses;
     const answers: TestedAnswer[] = [];
     const majority = Promise.withResolvers<void>();
     const asking = Promise.allSettled(
@@ -127,6 +157,7 @@ export class Survey {
     );
     await Promise.race([asking, majority.promise]);
     if (answers.length === 0) throw mostTelling((await asking) as PromiseRejectedResult[]);
+    if (this.#options.managed !== undefined) return [...answers];
     const before = this.#own === undefined ? [] : addressesIn(this.#own);
     const former = answers.flatMap((answer) =>
       [...before, ...answer.recorded].filter((address) => !addressesIn(answer).includes(address)),
@@ -138,7 +169,7 @@ export class Survey {
 
   /** Asks those of the addresses that are not endpoints. */
   async #askOthers(addresses: readonly string[]): Promise<TestedAnswer[]> {
-    const others = [...new Set(addresses).difference(new Set(this.#options.endpoints))];
+    const others = [...new Set(addresses).difference(new Set(this.addresses))];
     const results = await Promise.allSettled(others.map((address) => this.#test(address)));
     return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
   }
@@ -146,10 +177,13 @@ export class Survey {
   async #list(address: string): Promise<Answer> {
     const endpoint = this.endpoint(address);
     const { header, members } = await endpoint.call(generated(Cluster.method.memberList), {});
+    const connection = endpoint.connections;
+    if (members.filter(({ isLearner }) => !isLearner).length === 1)
+      await this.#options.managed?.checkSoleVoter?.(endpoint);
     const addressesOf = (urls: readonly string[]) => urls.map((url) => url.replace(/^\w+:\/\/|\/$/g, ''));
     return {
       address,
-      connection: endpoint.connections,
+      connection,
       cluster: header?.clusterId ?? 0n,
       self: header?.memberId ?? 0n,
       members: members.map(({ ID: id, name, clientURLs, peerURLs, isLearner }) => {

@@ -49,6 +49,11 @@ export class CachedBlocks extends ReplicatedBlocks {
       : bytes.subarray(wanted.from - range.from, wanted.to - range.from);
   }
 
+  /** The cache tiers have parts of their own, which would be read twice if a fragment ended within them. */
+  override storedRanges(block: BlockLocation, range: ByteRange): readonly ByteRange[] {
+    return this.#tiers.length > 0 ? [range] : super.storedRanges(block, range);
+  }
+
   /** The cache tiers need the bytes, so a store with cache tiers returns no file range. */
   override async readOrFileRange(
     ...[block, range, options]: Parameters<ReplicatedBlocks['readOrFileRange']>

@@ -10,7 +10,7 @@ import { HashShares } from './hash-shares.ts';
 
 const content = randomBytes(4 * MiB);
 const [right, wrong] = [hash('sha256', content), hash('sha256', 'other')];
-const requesterOf = (key: string) => ({ key, address: '::1' });
+const requesterOf = (key: string) => ({ key, team: key, address: '::1' });
 
 /** The store's clock advances only when it sleeps, and `sleeps` lists those waits. */
 async function start() {
@@ -62,7 +62,7 @@ test('a verification lets the thread notice a disconnect, and then stops', async
 
 test('a key runs two verifications at a time, from however many addresses, and delays no other key', async () => {
   const shares = new HashShares(systemClock);
-  const acquire = (key: string, address: string) => shares.acquire({ key, address }, {});
+  const acquire = (key: string, address: string) => shares.acquire({ key, team: key, address }, {});
   const first = await acquire('one', '::1');
   using _second = await acquire('one', '::2');
   const third = acquire('one', '::3');

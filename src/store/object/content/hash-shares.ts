@@ -1,6 +1,6 @@
 /**
- * Limits the hashing that one access key can order without sending the bytes, as a copy or the completion of an upload
- * does. Keys have no common queue, so one key cannot make another one wait.
+ * Limits the hashing that one team can order without sending the bytes, as a copy or the completion of an upload
+ * does. Teams have no common queue, so one team cannot make another one wait.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type Requester, shareOf } from '../../../base/async/fair-shares.ts';
@@ -8,7 +8,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 
-/** With two, a key's small files get past one huge file. */
+/** With two, a team's small files get past one huge file. */
 const maxRunning = 2;
 const maxWaiting = 256;
 /** This is 100 MB per second, which is about a tenth of what a thread can hash. */
@@ -16,7 +16,7 @@ const wastedBytesPerMs = 100_000;
 const maxPauseMs = 5 * 60_000;
 
 export type HashSlot = Disposable & {
-  /** Reports bytes that were hashed in vain. The key's next verifications begin later, in proportion to them. */
+  /** Reports bytes that were hashed in vain. The team's next verifications begin later, in proportion to them. */
   wasted(bytes: number): void;
 };
 
@@ -34,7 +34,7 @@ export class HashShares {
   async acquire(requester: Requester, options: CallOptions): Promise<HashSlot> {
     this.#forgetIdle();
     const share = getOrCreate(this.#shares, shareOf(requester), () => ({
-      slots: new Semaphore('verifications of hub-hash by this access key', maxRunning, maxWaiting),
+      slots: new Semaphore('verifications of hub-hash by this team', maxRunning, maxWaiting),
       pausedUntilMs: 0,
     }));
     using held = new DisposableStack();

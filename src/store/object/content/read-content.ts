@@ -5,6 +5,8 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
+import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { isCodedClass } from '../../../base/erasure-code.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
@@ -43,7 +45,7 @@ export function readContent(
 ): AsyncGenerator<PooledBuffer> {
   const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes });
   const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchRead });
-  return inOrder(context, content, { ...options, window, fetch });
+  return inOrder(context, content, { ...options, window, fetch, maxCachedBytes });
 }
 
 /** Like `readContent`, but yields file ranges for verified data in the page cache that can be sent directly. */
@@ -69,7 +71,12 @@ export async function* readPieces(
     return preferFileRange(context, part, { buffer: await fetchRead(part), fetchRest: fetchRead });
   };
   const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
-  for await (const piece of inOrder(context, content, { ...options, window, fetch })) {
+  for await (const piece of inOrder(context, content, {
+    ...options,
+    window,
+    fetch,
+    maxCachedBytes: minFileRangeBytes,
+  })) {
     if ('buffers' in piece) yield* piece.buffers;
     else yield piece;
   }
@@ -89,7 +96,7 @@ export async function* readSlabs(
   const fetchPiece = async (part: RequestedPart) =>
     (isSmall(part) ? undefined : residentPart(context, part, fetchLater(fetchRead))) ?? (await fetchRead(part));
   const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
-  for await (const piece of inOrder(context, content, { ...options, window, fetch })) {
+  for await (const piece of inOrder(context, content, { ...options, window, fetch, maxCachedBytes })) {
     if ('buffers' in piece) yield* piece.buffers;
     else yield piece;
   }
@@ -159,14 +166,24 @@ function partOf({ classId }: Content, window: Window, { placed: { ref, at }, isF
 function inOrder<T extends Releasable>(
   context: ObjectContext,
   content: Content,
-  { window, fetch, signal }: CallOptions & { readonly window: Window; readonly fetch: Fetch<T> },
+  {
+    window,
+    fetch,
+    signal,
+    maxCachedBytes: cached,
+  }: FetchOptions & { readonly window: Window; readonly fetch: Fetch<T> },
 ): AsyncGenerator<T> {
   async function* parts(): AsyncGenerator<WindowPart<T>> {
     let isFirst = window.hasBegun !== true;
     for await (const placed of walkWithCachedNodes(context, content, { signal, ...window })) {
-      const part = partOf(content, window, { placed, isFirst });
-      isFirst = false;
-      yield { bytes: part.range.to - part.range.from, fetch: (isExtra) => fetch({ ...part, isExtra }) };
+      const { block, range: whole } = partOf(content, window, { placed, isFirst });
+      // A block for the memory cache is always read as a whole.
+      for (const range of whole.of <= cached ? [whole] : context.blocks.storedRanges(block, whole)) {
+        const part = { block, range, isFirst };
+        isFirst = false;
+        const continuesBlock = range.from > whole.from;
+        yield { bytes: range.to - range.from, continuesBlock, fetch: (isExtra) => fetch({ ...part, isExtra }) };
+      }
     }
   }
   return inWindow(context, content.classId, parts());
@@ -274,17 +291,18 @@ async function fetchBuffer(
   const { block, range } = part;
   const { from, to, of } = range;
   const permit = await reserveFor(context, part, { signal });
+  const { skipsCaches = false } = context;
   try {
-    if (of <= cached) {
+    if (of <= cached && !skipsCaches) {
       const bytes = (await readCached(context, { block, of }, { signal })).subarray(from, to);
       return { bytes, release: () => permit.release() };
     }
-    const ahead = context.readAhead?.held({ block, range });
+    const ahead = skipsCaches ? undefined : context.readAhead?.held({ block, range });
     if (ahead !== undefined) {
       context.countRead?.('memory', to - from, block.bucket);
       return { bytes: ahead, release: () => permit.release() };
     }
-    const bytes = await context.blocks.read(block, { signal, range });
+    const bytes = await context.blocks.read(block, { signal, range, skipsTiers: skipsCaches });
     permit.waitFor('client');
     return ownedBuffer(bytes, { permit, readMemory: context.readMemory });
   } catch (error) {
@@ -304,7 +322,9 @@ async function readCached(
     return hit;
   }
   const ahead = context.readAhead?.held({ block, range: { from: 0, to: of, of } });
-  const bytes = ahead ?? (await context.blocks.read({ ...block, bytes: of }, options));
+  // Read-ahead reads ranges, so it does not notice a wrong fragment.
+  const isWrong = ahead && isCodedClass(block.classId) && nameBlock([ahead], knownNameHash(block.name)) !== block.name;
+  const bytes = ahead && !isWrong ? ahead : await context.blocks.read({ ...block, bytes: of }, options);
   context.cache.put(block.name, bytes);
   return bytes;
 }

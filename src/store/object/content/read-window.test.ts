@@ -111,7 +111,7 @@ test('a window leaves memory for a block that is only partly in the page cache',
     return probes === 8 && from !== 512 * KiB ? new Uint8Array(to - from) : undefined;
   };
   let received = 0;
-  const requester = { key: 'key', address: 'address' };
+  const requester = { key: 'key', team: 'team', address: 'address' };
   for await (const piece of (await storage.store.get('models', 'large', { requester })).pieces) {
     if ('bytes' in piece) received += piece.bytes.byteLength;
     piece.release();

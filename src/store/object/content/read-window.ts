@@ -31,6 +31,8 @@ export type Releasable = { release(): void };
 
 export type WindowPart<T> = {
   readonly bytes: number;
+  /** The part is another fragment of the previous part's block. These are fetched together if memory allows. */
+  readonly continuesBlock?: boolean;
   /** `isExtra` is true for a part beyond those that every download fetches ahead. */
   readonly fetch: (isExtra: boolean) => Promise<T>;
 };
@@ -46,7 +48,7 @@ export async function* inWindow<T extends Releasable>(
   const window = new ReadWindow<T>(context, classId);
   try {
     for await (const part of parts) {
-      while (!window.hasRoomFor(part.bytes)) yield await window.next();
+      while (!window.hasRoomFor(part)) yield await window.next();
       window.add(part);
     }
     while (!window.isEmpty) yield await window.next();
@@ -73,9 +75,9 @@ class ReadWindow<T extends Releasable> {
     return this.#parts.length === 0;
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasRoomFor({ bytes, continuesBlock = false }: WindowPart<T>): boolean {
     if (this.#parts.length < this.#minParts) return true;
-    if (this.#parts.length >= maxParts || this.#heldBytes + bytes > this.#limitBytes) return false;
+    if (this.#parts.length >= maxParts || (!continuesBlock && this.#heldBytes + bytes > this.#limitBytes)) return false;
     const { memory } = this.#context;
     if (memory.waiting > 0 || memory.inUse + bytes > memory.capacity * memoryFraction) return false;
     // The client's share must have room for one more part. An earlier part needs memory after all if it is not entirely

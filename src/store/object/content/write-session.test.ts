@@ -113,7 +113,9 @@ describe('its commit', () => {
     expect(seen[1]).not.toEqual(seen[0]);
     const block = { name: ref.name, classId, fragment: 0 };
     const [item] = await Array.fromAsync(storage.repair.inventory.scan({ from: 0, to: 1024 }));
-    expect(item?.holders).toEqual(expect.arrayContaining([...(await copysetNow(storage, block))]));
+    expect(item?.stored.map(({ volume }) => volume)).toEqual(
+      expect.arrayContaining([...(await copysetNow(storage, block))]),
+    );
   });
 
   test('fails if the layout changes too often', async () => {

@@ -31,11 +31,23 @@ export type Readable = {
 
 /** `key` is the content key, which an encrypted version needs. */
 export function readableOf(version: VersionRecord, key: Uint8Array | undefined): Readable {
-  const { encryption, bytes, partBytes = [] } = version;
-  assert((encryption === undefined) === (key === undefined), 'exactly the encrypted versions are read with a key');
+  assert(
+    (version.encryption === undefined) === (key === undefined),
+    'exactly the encrypted versions are read with a key',
+  );
   if (key === undefined) return { content: version };
+  return { content: version, cipher: { key, streams: streamsOf(version) } };
+}
+
+function streamsOf({ encryption, bytes, partBytes = [] }: VersionRecord): Streams {
   const ofParts = encryption?.partNumbers?.map((number, at) => ({ number, bytes: partBytes[at] ?? 0 }));
-  return { content: version, cipher: { key, streams: ofParts ?? [{ number: 0, bytes }] } };
+  return ofParts ?? [{ number: 0, bytes }];
+}
+
+/** Returns the total size of the version's blocks. Ciphertext is a little longer than `bytes`. */
+export function storedBytes(version: VersionRecord): number {
+  if (version.encryption === undefined) return version.bytes;
+  return streamsOf(version).reduce((sum, { bytes }) => sum + encryptedBytes(bytes), 0);
 }
 
 /** Returns the stored bytes that are needed to read the range. */
@@ -55,8 +67,18 @@ export function readPlain(
   const { content, cipher } = readable;
   if (cipher === undefined) return readContent(context, content, window, options);
   const stored = readSlabs(context, content, { ...window, ...storedRange(readable, window) }, options);
-  const filler = new BufferFiller(context.readMemory, window.to - window.from);
-  return decrypted(stored, cipher.key, chunksOf(sectionsOf(cipher.streams, window)), filler);
+  return decryptRange(context, cipher, window, stored);
+}
+
+/** Yields a range of the plaintext. `stored` must yield exactly the bytes that `storedRange` names for it. */
+export function decryptRange(
+  { readMemory }: Pick<ObjectContext, 'readMemory'>,
+  { key, streams }: NonNullable<Readable['cipher']>,
+  range: Range,
+  stored: AsyncIterable<PooledBuffer>,
+): AsyncGenerator<PooledBuffer> {
+  const filler = new BufferFiller(readMemory, range.to - range.from);
+  return decrypted(stored, key, chunksOf(sectionsOf(streams, range)), filler);
 }
 
 /**
@@ -88,8 +110,14 @@ function* chunksOf(sections: readonly Section[]): Generator<Chunk, undefined> {
   for (const { stream, plain } of sections) {
     for (let index = Math.floor(plain.from / chunkBytes); index * chunkBytes < plain.to; index++) {
       const start = index * chunkBytes;
-      const storedBytes = encryptedBytes(Math.min(chunkBytes, stream.bytes - start));
-      yield { number: stream.number, index, storedBytes, from: Math.max(0, plain.from - start), to: plain.to - start };
+      const bytes = encryptedBytes(Math.min(chunkBytes, stream.bytes - start));
+      yield {
+        number: stream.number,
+        index,
+        storedBytes: bytes,
+        from: Math.max(0, plain.from - start),
+        to: plain.to - start,
+      };
     }
   }
 }

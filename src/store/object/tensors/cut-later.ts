@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { bucketCodec, bucketKey, classOf } from '../../catalog/records/bucket.ts';
+import { bucketCodec, bucketKey, classOf, fullQuorumOf } from '../../catalog/records/bucket.ts';
 import type { QueuedCut } from '../../catalog/records/queued-cut.ts';
 import { haveSameBlocks, versionCodec, versionKey } from '../../catalog/records/version.ts';
 import { maxAttempts, readRecord, unchanged } from '../../catalog/stored.ts';
@@ -25,12 +25,12 @@ export async function cutVersion(
 ): Promise<boolean> {
   const found = await findChangeable(context, name, { signal });
   if (found === undefined) return false;
-  const { copies, blockBytes, name: bucketName } = found.bucket.record;
+  const { blockBytes, name: bucketName } = found.bucket.record;
   const { classId } = found.version.record;
   if (classId !== classOf(found.bucket.record))
     throw new CopysetError('conflict', `bucket ${bucketName} is being moved to other volumes`);
   // The new blocks need all their copies, so that the version never has fewer than before.
-  const session = new WriteSession(context, { classId, quorum: copies });
+  const session = new WriteSession(context, { classId, quorum: fullQuorumOf(found.bucket.record) });
   using _ = { [Symbol.dispose]: session.end };
   const content = await cutStored(context, session, found.version.record, { blockBytes, onBlock, signal });
   if (content === undefined) return false;
@@ -38,6 +38,8 @@ export async function cutVersion(
   for (let tries = 0; tries < maxAttempts; tries++) {
     const now = await findChangeable(context, name, { signal });
     if (now === undefined) return false;
+    // The background job and `bucket cut-tensors` can work on the same version.
+    if (haveSameBlocks(now.version.record, content)) return false;
     if (!haveSameBlocks(now.version.record, found.version.record)) break;
     const change = { version: now.version, content, expect: [unchanged(now.bucket)] };
     const isChanged = await session.commit((guard) => changeContent(context.kv, { ...change, guard }, { signal }), {

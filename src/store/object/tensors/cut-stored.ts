@@ -8,9 +8,12 @@ import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { acquireMemory } from '../../../base/async/turns.ts';
+import { isCodedClass } from '../../../base/erasure-code.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { memoize } from '../../../base/memoize.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
+import { checkBlock } from '../content/check-name.ts';
 import { type PlacedRef, walkContent } from '../content/manifest.ts';
 import { toContent } from '../content/write-content.ts';
 import type { WriteSession } from '../content/write-session.ts';
@@ -57,6 +60,7 @@ export async function cutStored(
   if (isCut(oldRefs, sections, largestBytes)) return undefined;
   const refs: BlockRef[] = [];
   const checkSpace = spaceCheck(context, options);
+  const checkSource = memoize(({ ref }: PlacedRef) => checkBlock(context, { ...ref, classId: file.classId }, options));
   const cutBlock = async ({ index, range, sources }: NewBlock) => {
     const [first] = sources;
     const bytes = range.to - range.from;
@@ -64,6 +68,7 @@ export async function cutStored(
     if (fits) refs[index] = first.ref;
     else {
       await checkSpace();
+      if (isCodedClass(file.classId)) for (const source of sources) await checkSource(source);
       refs[index] = await writeRange(context, session, { range, sources }, options);
       await onBlock?.(bytes);
     }

@@ -1,9 +1,11 @@
 /** Decides whether the store may drain a failing disk by itself, without I/O. It must never make things worse. */
+
 import type { VolumeId } from '../../../base/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { type ClassLayout, domainLevels, type LayoutVolume } from '../../layout/layout.ts';
-import { planningInput } from '../../layout/planning-input.ts';
 import { domainAt } from '../../layout/spread-tree.ts';
+import { sharesOf } from './class-shares.ts';
+import { codeObstacle } from './code-fit.ts';
 
 export type VolumeSpace = {
   readonly liveBytes: number;
@@ -36,8 +38,10 @@ export function drainObstacle(id: VolumeId, facts: DrainFacts): string | undefin
   const drained = volumes.filter(({ state }) => state === 'draining').length;
   if (drained > 0 && drained + 1 > maxDrainedShare * (active.length + drained))
     return 'too many other volumes were drained and have not been replaced';
-  const before = active.map((entry): LayoutVolume => ({ ...entry, kind: kindOf(entry) }));
+  const before = active.map((entry) => ({ ...entry, kind: kindOf(entry) }));
   const after = before.filter((volume) => volume.id !== id);
+  const ofCodes = codeObstacle(layouts, { before, after, crowding: 'none' });
+  if (ofCodes !== undefined) return ofCodes;
   if (!layouts.every((layout) => keepsSpread(layout, before, after)))
     return 'too few failure domains or volumes of its kind would remain for the copies of some bucket';
   const overfull = findOverfull(id, { before, after }, facts);
@@ -65,7 +69,7 @@ function keepsSpread({ copies, rule = [] }: ClassLayout, before: LayoutVolume[],
 /** It is not known how much data each class has, so each volume is assumed to get its largest share in any class. */
 function findOverfull(
   id: VolumeId,
-  { before, after }: { readonly before: LayoutVolume[]; readonly after: LayoutVolume[] },
+  { before, after }: { readonly before: VolumeEntry[]; readonly after: VolumeEntry[] },
   { layouts, space }: DrainFacts,
 ): VolumeId | undefined {
   const received = new Map<VolumeId, number>();
@@ -84,10 +88,4 @@ function findOverfull(
       return sharing.find(([other]) => other !== id)?.[0];
   }
   return undefined;
-}
-
-/** The number of partitions that each volume would store. */
-function sharesOf(layout: ClassLayout, given: readonly LayoutVolume[]): Map<VolumeId, number> {
-  const { volumes, shares } = planningInput(layout.copies, given, layout);
-  return new Map(volumes.map(({ id }, at) => [id, shares[at] ?? 0]));
 }

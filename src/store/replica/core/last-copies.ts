@@ -3,6 +3,7 @@
  * their other copies. If some blocks have no other readable copy, the store must wait for the volume instead. This
  * happens when a network or a controller fails and many volumes go offline together.
  */
+
 import { partitionCount } from '../../../base/block-name.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import {
@@ -10,8 +11,10 @@ import {
   copysetOfPartition,
   type DomainPath,
   domainLevels,
+  holdersOfSlot,
   partitionsOn,
 } from '../../layout/layout.ts';
+import { slotsNeeded, spare } from './spare.ts';
 
 export type VolumeFacts = {
   /** Whether the volume answers and is not lost. */
@@ -35,6 +38,7 @@ export function hasLastCopies(
   const replicated = layouts.filter(({ copies }) => copies > 1);
   const hasReplicatedData = replicated.some((layout) => partitionsOn(layout, volume).length > 0);
   return (hasReplicatedData ? replicated : layouts).some((layout) => {
+    if (layout.coded !== undefined) return hasLastFragments(volume, layout, isReadable);
     for (let partition = 0; partition < partitionCount; partition++) {
       const current = copysetOfPartition(layout, partition);
       const previous = layout.moving.get(partition) ?? current;
@@ -53,6 +57,16 @@ export function hasLastCopies(
     }
     return false;
   });
+}
+
+function hasLastFragments(
+  volume: VolumeId,
+  { classId, coded }: ClassLayout,
+  isReadable: VolumeFacts['isReadable'],
+): boolean {
+  const question = { needed: slotsNeeded(classId), counts: (id: VolumeId) => id !== volume && isReadable(id) };
+  const rows = coded?.slots.filter((row) => row.some((slot) => holdersOfSlot(slot).includes(volume))) ?? [];
+  return rows.some((row) => spare(row, question) < 0);
 }
 
 /** Whether some data in these layouts may have no readable copy without the volumes. */

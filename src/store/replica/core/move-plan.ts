@@ -3,7 +3,8 @@
  * the volume that receives it, so all nodes and disks take part in a repair, and each block crosses the network once.
  */
 import type { VolumeId } from '../../../base/ids.ts';
-import { type ClassLayout, copysetOfPartition } from '../../layout/layout.ts';
+import { type ClassLayout, copysetOfPartition, type Slot, slotsOfPartition } from '../../layout/layout.ts';
+import { slotsNeeded } from './spare.ts';
 
 export type MoveFacts = {
   readonly isAvailable: (id: VolumeId) => boolean;
@@ -31,20 +32,33 @@ const urgencies = { complete: 100, empty: 200 };
 function targetOf(layout: ClassLayout, partition: number, { isAvailable }: MoveFacts): VolumeId | undefined {
   const previous = layout.moving.get(partition) ?? [];
   const available = copysetOfPartition(layout, partition).filter(isAvailable);
-  return available.find((id) => !previous.includes(id)) ?? available[0];
+  const slots = layout.coded?.slots[partition];
+  // A volume of a coded class also receives data if it only changes its slot.
+  const receives = (id: VolumeId) =>
+    slots?.some(({ volume, earlier }) => volume === id && earlier.length > 0) ?? !previous.includes(id);
+  return available.find(receives) ?? available[0];
 }
 
-/** Returns this node's moves, those with the fewest remaining copies first. */
+/** The number of copies or fragments that every block of a moving partition still has. */
+function countLeft(layout: ClassLayout, partition: number, { isAvailable }: MoveFacts): number {
+  const isWhole = ({ volume, earlier }: Slot) =>
+    [volume, ...earlier].every((id) => id !== undefined && isAvailable(id));
+  if (layout.coded !== undefined) return slotsOfPartition(layout, partition).filter(isWhole).length;
+  // After several changes, `previous` has more volumes than one copyset, and a block may be on any of them.
+  const previous = layout.moving.get(partition) ?? [];
+  return Math.min(layout.copies, previous.length) - previous.filter((id) => !isAvailable(id)).length;
+}
+
+/** Returns this node's moves, those with the fewest spare copies or fragments first. */
 export function planMoves(layouts: readonly ClassLayout[], facts: MoveFacts): PartitionMove[] {
   const moves = layouts.flatMap((layout) =>
-    [...layout.moving].flatMap(([partition, previous]): PartitionMove[] => {
+    [...layout.moving.keys()].flatMap((partition): PartitionMove[] => {
       const target = targetOf(layout, partition, facts);
       if (target === undefined || !facts.isOwn(target)) return [];
       const blocks = facts.blocksIn(layout.classId, partition);
-      // After several changes, `previous` has more volumes than one copyset, and a block may be on any of them.
-      const copiesLeft =
-        Math.min(layout.copies, previous.length) - previous.filter((id) => !facts.isAvailable(id)).length;
-      const urgency = blocks === 0 ? urgencies.empty : copiesLeft < layout.copies ? copiesLeft : urgencies.complete;
+      const left = countLeft(layout, partition, facts);
+      const failuresToLoss = left - slotsNeeded(layout.classId) + 1;
+      const urgency = blocks === 0 ? urgencies.empty : left < layout.copies ? failuresToLoss : urgencies.complete;
       return [{ partition, layouts: [layout], target, blocks, urgency }];
     }),
   );

@@ -7,13 +7,7 @@ import { socketAddress } from '../../../clients/admin/socket-address.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { SpaceUsage } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
-import type { DatabaseMembers } from '../../kv/members.ts';
-
-/**
- * When etcd's leader dies, the calls that were sent to it hang. This timeout is half of the catalog's lease
- * (catalog/lease.ts), which leaves enough time to renew the lease through the next leader.
- */
-const etcdTimeoutMs = 2_000;
+import { type DatabaseMembers, etcdTimeoutMs } from '../../kv/members.ts';
 
 /** A database that several servers can use. */
 export type SharedKv = Kv & {

@@ -2,6 +2,7 @@
  * Runs an installed PostgreSQL on the loopback address: for `copyset dev` and for tests. Production uses a separately
  * managed server.
  */
+
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -12,6 +13,7 @@ import { delimiter, join, resolve } from 'node:path';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { stopWithThisProcess } from '../watchdog.ts';
 
 export type LocalPostgres = {
   readonly url: string;
@@ -139,7 +141,7 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
   const all = ['listen_addresses=127.0.0.1', 'unix_socket_directories=', ...settings];
   const [program, args, options] = asUser(postgres, ['-D', data, ...all.flatMap((setting) => ['-c', setting])]);
   const child = spawn(program, args, { ...options, stdio: ['ignore', 'ignore', 'pipe'] });
-  stopWithThisProcess(child);
+  stopWithThisProcess(child, 'INT');
   let log = '';
   const ready = new Promise<void>((accept, reject) => {
     const fail = (reason: string) =>
@@ -159,15 +161,6 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
     child.kill('SIGKILL');
     throw error;
   }
-}
-
-/** The watchdog's input ends when this process dies, even by SIGKILL, and it then stops PostgreSQL. */
-function stopWithThisProcess(postgres: ChildProcess): void {
-  if (postgres.pid === undefined) return;
-  const script = `read line; kill -INT ${postgres.pid}`;
-  const watchdog = spawn('/bin/sh', ['-c', script], { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
-  watchdog.on('error', () => undefined);
-  postgres.once('exit', () => watchdog.kill('SIGKILL'));
 }
 
 /**

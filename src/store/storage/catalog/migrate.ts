@@ -85,7 +85,7 @@ async function copyAll(migration: Migration, job: JobControl): Promise<void> {
     const target = await open(to, { ...migration, mark: { copyOf: fromName } }, job);
     try {
       await refuseOtherStore(store, target.kv, toName);
-      await copy(source.kv, target.kv, job);
+      await copyUntilEqual(source.kv, target.kv, job);
     } finally {
       await target.close();
     }
@@ -108,7 +108,12 @@ async function findVolumes(kv: Kv, store: StoreDirectory): Promise<void> {
   }
 }
 
-async function refuseOtherStore({ storeId }: StoreDirectory, kv: Kv, name: string): Promise<void> {
+/** Rejects with `already_exists` if the database called `name` has the catalog of another store. */
+export async function refuseOtherStore(
+  { storeId }: { readonly storeId: string | undefined },
+  kv: Kv,
+  name: string,
+): Promise<void> {
   const other = (await readRecord(kv, storeCodec, storeKey))?.record.id;
   if (other === undefined || other === storeId) return;
   throw new CopysetError(
@@ -139,7 +144,7 @@ export async function compareWith(url: string, store: Omit<Migration, 'from' | '
 }
 
 /** Copies in rounds until a round finds no differences, which proves that the two catalogs are equal. */
-async function copy(from: Kv, to: Kv, job: JobControl): Promise<void> {
+export async function copyUntilEqual(from: Kv, to: Kv, job: JobControl): Promise<void> {
   const options = { signal: job.signal, onProgress: (entries: number) => job.advance(entries) };
   for (let rounds = 0; (await copyCatalog(from, to, options)) > 0; rounds++) {
     if (rounds === 3) throw new CopysetError('conflict', 'the catalog changes while it is copied: stop all servers');

@@ -7,7 +7,6 @@
  */
 
 import { join } from 'node:path';
-import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock as clock, deadline } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -15,13 +14,13 @@ import { newId, type StoreId } from '../../../base/ids.ts';
 import { Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
-import { copyCatalog } from '../../catalog/copy-catalog.ts';
+import { type CopyOptions, copyCatalog } from '../../catalog/copy-catalog.ts';
 import { readStore, refuseNewerLevel } from '../../catalog/format-level.ts';
 import { missingMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { raiseTokens } from '../../catalog/lock-tokens.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
-import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
+import { allVolumes, type VolumeEntry, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { Entry, Kv, Put } from '../../kv/kv.ts';
@@ -31,19 +30,25 @@ import { readStoreFile } from '../directory/store-file.ts';
 import { openCatalog } from './open-catalog.ts';
 import { type ExclusiveCatalog, openExclusively } from './shared-catalog.ts';
 
-export type CatalogRestore = CallOptions & {
+export type CatalogContent = {
   readonly storeId: string;
   /** The time of the copy. */
   readonly atMs: number;
   /** In key order. */
   readonly records: AsyncIterable<Put>;
+};
+
+type Load = CatalogContent & Pick<CopyOptions, 'signal' | 'onProgress'>;
+
+export type CatalogRestore = Load & {
   readonly directory: string;
   /** The URL of the database, as in the option `catalog`; undefined for SQLite. */
   readonly catalog: string | undefined;
-  readonly onProgress: (records: number) => void;
+  /** The path of the volume that has the copy, if that is a disk of this machine. */
+  readonly disk?: string | undefined;
 };
 
-/** `lostDisks` are the store's volumes outside storage engines. `newDisk` is the volume with SQLite's new journal. */
+/** `lostDisks` are the disks that the data directory lacks. `newDisk` is the volume with SQLite's new journal. */
 export type RestoredCatalog = { readonly lostDisks: readonly string[]; readonly newDisk?: string };
 
 /** Rejects with `already_exists` if the database or the data directory has a store. */
@@ -64,9 +69,9 @@ async function intoDatabase(restore: CatalogRestore, url: string): Promise<Resto
     return await openExclusively({ url, directory: restore.directory, endpoint, ...mark }, limit);
   };
   const target = await open({ copyOf: unfinishedRestore });
-  const { disks } = await loadAndClose(target, restore);
+  const volumes = await loadAndClose(target, restore);
   await (await open({ movingTo: unfinishedRestore })).close();
-  return { lostDisks: disks };
+  return { lostDisks: diskIds(volumes) };
 }
 
 async function intoSqlite(restore: CatalogRestore): Promise<RestoredCatalog> {
@@ -77,26 +82,37 @@ async function intoSqlite(restore: CatalogRestore): Promise<RestoredCatalog> {
     throw new CopysetError('already_exists', `${path} has a store already; choose an empty data directory`);
   const directory = await joinStore({ home, path, initialVolumes: 0, clock, random, log }, restore.storeId as StoreId);
   await directory.recordCatalog(unfinishedRestore);
+  const source = restore.disk === undefined ? undefined : await directory.identifyVolume(restore.disk);
+  if (source !== undefined) await directory.remember({ id: source.id, path: source.path });
   // The journal needs a disk. Its path must differ from those of the lost volumes, which the catalog still lists.
   const newDisk = directory.local[0] ?? (await directory.make(join(path, 'volumes', `restored-${newId(random)}`)));
   const parts = { directory, folder: join(path, 'catalog'), jobs: new Jobs(clock), clock, random, log };
   const catalog = await openCatalog({ ...parts, waitsForJournals: false });
   await directory.markInitialised();
-  const { disks, engines } = await loadAndClose(catalog, restore);
-  for (const { id, path } of engines) await directory.remember({ id, path });
+  const volumes = await loadAndClose(catalog, restore);
+  // The directory takes the place of the node that had the disk.
+  const node = volumes.find(({ id }) => id === source?.id)?.domain.at(-2);
+  const isKept = ({ path, domain, state }: VolumeEntry) => state !== 'lost' && (isUrl(path) || domain.at(-2) === node);
+  for (const { id, path } of volumes.filter(isKept)) if (id !== source?.id) await directory.remember({ id, path });
+  if (node !== undefined) await directory.recordNode(node);
   await directory.recordCatalog(undefined);
-  return { lostDisks: disks, newDisk: newDisk.path };
+  return { lostDisks: diskIds(volumes.filter((entry) => !isKept(entry))), newDisk: newDisk.path };
+}
+
+function diskIds(volumes: readonly VolumeEntry[]): string[] {
+  return volumes.filter(({ path }) => !isUrl(path)).map(({ id }) => id);
 }
 
 async function loadAndClose(catalog: ExclusiveCatalog, restore: CatalogRestore) {
   try {
-    return await load(catalog.kv, restore);
+    return await loadCatalog(catalog.kv, restore);
   } finally {
     await catalog.close();
   }
 }
 
-async function load(kv: Kv, { storeId, atMs, records, onProgress, signal }: CatalogRestore) {
+/** Fills a database that no other process uses, raises its fencing tokens and marks it as old. Returns its volumes. */
+export async function loadCatalog(kv: Kv, { storeId, atMs, records, onProgress, signal }: Load) {
   const call = { signal };
   const other = (await readRecord(kv, storeCodec, storeKey, call))?.record.id ?? storeId;
   if (other !== storeId)
@@ -106,11 +122,7 @@ async function load(kv: Kv, { storeId, atMs, records, onProgress, signal }: Cata
   await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
   const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
   await kv.commit({ put: [missing] }, call);
-  const volumes = await collectRecords(kv, volumeCodec, allVolumes, call);
-  return {
-    disks: volumes.filter(({ path }) => !isUrl(path)).map(({ id }) => id),
-    engines: volumes.filter(({ path, state }) => isUrl(path) && state !== 'lost'),
-  };
+  return await collectRecords(kv, volumeCodec, allVolumes, call);
 }
 
 /** `copyCatalog` reads its source once from beginning to end, so each call returns the next page. */

@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { newId, type ProcessId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
@@ -22,6 +23,7 @@ import type { OpenCatalog } from './open-catalog.ts';
 const checkSpaceEveryMs = 60_000;
 /** An operator who has freed space waits for the problem to end. */
 const recheckSpaceMs = 5_000;
+const adviseMoveAt = 0.5;
 const warnAt = 0.8;
 const fullAt = 0.99;
 
@@ -30,8 +32,14 @@ export type Database = { readonly kv: SharedKv; readonly close: () => Promise<vo
 
 /**
  * `url` is the URL of PostgreSQL or etcd, or the word `postgres` to start a PostgreSQL server in the data directory.
+ * The word `managed` stands for the etcd of the site to which the data directory belongs; its nodes must be running.
  */
 export async function openDatabase(url: string, directory: string): Promise<Database> {
+  if (url === managedCatalog) {
+    const { openCatalogOfNode } = await import('../site/site-catalog.ts');
+    const kv = await openCatalogOfNode(directory);
+    return { kv, close: () => kv.close() };
+  }
   await using stack = new AsyncDisposableStack();
   const server = url === 'postgres' ? await startLocalPostgres({ directory: join(directory, 'postgres') }) : undefined;
   stack.defer(async () => server?.stop());
@@ -51,11 +59,13 @@ export type ExclusiveCatalog = {
 export type ExclusiveOptions = Pick<LockOptions, 'endpoint' | 'copyOf' | 'movingTo'> & {
   readonly url: string;
   readonly directory: string;
+  /** Runs once the catalog is locked, so that the nodes which it stops cannot join again. */
+  readonly stopNodes?: (kv: Kv, call: CallOptions) => Promise<void>;
 };
 
 /** Locks the catalog, so that no node can join. Rejects with `precondition_failed` if a node is running. */
 export async function openExclusively(
-  { url, directory, ...options }: ExclusiveOptions,
+  { url, directory, stopNodes, ...options }: ExclusiveOptions,
   call: CallOptions,
 ): Promise<ExclusiveCatalog> {
   await using stack = new AsyncDisposableStack();
@@ -65,6 +75,7 @@ export async function openExclusively(
   const lock = await lockCatalog({ ...holder, ...options }, call);
   let mark: { readonly movedTo?: string } = {};
   stack.defer(() => lock.release(mark));
+  await stopNodes?.(kv, call);
   const running = (await findRunningNodes(holder, call)).map(({ name }) => name);
   if (running.length > 0)
     throw new CopysetError('precondition_failed', `Stop all nodes first. These are running: ${running.join(', ')}`);
@@ -138,6 +149,7 @@ export class CatalogSpace {
 
 /** Returns a warning with advice if the database is nearly full. */
 export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
+  if (usage?.isManaged === true) return managedSpaceProblem(usage);
   if (usage === undefined || usage.fileBytes < warnAt * usage.quotaBytes) return undefined;
   const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
   const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
@@ -149,5 +161,21 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
         `${offer(`${etcdctl} alarm disarm`)}.`
       : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
         '`copyset catalog migrate`.',
+  );
+}
+
+/** A site defragments its own etcd, so the operator only has to act if the records themselves need the space. */
+function managedSpaceProblem({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): Issue | undefined {
+  const isNearlyFull = usedBytes >= warnAt * quotaBytes || fileBytes >= fullAt * quotaBytes;
+  const isLarge = usedBytes >= adviseMoveAt * quotaBytes;
+  if (!isLarge && !isNearlyFull) return undefined;
+  const percent = Math.floor((100 * usedBytes) / quotaBytes);
+  return issue(isNearlyFull ? 'catalog.quota' : 'catalog.large', {}, (offer) =>
+    isLarge
+      ? `The catalog uses ${percent}% of etcd's quota. When it is full, only deletes ` +
+        `are accepted. Set up PostgreSQL, and move the catalog there with ${offer('copyset catalog migrate URL')}. ` +
+        'The site serves nothing during the move.'
+      : "etcd's file has reached its quota, so only deletes are accepted. The site frees the unused part by itself " +
+        'when all members of etcd are up, out of maintenance, and have disk space for a copy of the file.',
   );
 }

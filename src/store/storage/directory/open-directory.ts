@@ -1,10 +1,12 @@
 /**
  * Opens the data directory: reads store.json, or reconstructs it from the volumes, and creates and opens the volumes.
  */
+
 import { join } from 'node:path';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
+import { managedCatalog } from '../../../base/config/value.ts';
 import { absoluteLocation, isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
@@ -62,6 +64,10 @@ function refuseOtherCatalog({ catalog }: StoreDirectory, { path }: DirectoryOpti
   if (catalog === undefined) return;
   if (catalog === unfinishedRestore)
     throw new CopysetError('precondition_failed', `${path} has ${catalog}; run that command again`);
+  if (catalog === managedCatalog) {
+    const advice = 'Run `copyset node join`, or `copyset node init` again if that was interrupted';
+    throw new CopysetError('precondition_failed', `${path} belongs to a site, but is not set up as a node. ${advice}`);
+  }
   if (catalog.startsWith(socketScheme)) {
     const advice = `start all its nodes with \`copyset dev --dir ${devSiteOf(path) ?? 'DIRECTORY'}\``;
     throw new CopysetError('precondition_failed', `${path} is a node of a development site; ${advice}`);

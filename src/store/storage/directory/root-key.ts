@@ -45,7 +45,7 @@ async function takeNextRootKey(disk: Disk): Promise<void> {
   await disk.remove(nextFileName);
 }
 
-async function writeRootKey(disk: Disk, key: AccessKey): Promise<void> {
+export async function writeRootKey(disk: Disk, key: AccessKey): Promise<void> {
   await replaceFile(disk, fileName, printKey(key));
 }
 
@@ -102,6 +102,15 @@ export async function replaceRootKey({ home, volumes, log }: Omit<RootKeyOptions
   if ((await readRootKey(home))?.secretAccessKey === key.secretAccessKey) return;
   await Promise.all(volumes.map((volume) => onVolume(volume, (disk) => writeRootKey(disk, key), log)));
   await writeRootKey(home, key);
+}
+
+/** Writes the key to the volumes that answer. Without a key, it deletes their copies. */
+export async function setRootKeyCopies(
+  { volumes, log }: Pick<RootKeyOptions, 'volumes' | 'log'>,
+  key: AccessKey | undefined,
+): Promise<void> {
+  const set = (disk: Disk) => (key === undefined ? disk.remove(fileName) : writeRootKey(disk, key));
+  await Promise.all(volumes.map((volume) => onVolume(volume, set, log)));
 }
 
 /** Runs `work` on a volume's disk. Returns undefined if the volume is missing, does not answer or fails. */

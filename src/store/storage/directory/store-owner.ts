@@ -3,14 +3,16 @@
  * the service from starting. Commands that write to a stopped store therefore switch to the owner, and a server refuses
  * to run as a different user.
  */
-import { access, constants, readdir, stat } from 'node:fs/promises';
-import { join } from 'node:path';
-import { CopysetError } from '../../../base/errors.ts';
 
-type Owner = { readonly uid: number; readonly gid: number };
+import { access, chown, constants, mkdir, readdir, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { CopysetError } from '../../../base/errors.ts';
+import { makeDirectory } from './make-directory.ts';
+
+export type Owner = { readonly uid: number; readonly gid: number };
 
 /** Returns the owner of the store if this process runs as root and the owner is a different user. */
-async function ownerBelowRoot(directory: string): Promise<Owner | undefined> {
+export async function ownerBelowRoot(directory: string): Promise<Owner | undefined> {
   if (process.geteuid?.() !== 0) return undefined;
   const found = await stat(join(directory, 'store.json')).catch(() => undefined); // The store may not exist yet.
   return found?.uid === 0 ? undefined : found;
@@ -28,6 +30,28 @@ export async function becomeOwner(directory: string): Promise<void> {
     const message = `${directory} belongs to user ${owner.uid}, who must do this but may not read ${path}`;
     throw new CopysetError('request.invalid', `${message}; allow that, and try again`);
   }
+}
+
+/** Lets root create files as `owner` until the result is disposed. It does nothing without an owner. */
+export function actAs(owner: Owner | undefined): Disposable | undefined {
+  if (owner === undefined) return undefined;
+  const group = process.getegid?.() ?? 0;
+  process.setegid?.(owner.gid);
+  process.seteuid?.(owner.uid);
+  return {
+    [Symbol.dispose]: () => {
+      process.seteuid?.(0);
+      process.setegid?.(group);
+    },
+  };
+}
+
+/** Creates the directory if it is missing. If there is an owner, root gives it to that user. */
+export async function makeDirectoryFor(path: string, owner: Owner | undefined): Promise<void> {
+  // `makeDirectory` would create parents that only root can enter.
+  if (owner !== undefined) await mkdir(dirname(path), { recursive: true, mode: 0o755 });
+  await makeDirectory(path);
+  if (owner !== undefined) await chown(path, owner.uid, owner.gid);
 }
 
 /** Throws if this process would leave files that the owner cannot open, or if another user has left such files. */

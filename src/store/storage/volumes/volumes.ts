@@ -66,7 +66,7 @@ export async function createVolume(
 }
 
 /** Refuses a path inside another volume, because moving or deleting the outer volume would affect the inner one. */
-async function refuseNested(path: string, drivers: VolumeDrivers | undefined): Promise<void> {
+export async function refuseNested(path: string, drivers: VolumeDrivers | undefined): Promise<void> {
   for (const outer of placesAbove(path)) {
     const found = await identify(outer, drivers).catch((error: unknown) => {
       // A location that is missing, invalid or inaccessible cannot be one of our volumes.
@@ -208,7 +208,7 @@ async function identifyWithTimeout(path: string, clock: Clock): Promise<Identifi
 }
 
 /** Lists a directory. The list is empty if the directory does not exist. */
-async function namesIn(directory: string): Promise<string[]> {
+export async function namesIn(directory: string): Promise<string[]> {
   try {
     return await readdir(directory);
   } catch (error) {

@@ -156,10 +156,10 @@ export class AppendLog {
     await job.done.promise;
   }
 
-  /** Seals the segment if it is the active segment. */
-  seal(segment: number): Promise<void> {
+  /** Seals the segment if it is the active segment, which is the default. */
+  seal(segment = this.#active?.segment): Promise<void> {
     return this.#runExclusive(async () => {
-      if (this.#active?.segment === segment) await this.#seal(this.#active);
+      if (this.#active !== undefined && this.#active.segment === segment) await this.#seal(this.#active);
     });
   }
 

@@ -4,7 +4,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { frameBytesOf, frameHeaderBytes, segmentHeaderBytes } from '../segment/format.ts';
-import { type SealedBlock, storedBytesOf } from '../stored-form.ts';
+import { type SealedBlock, sealAt, storedBytesOf } from '../stored-form.ts';
 import type { FileVolume } from './file-volume.ts';
 import { blockOf, blocksOf, moments, readable, Trial } from './trial.conformance.ts';
 
@@ -53,6 +53,26 @@ describe('compaction', () => {
     const again = await trial.open();
     expect(await readable(again, blocks)).toEqual(blocks.map((_, at) => at).filter((at) => at % 10 === 3));
     expect(await again.usage()).toMatchObject({ blocks: 30, liveBytes });
+  });
+
+  test('keeps fragments, as the recovery after a crash does', async () => {
+    const trial = await Trial.create(limits);
+    const fragments = blocksOf(25).map(({ address }, at) =>
+      sealAt({ ...address, fragment: 2 }, at % 8 === 0 ? [] : blockOf(100 + at).payload, { blockBytes: 4000 }),
+    );
+    await putInOrder(await trial.open(), fragments);
+    trial.kill();
+    const volume = await trial.open();
+    expect(await readable(volume, fragments)).toHaveLength(25);
+    const before = await volume.usage();
+    await deleteAll(
+      volume,
+      fragments.filter((_, at) => at % 4 !== 0),
+    );
+    await volume.compact();
+    expect((await volume.usage()).usedBytes).toBeLessThan(before.usedBytes / 2);
+    expect(await readable(volume, fragments)).toEqual([0, 4, 8, 12, 16, 20, 24]);
+    expect(trial.damaged).toEqual([]);
   });
 
   test('keeps the position of the volume, also when the segment with the last write is removed', async () => {

@@ -3,6 +3,9 @@
  * segment is deleted only when these copies are durable. After a crash, a frame may exist in both segments; the next
  * start uses one of the two.
  *
+ * A busy volume tolerates much garbage, because waiting makes compaction cheaper. An idle one gives most of it back to
+ * the file system, so that a large delete or a conversion shows there.
+ *
  * A frame that fails verification is not copied. Its block is reported and counts as missing from then on, so that
  * repair restores it. If a frame is unreadable, its segment stays until repair has replaced the block.
  */
@@ -31,7 +34,7 @@ import type { VolumeGuard } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
 import { segmentPath, segmentsPath, sidecarPath, sparePath } from './paths.ts';
 import { readSealed } from './read-frames.ts';
-import type { SpareSegments } from './segment-files.ts';
+import type { SpareLimits, SpareSegments } from './segment-files.ts';
 import { writePosition } from './start.ts';
 
 export type CompactionLimits = CompactionBounds & {
@@ -55,7 +58,7 @@ export type CompactorParts = {
   readonly spares: SpareSegments;
   readonly log: AppendLog;
   readonly writer: GroupWriter;
-  readonly limits: CompactionLimits;
+  readonly limits: CompactionLimits & SpareLimits;
   readonly onDamage: (address: BlockAddress) => void;
   readonly onProblem: (error: CopysetError) => void;
 };
@@ -63,12 +66,17 @@ export type CompactorParts = {
 /** The maximum number of frames in a batch. It matters for tombstones, which are too small to reach `batchBytes`. */
 const maxBatchFrames = 2048;
 
+/** A volume is idle if no block has been put or deleted for this long. */
+export const idleAfterMs = 15_000;
+
 export class Compactor {
   readonly #parts: CompactorParts;
   readonly #closing = new AbortController();
   /** The segments whose compaction failed, with their live bytes at the time of the failure. */
   readonly #failed = new Map<number, number>();
   #isTight = false;
+  /** The size of all blocks, and since when it has been the same. A compaction does not change it. */
+  #content = { bytes: -1, sinceMs: 0, isIdle: false };
   #running: Promise<void> | undefined;
 
   constructor(parts: CompactorParts) {
@@ -80,7 +88,26 @@ export class Compactor {
    */
   wake(roomBytes?: number): void {
     if (roomBytes !== undefined) this.#isTight = roomBytes < this.#parts.limits.tightBytes;
-    if (this.#running !== undefined || this.#closing.signal.aborted || !this.#isNeeded()) return;
+    if (this.#isNeeded()) this.#start();
+  }
+
+  /** Call this regularly. It starts a compaction once the volume has become idle. */
+  noticeIdleness(): void {
+    const { clock, ledger } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    if (ledger.storedBytes !== this.#content.bytes)
+      this.#content = { bytes: ledger.storedBytes, sinceMs: nowMs, isIdle: false };
+    if (this.#content.isIdle || nowMs - this.#content.sinceMs < idleAfterMs) return;
+    this.#content.isIdle = true;
+    this.#start();
+  }
+
+  get #isIdle(): boolean {
+    return this.#content.isIdle && this.#content.bytes === this.#parts.ledger.storedBytes;
+  }
+
+  #start(): void {
+    if (this.#running !== undefined || this.#closing.signal.aborted) return;
     this.#running = this.#run().finally(() => {
       this.#running = undefined;
     });
@@ -100,7 +127,8 @@ export class Compactor {
 
   #isNeeded(): boolean {
     const { guard, ledger, limits } = this.#parts;
-    return guard.retired === undefined && (this.#isTight || needsCompaction(ledger, limits));
+    const hasIdleWork = this.#isIdle && ledger.garbageBytes > limits.minGarbageBytes / 4;
+    return guard.retired === undefined && (this.#isTight || hasIdleWork || needsCompaction(ledger, limits));
   }
 
   /** Compacts segments until none is worth compacting. A bug stops the compactor for good, because it would recur. */
@@ -109,11 +137,21 @@ export class Compactor {
       for (let victim = await this.#victim(); victim !== undefined; victim = await this.#victim()) {
         await this.#tryRewrite(victim.segment);
       }
+      if (this.#isIdle) await this.#releaseSpares();
     } catch (cause) {
       const error = toCopysetError(cause);
       if (error.kind === 'bug') this.#closing.abort(error);
       if (error.kind === 'bug' || !this.#mustStop(error)) this.#parts.onProblem(error);
     }
+  }
+
+  /** The active segment may be a reused spare file. Sealing it cuts off its unused part. */
+  async #releaseSpares(): Promise<void> {
+    const { guard, ledger, limits, log, spares } = this.#parts;
+    if (guard.retired !== undefined) return;
+    const countedBytes = ledger.neededBytes * spareShareWhenIdle;
+    await spares.trim(countedBytes);
+    if (log.preparedBytes > countedBytes * limits.maxSpareShare) await log.seal();
   }
 
   async #tryRewrite(segment: number): Promise<void> {
@@ -142,7 +180,8 @@ export class Compactor {
     const { freeBytes } = await disk.space();
     const avoided = ({ segment, liveBytes }: SegmentAccount) =>
       this.#failed.get(segment) === liveBytes || (liveBytes > 0 && liveBytes + limits.spareBytes > freeBytes);
-    const minShare = needsCompaction(ledger, limits) ? 0 : minShareWhenTight;
+    const optionalShare = this.#isTight ? minShareWhenTight : minShareWhenIdle;
+    const minShare = needsCompaction(ledger, limits) ? 0 : optionalShare;
     const groupBytes = Math.min(limits.batchBytes, maxBatchFrames * alignBytes);
     const paddingOf = paddingOfRewrite({ groupBytes, maxPaddingBytes: writer.alignBytes - alignBytes });
     return pickVictim(ledger.segments, { minShare, avoided, paddingOf });
@@ -237,7 +276,7 @@ export class Compactor {
   async #remove(segment: number): Promise<void> {
     const { disk, ledger, guard, segments, spares } = this.#parts;
     const spare = { path: sparePath(segment), bytes: ledger.segment(segment)?.bytes ?? 0 };
-    const isKept = spares.keeps(spare.bytes, ledger.neededBytes);
+    const isKept = !this.#isIdle && spares.keeps(spare.bytes, ledger.neededBytes);
     await guard.check(disk);
     await disk.remove(sidecarPath(segment));
     if (isKept) await disk.rename(segmentPath(segment), spare.path);
@@ -291,6 +330,10 @@ export function paddingOfRewrite(group: { readonly groupBytes: number; readonly 
 
 /** When space is low, a segment is compacted if at least this fraction of it is garbage. */
 const minShareWhenTight = 1 / 16;
+/** An idle volume copies at most three bytes to free one. */
+const minShareWhenIdle = 1 / 4;
+/** An idle volume keeps this part of the spare files that its live data allows. A large one still keeps them all. */
+const spareShareWhenIdle = 1 / 8;
 
 /** Whether compaction is necessary. This check must be fast, because it runs after every group. */
 export function needsCompaction(

@@ -217,10 +217,11 @@ export class FileVolume implements Volume, PageCache {
 
   async check(options: CallOptions = {}): Promise<void> {
     this.#admit(options);
-    const { guard, disk } = this.#parts;
+    const { guard, disk, compactor } = this.#parts;
     // A disk with a long queue of reads is busy, and must not count as offline.
     await guard.check(disk.urgent, options);
     if (guard.retired !== undefined) throw guard.retired;
+    compactor.noticeIdleness();
   }
 
   /** Compacts until the garbage is within the limits. */

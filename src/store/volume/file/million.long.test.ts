@@ -5,12 +5,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
+import { fullRunTest } from '../../../../test/support/full-run.ts';
 import { shareOf } from '../../../../tools/long-share.ts';
+import type { BlockAddress } from '../../../base/block-address.ts';
+import { decodeBlockName } from '../../../base/block-name.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeBlock } from '../read-block.ts';
-import { type SealedBlock, sealBlock } from '../stored-form.ts';
+import { type SealedBlock, sealBlock, sealNamed } from '../stored-form.ts';
 import type { FileVolume } from './file-volume.ts';
 import { createFileVolume, openFileVolume } from './open-file-volume.ts';
 import { storeId } from './trial.conformance.ts';
@@ -125,3 +128,46 @@ test('a million blocks of 4 KiB need few files, start quickly after a kill, and 
   expect(await again.usage()).toMatchObject({ blocks: count / 10 });
   await again.close();
 });
+
+/** A volume does not compare a block with its name, so the name can be changed to one of partition 0. */
+function blockInFirstPartition(number: number): SealedBlock {
+  const payload = [Buffer.from(String(number))];
+  const name = Buffer.from(sealBlock(payload, 3, 'blake3').address.name, 'hex');
+  name.writeUInt16BE(name.readUInt16BE() & 0x3f);
+  return sealNamed(decodeBlockName(name), payload, 3);
+}
+
+async function putInFirstPartition(volume: FileVolume, from: number, to: number): Promise<void> {
+  let next = from;
+  const worker = async () => {
+    while (next < to) await volume.put(blockInFirstPartition(next++));
+  };
+  await Promise.all(Array.from({ length: 256 }, worker));
+}
+
+fullRunTest(
+  'a volume with three million blocks in one partition opens, and lists them in order',
+  async () => {
+    await createFileVolume({ disk: openOsDisk(root), storeId, clock: systemClock, random: systemRandom });
+    const volume = await openVolume();
+    for (const from of [0, million, 2 * million])
+      await timed(`put a million after ${from}`, () => putInFirstPartition(volume, from, from + million));
+    await volume.close();
+
+    const again = await timed('start', openVolume);
+    let listed = 0;
+    for (let after: BlockAddress | undefined; ; ) {
+      const page = await again.list({ after, partition: 0, limit: 1000 });
+      if (page.length === 0) break;
+      const names = [after?.name ?? '', ...page.map(({ address }) => address.name)];
+      expect(names).toEqual([...new Set(names)].sort());
+      listed += page.length;
+      after = page.at(-1)?.address;
+    }
+    expect(listed).toBe(3 * million);
+    for (let number = 0; number < 3 * million; number += 9_973)
+      expect(await again.stat(blockInFirstPartition(number).address)).toBeDefined();
+    await again.close();
+  },
+  30 * 60_000,
+);

@@ -54,7 +54,8 @@ export async function createFileVolume({ disk, ...given }: CreateFileVolume): Pr
 /** The files that an empty directory may contain. They belong to the file system or to an interrupted creation. */
 const harmless: readonly string[] = ['lost+found', lockPath, `${lockPath}-journal`, newIdentityPath, segmentsPath];
 
-async function assertEmpty(disk: Disk): Promise<void> {
+/** Rejects with `not_empty` unless a volume can be created on this disk. */
+export async function assertEmpty(disk: Disk): Promise<void> {
   const names = await disk.list('');
   const segments = names.includes(segmentsPath) ? await disk.list(segmentsPath) : [];
   const others = [...names.filter((name) => !harmless.includes(name)), ...segments];

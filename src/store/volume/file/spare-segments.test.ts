@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { type SealedBlock, storedBytesOf } from '../stored-form.ts';
+import { idleAfterMs } from './compactor.ts';
 import type { FileVolume } from './file-volume.ts';
 import { segmentPath, segmentsPath, sidecarPath, sparePath } from './paths.ts';
 import { type Spare, SpareSegments } from './segment-files.ts';
@@ -241,4 +243,27 @@ describe('the list of spares', () => {
     await spares.trim(0);
     expect([await disk.list(segmentsPath), spares.bytes]).toEqual([[], 0]);
   });
+});
+
+test('an idle volume gives back the garbage and the spare files that a busy one keeps', async () => {
+  let nowMs = 0;
+  const trial = await Trial.create(limits, new MemoryDisk({ direct: true, capacityBytes: roomyBytes }));
+  const volume = await trial.open(
+    { maxGarbageShare: 1e9, maxSpareShare: 1, tightBytes: 0 },
+    { ...systemClock, monotonicMs: () => nowMs },
+  );
+  const filesAfter = async (ms: number) => {
+    nowMs += ms;
+    await volume.check();
+    await volume.compact();
+    return Object.keys(await trial.files());
+  };
+  const blocks = blocksOf(200);
+  await putInOrder(volume, blocks);
+  const before = await filesAfter(0);
+  await deleteAll(volume, blocks.slice(0, 20));
+  expect(await filesAfter(idleAfterMs)).toEqual(expect.arrayContaining(before));
+  const after = await filesAfter(idleAfterMs);
+  expect(after.filter((name) => name.startsWith('00000001.') || name.endsWith('.spare'))).toEqual([]);
+  expect((await volume.usage()).blocks).toBe(180);
 });

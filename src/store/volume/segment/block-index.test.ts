@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { fullRunTest } from '../../../../test/support/full-run.ts';
 import { decodeAddress } from '../../../base/block-address.ts';
 import { partitionOf } from '../../../base/block-name.ts';
 import { compareBytes, hex } from '../../../base/bytes.ts';
@@ -29,9 +30,12 @@ const record: fc.Arbitrary<IndexRecord> = fc.record({
 
 const changes = fc.array(fc.oneof(record, address), { maxLength: 300 });
 
+/** So small that the tests split and remove leaves. */
+const recordsPerLeaf = 3;
+
 /** The index and a map after the same changes: a record is set, an address deleted. */
 function applied(list: readonly (IndexRecord | Uint8Array)[]) {
-  const index = new BlockIndex();
+  const index = new BlockIndex([], recordsPerLeaf);
   const model = new Map<string, IndexRecord>();
   for (const change of list) {
     if (change instanceof Uint8Array) {
@@ -85,10 +89,42 @@ describe('the index', () => {
         const olderPuts = ({ address: key }: IndexRecord) =>
           records.filter((each) => hex(each.address) === hex(key)).length - 1;
         const expected = [...index.ascending()].map((each) => ({ ...each, stale: olderPuts(each) }));
-        expect([...new BlockIndex(lists).ascending()]).toEqual(expected);
+        expect([...new BlockIndex(lists, recordsPerLeaf).ascending()]).toEqual(expected);
       }),
     );
   });
+
+  test('stays sorted while its leaves become empty', () => {
+    fc.assert(
+      fc.property(fc.array(record, { minLength: 60, maxLength: 120 }), changes, (records, later) => {
+        const { index, sorted } = applied([...records, ...records.slice(10).map((each) => each.address), ...later]);
+        expect([...index.ascending()]).toEqual(sorted);
+        expect(sorted.map((each) => index.get(each.address))).toEqual(sorted);
+      }),
+    );
+  });
+
+  fullRunTest(
+    'is built from three million records of one partition',
+    () => {
+      const count = 3_000_000;
+      const list = new RecordList();
+      const frame = { kind: 'put', segment: 1, position: 0, storedBytes: 1, writtenAtMs: 0 } as const;
+      const key = Buffer.alloc(36);
+      for (let sequence = 0; sequence < count; sequence++) {
+        // An odd factor gives every number another address.
+        key.writeUInt32BE(Math.imul(sequence, 0x9e3779b1) >>> 0, 2);
+        list.add({ ...frame, address: key, sequence });
+      }
+      let [ascending, previous] = [0, -1];
+      new BlockIndex([list.bytes]).forEach((bytes, at) => {
+        if (bytes.readUInt32BE(at + 2) > previous) ascending += 1;
+        previous = bytes.readUInt32BE(at + 2);
+      });
+      expect(ascending).toBe(count);
+    },
+    600_000,
+  );
 
   test('has the partitions of the names', () => {
     fc.assert(

@@ -1,9 +1,8 @@
 /**
- * An index of the newest frame of each address, in address order. It has one sorted buffer per partition and takes 64
- * bytes per block. On average, an insertion moves half of a partition's buffer, which is 32 KiB in a volume with a
- * million blocks.
+ * An index of the newest frame of each address, in address order. It takes 64 bytes per block. Each partition has a
+ * list of sorted buffers, the *leaves*. A full leaf is split, so an insertion moves at most 64 KiB. That matters in a
+ * large site, where a disk has all its blocks in a few partitions.
  */
-import { assert } from '../../../base/assert.ts';
 import { blockAddressBytes } from '../../../base/block-address.ts';
 import { partitionCount } from '../../../base/block-name.ts';
 import {
@@ -18,39 +17,54 @@ import {
   writeStale,
 } from './format.ts';
 
-type Partition = { bytes: Buffer; end: number };
+/** The records are in `bytes`, up to the offset `end`. */
+type Leaf = { bytes: Buffer; end: number };
+
+/** The leaves of a partition, in address order. There is at least one, and only a single leaf can be empty. */
+type Partition = Leaf[];
 
 const smallestCapacity = 16;
+const noRecords = Buffer.alloc(0);
 
 export class BlockIndex {
   readonly #partitions: readonly Partition[];
+  readonly #leafBytes: number;
 
   /** Builds the index from the records of all segments, which may come in any order. */
-  constructor(lists: readonly Buffer[] = []) {
-    const groups = groupByPartition(lists);
-    this.#partitions = groups.map(foldRecords).map((bytes) => ({ bytes, end: bytes.byteLength }));
+  constructor(lists: readonly Buffer[] = [], recordsPerLeaf = 1024) {
+    this.#leafBytes = recordsPerLeaf * recordBytes;
+    this.#partitions = groupByPartition(lists).map((records) => cutIntoLeaves(foldRecords(records), this.#leafBytes));
   }
 
   get(address: Uint8Array): IndexRecord | undefined {
-    const partition = this.#partitions[partitionAt(address)] as Partition;
-    const at = search(partition, address);
-    return at < 0 ? undefined : readRecord(partition.bytes, at);
+    const leaves = this.#partitions[partitionAt(address)] as Partition;
+    const leaf = leaves[findLeaf(leaves, address)] as Leaf;
+    const at = search(leaf, address);
+    return at < 0 ? undefined : readRecord(leaf.bytes, at);
   }
 
   set(record: IndexRecord): void {
-    const partition = this.#partitions[partitionAt(record.address)] as Partition;
-    const found = search(partition, record.address);
+    const leaves = this.#partitions[partitionAt(record.address)] as Partition;
+    const number = findLeaf(leaves, record.address);
+    const leaf = leaves[number] as Leaf;
+    const found = search(leaf, record.address);
     const at = found < 0 ? ~found : found;
-    if (found < 0) makeRoom(partition, at);
-    writeRecord(partition.bytes, at, record);
+    if (found < 0) makeRoom(leaf, at);
+    writeRecord(leaf.bytes, at, record);
+    if (leaf.end <= this.#leafBytes) return;
+    const halfBytes = Math.ceil(leaf.end / recordBytes / 2) * recordBytes;
+    leaves.splice(number, 1, ...cutIntoLeaves(leaf.bytes.subarray(0, leaf.end), halfBytes));
   }
 
   delete(address: Uint8Array): void {
-    const partition = this.#partitions[partitionAt(address)] as Partition;
-    const at = search(partition, address);
+    const leaves = this.#partitions[partitionAt(address)] as Partition;
+    const number = findLeaf(leaves, address);
+    const leaf = leaves[number] as Leaf;
+    const at = search(leaf, address);
     if (at < 0) return;
-    partition.bytes.copyWithin(at, at + recordBytes, partition.end);
-    partition.end -= recordBytes;
+    leaf.bytes.copyWithin(at, at + recordBytes, leaf.end);
+    leaf.end -= recordBytes;
+    if (leaf.end === 0 && leaves.length > 1) leaves.splice(number, 1);
   }
 
   /**
@@ -61,36 +75,47 @@ export class BlockIndex {
     const { after } = query;
     const first = query.partition ?? (after === undefined ? 0 : partitionAt(after));
     const last = query.partition ?? partitionCount - 1;
-    for (let number = first; number <= last; number++)
-      yield* recordsAfter(this.#partitions[number] as Partition, after);
+    for (let partition = first; partition <= last; partition++) {
+      const leaves = this.#partitions[partition] as Partition;
+      for (let number = after === undefined ? 0 : findLeaf(leaves, after); number < leaves.length; number++)
+        yield* recordsAfter(leaves[number] as Leaf, after);
+    }
   }
 
   /** Calls `visit` with the position of every record. Faster than `ascending`. */
   forEach(visit: (bytes: Buffer, at: number) => void): void {
-    for (const { bytes, end } of this.#partitions) {
-      for (let at = 0; at < end; at += recordBytes) visit(bytes, at);
+    for (const leaves of this.#partitions) {
+      for (const { bytes, end } of leaves) for (let at = 0; at < end; at += recordBytes) visit(bytes, at);
     }
   }
 }
 
-function* recordsAfter(partition: Partition, after: Uint8Array | undefined): Iterable<IndexRecord> {
-  const found = after === undefined ? ~0 : search(partition, after);
-  for (let at = found < 0 ? ~found : found + recordBytes; at < partition.end; at += recordBytes)
-    yield readRecord(partition.bytes, at);
+function* recordsAfter(leaf: Leaf, after: Uint8Array | undefined): Iterable<IndexRecord> {
+  const found = after === undefined ? ~0 : search(leaf, after);
+  for (let at = found < 0 ? ~found : found + recordBytes; at < leaf.end; at += recordBytes)
+    yield readRecord(leaf.bytes, at);
+}
+
+/** Returns the number of the last leaf that begins at or before the address, or 0 if there is none. */
+function findLeaf(leaves: Partition, address: Uint8Array): number {
+  let [low, high] = [0, leaves.length - 1];
+  while (low < high) {
+    const middle = (low + high + 1) >> 1;
+    if (compareWithAddress((leaves[middle] as Leaf).bytes, 0, address) <= 0) low = middle;
+    else high = middle - 1;
+  }
+  return low;
 }
 
 /**
  * Returns the offset of this address's record. If there is none, returns `~offset` (negative) of the insertion point.
  */
-function search({ bytes, end }: Partition, address: Uint8Array): number {
+function search({ bytes, end }: Leaf, address: Uint8Array): number {
   let [low, high] = [0, end / recordBytes];
   while (low < high) {
     const middle = (low + high) >> 1;
     const at = middle * recordBytes;
-    // Addresses usually differ in their first bytes, so a loop is faster than Buffer.compare.
-    let order = 0;
-    for (let byte = 0; order === 0 && byte < blockAddressBytes; byte++)
-      order = (bytes[at + byte] as number) - (address[byte] as number);
+    const order = compareWithAddress(bytes, at, address);
     if (order === 0) return at;
     if (order < 0) low = middle + 1;
     else high = middle;
@@ -98,17 +123,35 @@ function search({ bytes, end }: Partition, address: Uint8Array): number {
   return ~(low * recordBytes);
 }
 
-function makeRoom(partition: Partition, at: number): void {
-  if (partition.end + recordBytes > partition.bytes.byteLength) grow(partition);
-  partition.bytes.copyWithin(at + recordBytes, at, partition.end);
-  partition.end += recordBytes;
+/** Addresses usually differ in their first bytes, so a loop is faster than Buffer.compare. */
+function compareWithAddress(bytes: Buffer, at: number, address: Uint8Array): number {
+  let order = 0;
+  for (let byte = 0; order === 0 && byte < blockAddressBytes; byte++)
+    order = (bytes[at + byte] as number) - (address[byte] as number);
+  return order;
 }
 
-function grow(partition: Partition): void {
-  const capacity = Math.max(smallestCapacity, Math.ceil((partition.end / recordBytes) * 1.25));
+function makeRoom(leaf: Leaf, at: number): void {
+  if (leaf.end + recordBytes > leaf.bytes.byteLength) grow(leaf);
+  leaf.bytes.copyWithin(at + recordBytes, at, leaf.end);
+  leaf.end += recordBytes;
+}
+
+function grow(leaf: Leaf): void {
+  const capacity = Math.max(smallestCapacity, Math.ceil((leaf.end / recordBytes) * 1.25));
   const grown = Buffer.allocUnsafeSlow(capacity * recordBytes);
-  partition.bytes.copy(grown, 0, 0, partition.end);
-  partition.bytes = grown;
+  leaf.bytes.copy(grown, 0, 0, leaf.end);
+  leaf.bytes = grown;
+}
+
+/** Each leaf gets a copy of its records, because a view would keep the whole buffer in memory. */
+function cutIntoLeaves(sorted: Buffer, leafBytes: number): Leaf[] {
+  if (sorted.byteLength === 0) return [{ bytes: noRecords, end: 0 }];
+  return Array.from({ length: Math.ceil(sorted.byteLength / leafBytes) }, (_, number) => {
+    const from = number * leafBytes;
+    const bytes = Buffer.allocUnsafeSlow(Math.min(leafBytes, sorted.byteLength - from));
+    return { bytes, end: sorted.copy(bytes, 0, from) };
+  });
 }
 
 /** Returns the partition (0 to 1023) of the encoded address at offset `at`, which is the address's first ten bits. */
@@ -175,15 +218,16 @@ function hasSuccessor(records: Buffer, order: Uint32Array, position: number): bo
 
 /**
  * Returns the indexes of the records, sorted by address and then from oldest to newest. Sorting numbers is many times
- * faster than sorting records, so the records are first sorted by 32 bits of their address. Only ties are then compared
- * in full.
+ * faster than sorting records, so the records are first sorted by up to 32 bits of their address. Only ties are then
+ * compared in full.
  */
 function sortedOrder(records: Buffer): Uint32Array {
   const count = records.byteLength / recordBytes;
-  assert(count <= 2 ** 21, `${count} records in one partition are numbered exactly`);
+  // A key has 53 exact bits, which the address must share with the index.
+  const droppedBits = Math.max(0, Math.ceil(Math.log2(count)) + 32 - 53);
   const keys = new Float64Array(count);
   for (let index = 0; index < count; index++)
-    keys[index] = records.readUInt32BE(index * recordBytes + 1) * count + index;
+    keys[index] = (records.readUInt32BE(index * recordBytes + 1) >>> droppedBits) * count + index;
   keys.sort();
   const order = Uint32Array.from(keys, (key) => key % count);
   for (let from = 0, to = 0; from < count; from = to) {

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import type { Ready } from '../../../support/dev-process.ts';
 import { installOnce } from './support/install.ts';
-import { type Missing, output } from './support/presence.ts';
+import { type Missing, output, type Program } from './support/presence.ts';
 
 export type PythonTool = { readonly python: string };
 
@@ -23,17 +23,22 @@ export function pythonToolOn(base: PythonTool, name: string, packages: readonly 
   return makeEnvironment(name, ['--system-site-packages', `--python=${base.python}`], packages);
 }
 
+export async function installUv(): Promise<Program | Missing> {
+  const uv = await installOnce('uv', 'uv', async (folder) => {
+    await output('python3', ['-m', 'venv', folder], process.env);
+    await output(`${folder}/bin/python`, ['-m', 'pip', 'install', '--quiet', 'uv'], process.env);
+  });
+  return 'missing' in uv ? uv : { path: `${uv.folder}/bin/uv` };
+}
+
 async function makeEnvironment(
   name: string,
   options: readonly string[],
   packages: readonly string[],
 ): Promise<PythonTool | Missing> {
-  const uv = await installOnce('uv', 'uv', async (folder) => {
-    await output('python3', ['-m', 'venv', folder], process.env);
-    await output(`${folder}/bin/python`, ['-m', 'pip', 'install', '--quiet', 'uv'], process.env);
-  });
+  const uv = await installUv();
   if ('missing' in uv) return uv;
-  const program = `${uv.folder}/bin/uv`;
+  const program = uv.path;
   const tool = await installOnce(name, packages.join(' '), async (folder) => {
     await output(program, ['venv', '--quiet', '--clear', ...options, folder], process.env);
     await output(program, ['pip', 'install', '--quiet', '--python', folder, ...packages], process.env);

@@ -96,8 +96,9 @@ describe('a request that is not valid HTTP', () => {
   test.concurrent.each(withoutForms.map(byName))('%s', (_, route) => attack(route, framingDefects));
 });
 
-/** All documents except policies are XML. Some are read as text first. */
+/** All documents except policies and checkpoint rules are XML. Some are read as text first. */
 function codesOf({ name }: AnyOperation): DocumentCodes {
+  if (name.includes('CheckpointRule')) return { malformed: 'InvalidRequest', notText: 'InvalidRequest' };
   return {
     malformed: name.includes('Policy') ? 'MalformedPolicy' : 'MalformedXML',
     notText: /Policy|Cors|PublicAccess/.test(name) ? 'InvalidRequest' : 'MalformedXML',

@@ -4,23 +4,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished, test } from 'vitest';
 import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
-import { isFullRun } from '../../../../tools/long-share.ts';
-import { installOnce } from '../../../api/s3/stock-clients/support/install.ts';
 import { describeClient, output } from '../../../api/s3/stock-clients/support/presence.ts';
+import { realModel } from '../../../support/real-model.ts';
 import { hfCommand, hubClient, hubEnvironment } from '../clients.ts';
 import { hubRequests, tokenOf } from '../read-requests.ts';
 import { expectSharingOnLink, expectSharingOnVolumes, variantsOf } from './variants.ts';
 
 const name = 'model.safetensors';
-const url = `https://huggingface.co/distilbert/distilgpt2/resolve/main/${name}`;
 
 async function prepare() {
-  if (!isFullRun) return { missing: 'only in a full run', cannotHave: true } as const;
-  const model = await installOnce('distilgpt2-weights', url, async (folder) => {
-    const response = await fetch(url);
-    if (!response.ok || response.body === null) throw new Error(`${url} answered with status ${response.status}`);
-    await writeFile(join(folder, name), response.body);
-  });
+  const model = await realModel();
   if ('missing' in model) return model;
   const client = await hubClient();
   return 'missing' in client ? client : { ...model, ...client };

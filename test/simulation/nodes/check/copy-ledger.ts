@@ -5,12 +5,15 @@
  * For every block that an object or a part refers to:
  *
  * 1. At least W different machines or storage engines have a copy. This includes the moment of the acknowledgement.
+ *    A coded block has k different fragments without any one disk.
  * 2. Every volume of its copyset has a copy, unless the catalog says that the block is being repaired or moved.
+ *    For a coded block, that is the fragment of the volume's slot.
  */
 import { present } from '../../../../src/base/assert.ts';
 import { addressKey, type BlockAddress } from '../../../../src/base/block-address.ts';
 import { type BlockName, partitionOf } from '../../../../src/base/block-name.ts';
 import { concatBytes, hex } from '../../../../src/base/bytes.ts';
+import { codeOfClass } from '../../../../src/base/erasure-code.ts';
 import type { VolumeId } from '../../../../src/base/ids.ts';
 import { layoutCodec } from '../../../../src/store/catalog/records/layout-entry.ts';
 import { partCodec } from '../../../../src/store/catalog/records/part.ts';
@@ -19,11 +22,15 @@ import { type Content, versionCodec } from '../../../../src/store/catalog/record
 import type { Commit } from '../../../../src/store/kv/kv.ts';
 import { type ClassLayout, copysetOf } from '../../../../src/store/layout/layout.ts';
 import { decodeNode } from '../../../../src/store/object/content/manifest.ts';
+import { decodeBlock } from '../../../../src/store/replica/coded/codec.ts';
+import type { StoredAt } from '../../../../src/store/replica/core/listed-block.ts';
+import { wanted } from '../../../../src/store/replica/core/wanted.ts';
 import type { SealedBlock } from '../../../../src/store/volume/stored-form.ts';
 import type { Volume } from '../../../../src/store/volume/volume.ts';
 import { Violation } from '../../model/violation.ts';
 import { kindOfKey } from '../site/catalog.ts';
 import { blockBytes, writeQuorum } from '../site/node.ts';
+import { largeObject } from '../workload/contents.ts';
 import type { World } from '../world.ts';
 
 export type Block = {
@@ -31,6 +38,8 @@ export type Block = {
   /** The number of records that refer to the block. */
   references: number;
   isInRepairQueue: boolean;
+  /** The only places in which the block can be, by `nameOfPlace`. */
+  readonly everPut: Map<string, StoredAt>;
 };
 
 export type IndexedVolume = Volume & { has(address: BlockAddress): boolean };
@@ -63,15 +72,33 @@ export class CopyLedger {
     return copysetOf(this.#layoutOf(address), address.name);
   }
 
-  holdersOf({ address }: Block): VolumeId[] {
-    return [...this.#stores].flatMap(([id, { volume }]) => (volume.has(address) ? id : []));
+  get hasHoles(): boolean {
+    return this.#layouts.values().some(({ coded }) => coded?.slots.flat().some(({ volume }) => volume === undefined));
+  }
+
+  /** Where the block's copies or fragments should be. */
+  wantedOf({ address: block }: Block): StoredAt[] {
+    return wanted(this.#layoutOf(block), block.name).flatMap(({ volume, address }) =>
+      volume ? { volume, address } : [],
+    );
+  }
+
+  /** Where the block's copies or fragments are. */
+  storedOf({ everPut }: Block): StoredAt[] {
+    return [...everPut.values()].filter((each) => this.#has(each));
+  }
+
+  #has({ volume, address }: StoredAt): boolean {
+    return this.#stores.get(volume)?.volume.has(address) === true;
   }
 
   /** Observes the puts and deletes of a volume that has a new owner. */
   opened(volume: IndexedVolume, host: string): void {
     const [put, stat, remove] = [volume.put.bind(volume), volume.stat.bind(volume), volume.delete.bind(volume)];
     volume.put = async (sealed, options) => {
-      this.#learnManifest(sealed);
+      this.#world.watch(this.#learnManifest(sealed));
+      const place = { volume: volume.id, address: sealed.address };
+      this.#block(sealed.address).everPut.set(nameOfPlace(place), place);
       const result = await put(sealed, options);
       this.#fenced(sealed.address, volume.id, `put on ${host}: ${result}`);
       return result;
@@ -132,21 +159,26 @@ export class CopyLedger {
     return blocks;
   }
 
-  #learnManifest({ address, payload, payloadBytes }: SealedBlock): void {
-    if (payloadBytes === blockBytes || this.#manifests.has(address.name)) return;
-    const names = decodeNode(concatBytes(...payload)).entries.map(({ name }) => name);
+  async #learnManifest({ address, payload, blockBytes: bytes }: SealedBlock): Promise<void> {
+    if (bytes === blockBytes || bytes === largeObject.bytes.byteLength || this.#manifests.has(address.name)) return;
+    const code = codeOfClass(address.classId);
+    // A manifest is small, so any fragment that is not empty restores it.
+    const fragment = { index: address.fragment - 1, blockBytes: bytes, payload: concatBytes(...payload) };
+    const pieces = code === undefined ? payload : await decodeBlock(code, address.name, [fragment]);
+    if (pieces === undefined) return;
+    const names = decodeNode(concatBytes(...pieces)).entries.map(({ name }) => name);
     this.#manifests.set(address.name, names);
   }
 
   #fenced(address: BlockAddress, id: VolumeId, how: string): void {
     const block = this.#block(address);
-    this.#note(block, `${id} ${how}`);
+    this.#note(block, `${nameOfPlace({ volume: id, address })} ${how}`);
   }
 
   #deleted(address: BlockAddress, { volume, host }: Store): void {
     const block = this.#block(address);
     this.#world.tally.operated(block.references > 0 ? 'extra copy deleted' : 'garbage deleted');
-    this.#note(block, `${volume.id} deleted on ${host}`);
+    this.#note(block, `${nameOfPlace({ volume: volume.id, address })} deleted on ${host}`);
     this.#check([block], `a delete on ${host}`);
   }
 
@@ -159,12 +191,13 @@ export class CopyLedger {
 
   #problemOf(block: Block): string | undefined {
     const { address, isInRepairQueue } = block;
-    const holders = this.holdersOf(block);
-    const hosts = new Set(holders.map((id) => this.#stores.get(id)?.host));
+    const stored = this.storedOf(block);
+    if (!survivesDisk(address, stored)) return `is in use, but has only [${stored.map(nameOfPlace).join(', ')}]`;
+    const hosts = new Set(stored.map(({ volume }) => this.#stores.get(volume)?.host));
     if (hosts.size < writeQuorum) return `is in use, but has copies only on [${[...hosts].join(', ')}]`;
     if (isInRepairQueue || this.#layoutOf(address).moving.has(partitionOf(address.name))) return undefined;
-    const missing = this.copysetOf(block).find((id) => !holders.includes(id));
-    return missing && `is in use and is missing on volume ${missing}, but no repair is planned`;
+    const missing = this.wantedOf(block).find((place) => !this.#has(place));
+    return missing && `is in use and is missing on volume ${nameOfPlace(missing)}, but no repair is planned`;
   }
 
   #layoutOf({ classId }: BlockAddress): ClassLayout {
@@ -176,7 +209,7 @@ export class CopyLedger {
     const key = addressKey(address);
     const known = this.#blocks.get(key);
     if (known !== undefined) return known;
-    const block: Block = { address, references: 0, isInRepairQueue: false };
+    const block: Block = { address, references: 0, isInRepairQueue: false, everPut: new Map() };
     this.#blocks.set(key, block);
     return block;
   }
@@ -184,6 +217,16 @@ export class CopyLedger {
   #note(block: Block, text: string): void {
     if (this.#world.isTraced) this.#world.note(`${nameOf(block)}: ${text}`);
   }
+}
+
+function survivesDisk({ classId }: BlockAddress, stored: readonly StoredAt[]): boolean {
+  const without = (lost: VolumeId) =>
+    stored.filter(({ volume }) => volume !== lost).map(({ address }) => address.fragment);
+  return stored.every(({ volume }) => new Set(without(volume)).size >= (codeOfClass(classId)?.data ?? 0));
+}
+
+export function nameOfPlace({ volume, address }: StoredAt): string {
+  return address.fragment === 0 ? volume : `${volume}#${address.fragment - 1}`;
 }
 
 /** The name by which a trace can be searched. */

@@ -7,7 +7,7 @@ import { allVolumes, volumeCodec } from '../../../../src/store/catalog/records/v
 import { collectRecords } from '../../../../src/store/catalog/stored.ts';
 import { readWholeBlock } from '../../../../src/store/volume/read-block.ts';
 import type { SimulatedSite } from '../site/site.ts';
-import { nameOf } from './copy-ledger.ts';
+import { nameOf, nameOfPlace } from './copy-ledger.ts';
 
 const recoveryMs = 60_000;
 /** Extra copies are removed by a scrub, which can be a whole period away. */
@@ -18,13 +18,13 @@ export function untilAllServe(site: SimulatedSite): Promise<void> {
   return site.world.until(async () => site.findAbsentNode() ?? (await findUnusableVolume(site)), recoveryMs);
 }
 
-/** Each block in use has exactly its M copies, which are intact, and nothing else is left. */
+/** Each block in use has exactly its copies or fragments, which are intact, and nothing else is left. */
 export async function untilTidy(site: SimulatedSite): Promise<void> {
   await site.world.until(async () => findMisplacedBlock(site) ?? (await findUnfinishedWork(site)), tidyingMs);
   for (const block of site.ledger.blocks.filter(({ references }) => references > 0)) {
-    for (const id of site.ledger.copysetOf(block)) {
+    for (const { volume: id, address } of site.ledger.wantedOf(block)) {
       const volume = site.machines.map(({ node }) => node?.directory.volume(id)).find(Boolean);
-      if (volume !== undefined) await readWholeBlock(volume, block.address);
+      if (volume !== undefined) await readWholeBlock(volume, address);
     }
   }
 }
@@ -49,8 +49,8 @@ async function findUnusableVolume({ catalog, machines }: SimulatedSite): Promise
 function findMisplacedBlock({ ledger }: SimulatedSite): string | undefined {
   if (ledger.isMoving) return 'partitions are still moving';
   for (const block of ledger.blocks) {
-    const holders = ledger.holdersOf(block).toSorted().join(', ');
-    const wanted = block.references > 0 ? ledger.copysetOf(block).toSorted().join(', ') : '';
+    const holders = ledger.storedOf(block).map(nameOfPlace).toSorted().join(', ');
+    const wanted = block.references > 0 ? ledger.wantedOf(block).map(nameOfPlace).toSorted().join(', ') : '';
     if (holders !== wanted) return `${nameOf(block)} is on [${holders}] instead of [${wanted}]`;
   }
   return undefined;

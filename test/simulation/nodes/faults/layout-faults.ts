@@ -1,6 +1,8 @@
 /** Changes of the layout and of the owners of volumes. They are not failures, but they race with everything else. */
+
+import { present } from '../../../../src/base/assert.ts';
 import { pick } from '../../../../src/base/random.ts';
-import type { Faults } from './fault.ts';
+import type { Fault, Faults } from './fault.ts';
 
 export const layoutFaults: Faults = {
   'new node': async ({ site }) => {
@@ -40,4 +42,17 @@ export const layoutFaults: Faults = {
     machine.restart();
     await arrival;
   },
+};
+
+/**
+ * A node stays away until its fragments are being rebuilt, and then returns with the old ones. It is always the first
+ * node, because the replicated buckets would otherwise be left with one node.
+ */
+export const lossOfNode: Fault = async ({ world, site, operator }) => {
+  const machine = present(site.machines[0], 'the first machine');
+  machine.crash({ cutsPower: true });
+  await world.clock.sleep(world.duration(500, 5_000));
+  if (machine.process === undefined) await operator.giveUp(machine);
+  await world.clock.sleep(world.duration(1_000, 10_000));
+  machine.boot();
 };

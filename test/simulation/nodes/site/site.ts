@@ -3,6 +3,7 @@ import { CopysetError } from '../../../../src/base/errors.ts';
 import { newId, type StoreId } from '../../../../src/base/ids.ts';
 import { pick } from '../../../../src/base/random.ts';
 import { writeStoreEntry } from '../../../../src/store/storage/prepare-store.ts';
+import { firstCodedSeed } from '../../../support/seeds.ts';
 import { CopyLedger } from '../check/copy-ledger.ts';
 import type { World } from '../world.ts';
 import { Catalog } from './catalog.ts';
@@ -17,6 +18,8 @@ export type SitePlan = {
   readonly engines: readonly number[];
   /** The number of disks of a node that may join later. */
   readonly newcomer: number;
+  /** The erasure code of the buckets that otherwise have two copies. */
+  readonly code?: string;
 };
 
 /** Every plan can keep three copies on at least two hosts, even if any one volume is drained. */
@@ -30,8 +33,19 @@ const plans: readonly SitePlan[] = [
   { disks: [1, 1, 0], engines: [1, 1], newcomer: 1 },
 ];
 
+const codedPlans: readonly SitePlan[] = [
+  // While a node is down, blocks are written with only one spare fragment.
+  { disks: [3, 2, 2], engines: [], newcomer: 1, code: '3+3' },
+  // A drain or a lost node leaves a hole.
+  { disks: [1, 1, 1, 1], engines: [], newcomer: 1, code: '2+2' },
+  { disks: [2, 1, 1, 1, 1], engines: [], newcomer: 1, code: '2+2' },
+  { disks: [3, 3, 3], engines: [], newcomer: 2, code: '5+4' },
+  { disks: [1, 1, 1, 1, 1, 1, 1], engines: [], newcomer: 1, code: '4+2' },
+];
+
 export function planOf(seed: number): SitePlan {
-  return plans[seed % plans.length] as SitePlan;
+  const choice = seed < firstCodedSeed ? plans : codedPlans;
+  return choice[seed % choice.length] as SitePlan;
 }
 
 const startTimeoutMs = 60_000;

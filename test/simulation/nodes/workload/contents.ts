@@ -28,6 +28,9 @@ export const archive = Array.from({ length: 4 }, (_, at) => ({
   bytes: concatBytes(...[0, 1, 2].map((each) => blockOf(busyBlocks + 3 * at + each))),
 }));
 
+/** Only sites with a code have this object. Its one block is large enough to be spread over all data fragments. */
+export const largeObject = { path: { bucket: 'large', key: 'archive' }, bytes: seededRandom(0).bytes(2 ** 17 + 1) };
+
 /** Mostly one or two blocks, and sometimes so many that the object needs a manifest. */
 export function drawContent(random: Random): Uint8Array {
   const count = random.integer(12) === 0 ? 4 : 1 + random.integer(2);

@@ -1,9 +1,11 @@
 /** Clients that read and write the same few keys through all nodes, and record what they are told. */
 import { concatBytes, equalBytes } from '../../../../src/base/bytes.ts';
+import { parseCode } from '../../../../src/base/erasure-code.ts';
 import { isCopysetError } from '../../../../src/base/errors.ts';
 import { pick } from '../../../../src/base/random.ts';
 import { multipartEtag } from '../../../../src/store/object/content/etags.ts';
 import type { Body, Deletion, ObjectPath, WriteCondition } from '../../../../src/store/object/store.ts';
+import { classWithCode } from '../../../../src/store/replica/coded-classes.ts';
 import type { Operation } from '../../../store/linearizability/checker.ts';
 import { bodyOf, readAll } from '../../../support/bodies.ts';
 import { expectExcuse, Killed, Violation } from '../../model/violation.ts';
@@ -12,7 +14,7 @@ import type { Machine, Request } from '../site/machine.ts';
 import type { Node } from '../site/node.ts';
 import type { SimulatedSite } from '../site/site.ts';
 import type { World } from '../world.ts';
-import { archive, buckets, busyKeys, drawContent, etagOf } from './contents.ts';
+import { archive, buckets, busyKeys, drawContent, etagOf, largeObject } from './contents.ts';
 import { Versions } from './versions.ts';
 
 type Write = {
@@ -44,12 +46,29 @@ export class ObjectClients {
 
   /** Creates the buckets and the archive. Call this before any faults. */
   async prepare(): Promise<void> {
+    const coded = await this.#prepareCode();
     for (const { name, copies, versioning } of buckets) {
-      await this.#site.request(({ store }) => store.createBucket(name, { set: { copies } }), finalTimeoutMs);
+      const request = { set: { copies }, ...(copies === 2 && coded) };
+      await this.#site.request(({ store }) => store.createBucket(name, request), finalTimeoutMs);
       if (versioning !== undefined)
         await this.#site.request(({ store }) => store.changeBucket(name, { versioning }), finalTimeoutMs);
     }
-    for (const { path, bytes } of archive) await this.#put(path, bytes);
+    for (const { path, bytes } of this.#archive) await this.#put(path, bytes);
+  }
+
+  /** Creates the site's coded class, if it has one, and the bucket for the large object. */
+  async #prepareCode(): Promise<{ classId: number } | undefined> {
+    const { code } = this.#site.plan;
+    if (code === undefined) return undefined;
+    return await this.#site.request(async ({ storage, store }) => {
+      const classId = await classWithCode(storage.repair.kv, { code: parseCode(code) });
+      await store.createBucket(largeObject.path.bucket, { classId, set: { blockBytes: 2 ** 18 } });
+      return { classId };
+    }, finalTimeoutMs);
+  }
+
+  get #archive(): typeof archive {
+    return this.#site.plan.code === undefined ? archive : [...archive, largeObject];
   }
 
   /** One client. */
@@ -61,7 +80,7 @@ export class ObjectClients {
       [5, () => this.#delete(anyKey())],
       [2, () => this.#copy(anyKey(), anyKey())],
       [1, () => this.#upload(anyKey())],
-      [3, () => this.#get(this.#world.chance(0.1) ? pick(random, archive).path : anyKey())],
+      [3, () => this.#get(this.#world.chance(0.1) ? pick(random, this.#archive).path : anyKey())],
       [1, () => this.#list(anyKey())],
       [1, () => this.#versions.prune(this.#timeoutMs())],
     ];
@@ -75,7 +94,7 @@ export class ObjectClients {
   /** Reads everything through every node, which must succeed, and checks all that the clients were told. */
   async verify(): Promise<void> {
     for (const machine of this.#site.machines)
-      for (const path of [...busyKeys, ...archive.map((object) => object.path)]) await this.#get(path, machine);
+      for (const path of [...busyKeys, ...this.#archive.map((object) => object.path)]) await this.#get(path, machine);
     await this.#versions.prune(finalTimeoutMs);
     this.#histories.check();
   }

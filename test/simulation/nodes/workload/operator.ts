@@ -7,7 +7,8 @@ import { pick } from '../../../../src/base/random.ts';
 import { allVolumes, volumeCodec, volumeKey } from '../../../../src/store/catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../../../src/store/catalog/stored.ts';
 import { scrub } from '../../../../src/store/maintenance/scrubber.ts';
-import { setVolumeState } from '../../../../src/store/replica/change-volumes.ts';
+import { asLost } from '../../../../src/store/maintenance/volume-monitor.ts';
+import { changeVolumes, setVolumeState, type VolumeChange } from '../../../../src/store/replica/change-volumes.ts';
 import type { Storage } from '../../../../src/store/storage/storage.ts';
 import type { Machine, Request } from '../site/machine.ts';
 import type { SimulatedSite } from '../site/site.ts';
@@ -54,6 +55,7 @@ export class Operator {
     this.#spare ??= pick(world.random, volumes).id;
     const id = this.#spare;
     const { record } = present(await readRecord(catalog.kv, volumeCodec, volumeKey(id)), 'the spare volume');
+    if (record.state === 'lost') return;
     const to = {
       state: record.state === 'active' ? 'draining' : 'active',
       reason: 'requested by an operator',
@@ -61,6 +63,19 @@ export class Operator {
     world.note(`volume ${id} is to be ${to.state}`);
     const change: Request<unknown> = ({ storage }, call) => setVolumeState(storage.repair.kv, id, to, call);
     if (await succeeds(this.#site.request(change, patienceMs))) world.tally.operated(`volume made ${to.state}`);
+  }
+
+  /** Marks the disks of a machine as lost, as the coordinator does after a long absence. */
+  async giveUp({ name }: Machine): Promise<void> {
+    const lose: VolumeChange = (volumes) =>
+      volumes.filter(({ path, state }) => path.startsWith(`/${name}/`) && state !== 'lost').map(asLost);
+    const change: Request<unknown> = ({ storage }, call) => changeVolumes(storage.repair.kv, lose, call);
+    if (await succeeds(this.#site.request(change, patienceMs))) this.#site.world.tally.operated('node given up');
+  }
+
+  /** Ends a drain that has left a hole, because extra fragments are kept for as long as there is one. */
+  async fillHoles(): Promise<void> {
+    if (this.#site.ledger.hasHoles) await this.changeLayout();
   }
 
   /** Resolves when all partitions have arrived, or after a few seconds. */

@@ -14,7 +14,10 @@ export type TrialOptions = {
   readonly writes: number;
 };
 
-const options = ['--block-bytes', '1MiB', '--lost-after', '1s'];
+/** A failed store closes its ports and opens them again. On an address of its own, no other test can take them. */
+const addresses = ['--listen', '--admin-listen', '--metrics-listen'].flatMap((flag) => [flag, '127.0.76.1:0']);
+const options = ['--block-bytes', '1MiB', '--lost-after', '1s', ...addresses];
+const maxLoadMs = 120_000;
 const pollMs = 100;
 
 /** `await using` ends the process. */
@@ -61,8 +64,12 @@ export class Trial {
   }
 
   /** Continues the load; the store must keep acknowledging writes. */
-  goOn(): Promise<void> {
-    return this.load.runFor(this.client, this.#writes);
+  async goOn(): Promise<void> {
+    const limit = AbortSignal.timeout(maxLoadMs);
+    await this.load.runFor(this.client, this.#writes, limit);
+    if (!limit.aborted) return;
+    const log = JSON.stringify(this.dev.err.slice(-2000));
+    throw new Error(`the store accepts no writes: ${String(this.load.report.lastFailure)}. Its log ends with ${log}`);
   }
 
   /** Kills the server while requests are running. */

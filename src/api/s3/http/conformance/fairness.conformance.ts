@@ -98,7 +98,7 @@ const connections = (start: StartS3Api) =>
 const announcements = (start: StartS3Api) =>
   describe('a key that announces bodies and sends nothing', () => {
     test('does not block the documents of another key, or its own small ones', async () => {
-      await using s3Api = await start({ limits: { maxHoldWaitMs: 600_000 } });
+      await using s3Api = await start({ limits: { maxWaitMs: 600_000 } });
       const key = await anotherKey(s3Api);
       await times(8, () => begin(s3Api, requestWithLength('POST', '/bucket?delete', 4 * MiB)));
       const deletion = (paddingBytes: number) =>
@@ -154,7 +154,7 @@ const announcements = (start: StartS3Api) =>
     });
 
     test('does not block the signed chunks of another key', async () => {
-      await using s3Api = await start({ limits: { maxHoldWaitMs: 600_000 } });
+      await using s3Api = await start({ limits: { maxWaitMs: 600_000 } });
       const announceChunk = async (bytes: number, key?: AccessKey) => {
         const headers = [
           ['content-length', String(2 * bytes)],

@@ -35,10 +35,10 @@ const summarizeRefusal = ({ status, headers, body, interim }: RawResponse) => [
 const slowDown = [503, 'SlowDown', '1', []];
 
 const tooManyRequests = (startTestS3Api: StartS3Api) =>
-  test('new requests are refused before their body is read, until the load decreases', async () => {
+  test('requests that wait too long are refused before their body is read, until the load decreases', async () => {
     const schedule = new FaultSchedule({ seed: 1 });
     const kv = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule, clock: systemClock });
-    await using s3Api = await startTestS3Api({ kv, limits: { minConcurrentRequests: 2 } });
+    await using s3Api = await startTestS3Api({ kv, limits: { minConcurrentRequests: 2, maxWaitMs: 10 } });
     schedule.force('commit', 'hang');
     schedule.force('commit', 'hang', 2);
     const hung = [s3Api.put('/bucket/a', 'a'), s3Api.put('/bucket/b', 'b')];
@@ -56,7 +56,8 @@ const immediateRetries = (startTestS3Api: StartS3Api) =>
   test('an immediate retry on the same connection is delayed', async () => {
     const schedule = new FaultSchedule({ seed: 1 });
     const kv = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule, clock: systemClock });
-    await using s3Api = await startTestS3Api({ kv, limits: { minConcurrentRequests: 1, overloadPauseMs: 200 } });
+    const limits = { minConcurrentRequests: 1, maxWaitersOfTeam: 0, overloadPauseMs: 200 };
+    await using s3Api = await startTestS3Api({ kv, limits });
     schedule.force('commit', 'hang');
     const hung = s3Api.put('/bucket/a', 'a');
     while ((schedule.fired.get('commit:hang') ?? 0) < 1) await systemClock.sleep(5);

@@ -1,18 +1,16 @@
 /** One connection of the `fast` HTTP server. */
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { RequestId } from '../../../../base/ids.ts';
-import { libc } from '../../../../base/libc.ts';
-import type { SocketHandle } from '../../../../base/socket-handle.ts';
 import type { PooledBuffer } from '../../../../store/object/store.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { Exchange, type ExchangeContext } from '../exchange.ts';
 import type { HttpConnection } from '../http-server.ts';
 import { tooSlow } from '../transport.ts';
 import type { BufferPool, FillingBuffer } from './buffer-pool.ts';
+import type { ClientSocket, Receiver } from './client-socket.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
 import { type ConnectionContext, FastTransport } from './transport.ts';
-import { FileSender, type WriteBuffer, Writer } from './writer.ts';
 
 /** The state that all connections of the server have in common. */
 export type SharedState = {
@@ -22,7 +20,6 @@ export type SharedState = {
   readonly readBuffer: Uint8Array;
   /** The buffers into which large bodies are read. */
   readonly buffers: BufferPool;
-  readonly writeBuffer: WriteBuffer;
   /** Delays a request briefly, so that requests that arrive together start together. */
   readonly gatherRequests: () => Promise<void>;
   readonly onClose: (connection: FastConnection) => void;
@@ -30,6 +27,8 @@ export type SharedState = {
 
 /** A connection stops reading once it has buffered this many bytes of pipelined requests. */
 const maxHeldBytes = 64 * 1024;
+/** Each buffered piece counts as at least this many bytes, because its Buffer object needs memory too. */
+const minHeldPieceBytes = 128;
 /** The size of the first read after a pause in a large body. That read goes to the shared buffer and is copied. */
 const firstReadBytes = 2048;
 /** The first bytes of bodies up to this size are copied to a pooled buffer. */
@@ -64,21 +63,24 @@ export class FastConnection implements HttpConnection {
   /** The start of the current head timeout or keep-alive timeout. */
   sinceMs: number;
 
-  constructor(shared: SharedState, handle: SocketHandle) {
+  constructor(shared: SharedState, open: (receiver: Receiver) => ClientSocket) {
     const { clock, limits } = shared.context;
     this.#shared = shared;
     this.#parser = new RequestParser(shared.llhttp, limits.maxHeadBytes);
     this.sinceMs = clock.monotonicMs();
-    const onread = { buffer: () => this.#nextBuffer(), callback: (bytes: number) => this.#onRead(bytes) };
-    this.#socket = new Socket({ handle, allowHalfOpen: true, onread } as object);
-    const writer = new Writer(this.#socket, shared.writeBuffer, handle);
+    const { socket, writer, files, tlsVersion } = open({
+      buffer: () => this.#nextBuffer(),
+      callback: (bytes) => this.#onRead(bytes),
+    });
+    this.#socket = socket;
     this.#connection = {
       clock,
       limits,
       remoteAddress: this.#socket.remoteAddress ?? '', // The address is undefined if the socket is already closed.
       signal: this.#gone.signal,
       writer,
-      files: libc && new FileSender({ libc, socket: this.#socket, handle, writer }),
+      files,
+      tlsVersion,
       onReadable: () => this.#resumeReading(),
       cut: (reason) => (this.#isEvicted ? undefined : this.cut(reason)),
     };
@@ -89,8 +91,8 @@ export class FastConnection implements HttpConnection {
     return this.#connection.remoteAddress;
   }
 
-  get key(): string | undefined {
-    return this.#exchange?.requester?.key;
+  get team(): string | undefined {
+    return this.#exchange?.team;
   }
 
   get isBusy(): boolean {
@@ -233,7 +235,7 @@ export class FastConnection implements HttpConnection {
   /** Buffers pipelined requests until the current request has been answered. */
   #hold(bytes: Uint8Array): Uint8Array {
     this.#held.push(Buffer.from(bytes));
-    this.#heldBytes += bytes.byteLength;
+    this.#heldBytes += Math.max(bytes.byteLength, minHeldPieceBytes);
     return bytes.subarray(bytes.byteLength);
   }
 

@@ -3,14 +3,23 @@
  * response with one write. It behaves like the portable server but needs much less CPU time.
  */
 import { createServer, type Server, type Socket } from 'node:net';
+import { createServer as createTlsServer, type TLSSocket, Server as TlsServer } from 'node:tls';
 import { startTogether } from '../../../../base/async/gather.ts';
 import { pageBytes } from '../../../../base/libc.ts';
-import { takeHandle } from '../../../../base/socket-handle.ts';
+import { newQueues } from '../admission.ts';
 import { HttpDate } from '../http-date.ts';
-import { type HttpServer, type HttpServerOptions, Listener } from '../http-server.ts';
-import { LoadLimiter } from '../load-limiter.ts';
+import {
+  contextOptions,
+  endpointsOf,
+  type HttpServer,
+  type HttpServerOptions,
+  Listener,
+  tlsOptions,
+} from '../http-server.ts';
 import { BufferPool } from './buffer-pool.ts';
+import { encryptedSocket, plainSocket } from './client-socket.ts';
 import { FastConnection, type SharedState } from './connection.ts';
+import { Handshake } from './handshake.ts';
 import type { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
@@ -23,25 +32,32 @@ const trimEveryMs = 2_000;
 const maxStartedTogether = 16;
 
 export async function startFastHttpServer(llhttp: Llhttp, options: HttpServerOptions): Promise<HttpServer> {
-  const { listener } = new FastHttpServer(llhttp, options);
+  const { listener, setCertificate } = new FastHttpServer(llhttp, options);
   await listener.listen(options.listen);
-  return listener;
+  return Object.assign(listener, { setCertificate });
 }
 
 class FastHttpServer {
-  readonly listener: Listener<FastConnection>;
+  readonly listener: Listener<FastConnection | Handshake>;
+  readonly setCertificate: HttpServer['setCertificate'];
   readonly #shared: SharedState;
+  readonly #writeBuffer = new WriteBuffer();
+  /** The handshake of each open TLS connection, by its endpoints. An entry stays until its socket closes. */
+  readonly #handshakes = new Map<string, Handshake>();
   readonly #stopped = new AbortController();
   #isChecking = false;
 
   constructor(llhttp: Llhttp, options: HttpServerOptions) {
     const { clock } = options;
-    this.listener = new Listener({ ...options, server: this.#createServer() });
+    const server = this.#createServer(options).on('close', () => this.#stopIfDrained());
+    this.listener = new Listener({ ...options, server });
+    if (server instanceof TlsServer)
+      this.setCertificate = (certificate) => server.setSecureContext(contextOptions(certificate));
     this.#shared = {
       context: {
         ...options,
         date: new HttpDate(clock),
-        work: new LoadLimiter(options.limits),
+        queues: newQueues(options),
         isDraining: () => this.listener.isDraining,
       },
       llhttp,
@@ -51,18 +67,25 @@ class FastHttpServer {
         maxFreeBytes: options.limits.keptBufferBytes,
         isShared: options.sharesBodies,
       }),
-      writeBuffer: new WriteBuffer(),
       gatherRequests: startTogether(maxStartedTogether),
-      onClose: (connection) => {
-        this.listener.connections.delete(connection);
-        this.#stopIfDrained();
-      },
+      onClose: (connection) => this.#forget(connection),
     };
   }
 
-  #createServer(): Server {
-    const server = createServer({ pauseOnConnect: true, allowHalfOpen: true, noDelay: true });
-    return server.on('connection', (accepted) => this.#accept(accepted)).on('close', () => this.#stopIfDrained());
+  #createServer({ tls, limits }: HttpServerOptions): Server {
+    const settings = { allowHalfOpen: true, noDelay: true };
+    if (tls === undefined)
+      return createServer({ ...settings, pauseOnConnect: true }, (accepted) => this.#accept(accepted));
+    const secure = { ...tlsOptions(tls), ALPNProtocols: ['http/1.1'], handshakeTimeout: limits.headTimeoutMs };
+    return createTlsServer({ ...settings, ...secure })
+      .prependListener('connection', (accepted: Socket) => this.#beginHandshake(accepted))
+      .on('secureConnection', (socket) => this.#endHandshake(socket))
+      .on('tlsClientError', (_, socket) => socket.destroy());
+  }
+
+  #forget(connection: FastConnection | Handshake): void {
+    this.listener.connections.delete(connection);
+    this.#stopIfDrained();
   }
 
   /** Cancels the timer of `#check`, which would otherwise keep the process alive after the server has stopped. */
@@ -71,7 +94,30 @@ class FastHttpServer {
   }
 
   #accept(accepted: Socket): void {
-    this.listener.add(new FastConnection(this.#shared, takeHandle(accepted)));
+    this.#add(new FastConnection(this.#shared, (receiver) => plainSocket(accepted, receiver, this.#writeBuffer)));
+  }
+
+  #beginHandshake(accepted: Socket): void {
+    const endpoints = endpointsOf(accepted);
+    const handshake = new Handshake(accepted, this.#shared.context.clock.monotonicMs());
+    this.#handshakes.set(endpoints, handshake);
+    this.listener.add(handshake);
+    accepted.once('close', () => {
+      if (this.#handshakes.get(endpoints) === handshake) this.#handshakes.delete(endpoints);
+      this.#forget(handshake);
+    });
+  }
+
+  /** The connection takes the place of its handshake, unless the client has gone or the handshake was evicted. */
+  #endHandshake(socket: TLSSocket): void {
+    const handshake = this.#handshakes.get(endpointsOf(socket));
+    if (handshake !== undefined && this.listener.connections.delete(handshake))
+      this.#add(new FastConnection(this.#shared, (receiver) => encryptedSocket(socket, receiver)));
+    else socket.destroy();
+  }
+
+  #add(connection: FastConnection): void {
+    this.listener.add(connection);
     if (!this.#isChecking) void this.#check();
   }
 
@@ -85,7 +131,8 @@ class FastHttpServer {
     while (this.listener.connections.size > 0 && !this.#stopped.signal.aborted) {
       await clock.sleep(everyMs, this.#stopped).catch(() => undefined); // Only the signal rejects.
       const nowMs = clock.monotonicMs();
-      for (const connection of this.listener.connections) connection.check(nowMs);
+      for (const connection of this.listener.connections)
+        if (connection instanceof FastConnection) connection.check(nowMs);
       if (nowMs - trimmedAtMs < trimEveryMs) continue;
       trimmedAtMs = nowMs;
       this.#shared.buffers.trim();

@@ -10,19 +10,20 @@ import type { BodySource, PooledBuffer } from '../../../../store/object/store.ts
 import type { S3Limits } from '../../limits.ts';
 import { ClientWait, type ReplyHead, type Transport } from '../transport.ts';
 import type { ParsedHead } from './request-parser.ts';
-import { type FileSender, formatReplyHead, type Writer } from './writer.ts';
+import { type FileSender, formatReplyHead, type ReplyWriter } from './writer.ts';
 
 /** The parts of the connection that a transport uses. */
 export type ConnectionContext = {
   readonly clock: Clock;
   readonly limits: S3Limits;
   readonly remoteAddress: string;
+  readonly tlsVersion?: string | undefined;
   /**
    * Aborts when the connection ends during a request. All requests of a connection use the same signal, because signals
    * are expensive to create.
    */
   readonly signal: AbortSignal;
-  readonly writer: Writer;
+  readonly writer: ReplyWriter;
   /** Sends file ranges. It is undefined if `sendfile` is not available. */
   readonly files: FileSender | undefined;
   /** Called when the transport may accept more data. */
@@ -40,6 +41,7 @@ const lastChunk = Buffer.from('0\r\n\r\n');
 export class FastTransport implements Transport {
   readonly head: ParsedHead;
   readonly remoteAddress: string;
+  readonly tlsVersion: string | undefined;
   readonly clientWait: ClientWait;
   readonly sendFile: ((span: FileSpan) => Awaitable<number>) | undefined;
   readonly signal: AbortSignal;
@@ -71,6 +73,7 @@ export class FastTransport implements Transport {
     const { clock, limits } = connection;
     this.head = head;
     this.remoteAddress = connection.remoteAddress;
+    this.tlsVersion = connection.tlsVersion;
     this.signal = connection.signal;
     this.#connection = connection;
     this.isArriving = head.hasBody;

@@ -10,6 +10,7 @@ import { type FileSpan, type Libc, linuxErrors } from '../../../../base/libc.ts'
 import { http } from '../../../../base/node-http.ts';
 import type { SocketHandle } from '../../../../base/socket-handle.ts';
 import type { ReplyHead } from '../transport.ts';
+import { writeAndWait } from '../write-and-wait.ts';
 
 type Framing = {
   /** Whether the body is chunked because its length is unknown. */
@@ -62,11 +63,19 @@ export class WriteBuffer {
   }
 }
 
+export type ReplyWriter = {
+  /**
+   * Writes a head and a body. Returns undefined if the kernel accepted everything immediately. Otherwise, returns a
+   * promise that settles when the write is complete or the socket closes.
+   */
+  write(head: string, body: Uint8Array): Promise<void> | undefined;
+};
+
 /**
- * Writes to one socket, and joins a head and a small body into a single write. Usually the kernel accepts everything
- * immediately, so no promise is needed.
+ * Writes to a plain socket, and joins a head and a small body into a single write. Usually the kernel accepts
+ * everything immediately, so no promise is needed.
  */
-export class Writer {
+export class Writer implements ReplyWriter {
   readonly #socket: Socket;
   readonly #buffer: WriteBuffer;
   readonly #handle: SocketHandle | undefined;
@@ -80,10 +89,6 @@ export class Writer {
     this.#buffer = buffer;
   }
 
-  /**
-   * Writes a head and a body. Returns undefined if the kernel accepted everything immediately. Otherwise, returns a
-   * promise that settles when the write is complete or the socket closes.
-   */
   write(head: string, body: Uint8Array): Promise<void> | undefined {
     const joined = body.byteLength <= smallBytes ? this.#buffer.join(head, body) : undefined;
     if (joined === undefined) return this.#writeBoth(Buffer.from(head, 'latin1'), body);
@@ -122,12 +127,33 @@ export class Writer {
   /** Waits for all earlier writes by queuing an empty write behind them. Returns undefined if no write is pending. */
   #awaitWrites(): Promise<void> | undefined {
     if (this.#socket.writableLength === 0 && !this.#socket.destroyed) return undefined;
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    this.#socket.write(nothing, (cause) => {
-      if (cause) reject(new CopysetError('request.aborted', 'the client disconnected', { cause }));
-      else resolve();
-    });
-    return promise;
+    return writeAndWait(this.#socket, nothing);
+  }
+}
+
+/** A large body is written in slices, because Node holds the ciphertext of a whole write in memory. */
+const tlsSliceBytes = 256 * 1024;
+
+/** Writes to a TLS socket. Its writes never complete immediately, so it cannot use the shared `WriteBuffer`. */
+export class TlsWriter implements ReplyWriter {
+  readonly #socket: Socket;
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+  }
+
+  write(head: string, body: Uint8Array): Promise<void> {
+    if (body.byteLength > smallBytes) return this.#writeSlices(head, body);
+    const joined = Buffer.allocUnsafe(head.length + body.byteLength);
+    joined.write(head, 0, 'latin1');
+    joined.set(body, head.length);
+    return writeAndWait(this.#socket, joined);
+  }
+
+  async #writeSlices(head: string, body: Uint8Array): Promise<void> {
+    if (head !== '') await this.write(head, nothing);
+    for (let at = 0; at < body.byteLength; at += tlsSliceBytes)
+      await writeAndWait(this.#socket, body.subarray(at, at + tlsSliceBytes));
   }
 }
 

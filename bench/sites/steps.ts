@@ -1,0 +1,37 @@
+/** Measures how soon the weights of a training step are readable in the other site, from the end of their save. */
+import { filesOf, partsOf, type Training } from '../../test/features/sites/training/steps.ts';
+import { S3Client } from '../../test/support/client.ts';
+import type { SlowLink } from '../../test/support/slow-link.ts';
+import { bucket } from '../load/endpoint.ts';
+import type { Replicator } from './replicators.ts';
+import { arrivalOf } from './workloads.ts';
+
+/** All fields but `firstMs` are means of the second and the third step. */
+export type MeasuredSteps = {
+  readonly firstMs: number;
+  readonly laterMs: number;
+  readonly saveMs: number;
+  /** The bytes that crossed the link in both directions, as a fraction of the weights. */
+  readonly sentShare: number;
+};
+
+export async function measureSteps(replicator: Replicator, link: SlowLink, training: Training): Promise<MeasuredSteps> {
+  using source = new S3Client(replicator.source);
+  using target = new S3Client(replicator.target);
+  const traffic = () => link.arrived.near + link.arrived.far;
+  const save = async (step: number) => {
+    const [file] = await filesOf(training, 'safetensors', step);
+    if (file === undefined) throw new Error(`step ${step} is missing; delete ${training.folder} and try again`);
+    const { key, body } = file;
+    const [before, startedMs] = [traffic(), performance.now()];
+    await source.putParts(bucket, key, partsOf(body));
+    const savedMs = performance.now();
+    const lagMs = (await arrivalOf(target, [key])) - savedMs;
+    const copy = await target.get(bucket, key);
+    if (copy?.body.equals(body) !== true) throw new Error(`the target has a wrong copy of ${key}`);
+    return { lagMs, saveMs: savedMs - startedMs, sentShare: (traffic() - before) / body.length };
+  };
+  const [first, second, third] = [await save(1), await save(2), await save(3)];
+  const mean = (field: keyof typeof first) => (second[field] + third[field]) / 2;
+  return { firstMs: first.lagMs, laterMs: mean('lagMs'), saveMs: mean('saveMs'), sentShare: mean('sentShare') };
+}

@@ -1,0 +1,61 @@
+/** Checkpoint rules. They are added on the command line, which first shows what a rule would delete. */
+import { Text } from '@mantine/core';
+import { type CheckpointRule, defaultGraceMs } from '../../../src/base/checkpoints/contract.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printCount, printDuration, printLine } from '../../../src/clients/terminal/print.ts';
+import { putActionOf } from '../../api/buckets.ts';
+import { removeCheckpointRule, useCheckpointRules } from '../../api/checkpoints.ts';
+import { useCan } from '../../api/session.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { Command, sh } from '../../ui/command.tsx';
+import { type BucketProps, Rules, Setting } from './setting.tsx';
+
+export function CheckpointRules({ bucket }: BucketProps) {
+  const query = useCheckpointRules(bucket);
+  const rules = query.data ?? [];
+  const mayChange = useCan(putActionOf('lifecycle'), { bucket }) === true;
+  const commandFor = (pattern: string) => sh`copyset checkpoint rule ${`s3://${bucket}/${pattern}`}`;
+  const remove = (others: readonly CheckpointRule[], title: string, onClose: () => void) => {
+    const { pattern } = rules.find((rule) => !others.includes(rule)) as CheckpointRule;
+    return (
+      <ActionDialog
+        title="Remove a checkpoint rule"
+        label="Remove"
+        command={`${commandFor(pattern)} --off`}
+        confirmName={bucket}
+        run={() => removeCheckpointRule(bucket, pattern)}
+        onClose={onClose}
+      >
+        <Text>
+          Without a rule for {title}, jobs can no longer ask for their latest checkpoint or wait for one. If another
+          rule matches the same checkpoints, it may delete those that this one keeps.
+        </Text>
+      </ActionDialog>
+    );
+  };
+  return (
+    <Setting
+      title="Checkpoints"
+      description="Keeps the newest complete checkpoints of each run, and deletes older ones."
+      query={query}
+      edit={false}
+    >
+      <Rules rules={rules} describe={describeRule} remove={mayChange && remove} />
+      {mayChange && rules.length === 0 && (
+        <Command>{`${commandFor('*/step-{step}/')} --last-file .metadata --keep 3`}</Command>
+      )}
+    </Setting>
+  );
+}
+
+function describeRule({ pattern, lastFile, keep, every, sites, graceMs = defaultGraceMs }: CheckpointRule) {
+  const multiples = every === undefined ? '' : ` and the multiples of ${printCount(every)}`;
+  const sentences = [
+    lastFile && `The last file is ${printLine(lastFile)}.`,
+    keep === undefined
+      ? 'The rule deletes nothing.'
+      : `The rule keeps the newest ${keep}${multiples}, with a grace period of ${printDuration(graceMs)}.`,
+    sites && `A checkpoint must be in ${counted(sites, 'site')}.`,
+  ];
+  return { title: printLine(pattern), text: sentences.filter(Boolean).join(' ') };
+}

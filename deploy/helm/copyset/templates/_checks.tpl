@@ -1,0 +1,102 @@
+{{- /* Rejects values that cannot work together, or that do not fit the installed release. */ -}}
+{{- define "copyset.check" -}}
+{{- include "copyset.checkShape" . -}}
+{{- include "copyset.checkKeys" . -}}
+{{- include "copyset.checkServices" . -}}
+{{- end -}}
+
+{{- define "copyset.checkShape" -}}
+{{- $mode := include "copyset.mode" . -}}
+{{- $installed := include "copyset.installedMode" . -}}
+{{- $replicas := int (include "copyset.replicas" .) -}}
+{{- if and (eq $mode "external") (not .Values.catalog.existingSecret) -}}
+{{- fail "this release has its catalog in an external database: set catalog.existingSecret" -}}
+{{- end -}}
+{{- if and (ne $mode "external") .Values.catalog.existingSecret -}}
+{{- fail (printf "mode %s uses no external database: clear mode or catalog.existingSecret" $mode) -}}
+{{- end -}}
+{{- if and (gt $replicas 1) (ne $mode "external") (has "single" (list $mode $installed)) -}}
+{{- fail "a single server has one pod: to make it a site, upgrade with mode=managed and replicaCount=1, and raise replicaCount afterwards" -}}
+{{- end -}}
+{{- if has (list $installed $mode) (list (list "managed" "single") (list "external" "managed")) -}}
+{{- fail (printf "this release has mode %s, which cannot become %s: clear mode" $installed $mode) -}}
+{{- end -}}
+{{- if and (eq $installed "managed") (eq $mode "external") (not .Values.mode) -}}
+{{- fail "this site runs its own etcd: move the catalog with `copyset catalog migrate` first, and then set mode=external" -}}
+{{- end -}}
+{{- if and .Values.storage.urls (ne $mode "external") -}}
+{{- fail "storage.urls leaves no disk for the metadata: set catalog.existingSecret" -}}
+{{- end -}}
+{{- $volumes := len (.Values.storage.urls | default list) | default (mul $replicas .Values.storage.volumes) -}}
+{{- if gt (int (.Values.config).replicas) (int $volumes) -}}
+{{- fail (printf "config.replicas asks for more copies than the %d volumes can hold: lower it, or add volumes" $volumes) -}}
+{{- end -}}
+{{- if and (eq $mode "managed") .Values.podDisruptionBudget.enabled -}}
+{{- $budget := toString .Values.podDisruptionBudget.maxUnavailable -}}
+{{- $pods := hasSuffix "%" $budget | ternary (div (add 99 (mul $replicas (trimSuffix "%" $budget))) 100) $budget -}}
+{{- if gt (int $pods) (ge $replicas 5 | ternary 2 1) -}}
+{{- fail "evictions could stop most members of etcd: lower podDisruptionBudget.maxUnavailable" -}}
+{{- end -}}
+{{- end -}}
+{{- range $level := list "zone" "rack" -}}
+{{- if and (get ($.Values.topology | default dict) (print $level "Label")) (hasKey $.Values.config $level) -}}
+{{- fail (printf "topology.%sLabel and config.%s both name the %s: clear one" $level $level $level) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "copyset.checkKeys" -}}
+{{- $mode := include "copyset.mode" . -}}
+{{- if and (eq $mode "external") (not .Values.rootKey.existingSecret) -}}
+{{- fail "the nodes of a site need the same root key: set rootKey.existingSecret" -}}
+{{- end -}}
+{{- if and (ne $mode "managed") (or (.Values.siteKey).existingSecret .Values.tls.site) -}}
+{{- fail (printf "mode %s has no site key and no authority: clear siteKey.existingSecret and tls.site" $mode) -}}
+{{- end -}}
+{{- if and .Values.tls.site .Values.tls.existingSecret -}}
+{{- fail "tls.site and tls.existingSecret both give the S3 API a certificate: clear one" -}}
+{{- end -}}
+{{- if and .Values.tls.names (not .Values.tls.site) -}}
+{{- fail "tls.names are for certificates that the site signs: set tls.site" -}}
+{{- end -}}
+{{- range $value, $option := dict "masterKey" "master-key-file" "backupKey" "backup-key-file" -}}
+{{- if and (get $.Values $value | default dict).existingSecret (hasKey $.Values.config $option) -}}
+{{- fail (printf "%s.existingSecret and config.%s both name the key: clear one" $value $option) -}}
+{{- end -}}
+{{- end -}}
+{{- $hasBackupKey := or (.Values.backupKey).existingSecret (hasKey .Values.config "backup-key-file") -}}
+{{- range .Values.extraEnv }}{{ $hasBackupKey = or $hasBackupKey (eq .name "COPYSET_BACKUP_KEY_FILE") }}{{ end -}}
+{{- if and (hasKey .Values.config "backup-url") (not $hasBackupKey) -}}
+{{- fail "backups need a key: set backupKey.existingSecret" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "copyset.checkServices" -}}
+{{- $adminSecret := or (.Values.adminService).tlsSecret .Values.tls.existingSecret -}}
+{{- if and (.Values.adminService).enabled (not (or $adminSecret .Values.tls.site)) -}}
+{{- fail "the admin API needs a certificate: set adminService.tlsSecret, tls.existingSecret or tls.site" -}}
+{{- end -}}
+{{- if and (.Values.siteService).enabled (not (index (.Values.config | default dict) "site-address")) -}}
+{{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}
+{{- end -}}
+{{- range $name := list "service" "siteService" "adminService" -}}
+{{- $service := get $.Values $name | default dict -}}
+{{- if and (dig "enabled" true $service) $service.nodePort (eq (toString $service.type) "ClusterIP") -}}
+{{- fail (printf "a Service of the type ClusterIP has no node port: change %s.type, or clear %s.nodePort" $name $name) -}}
+{{- end -}}
+{{- end -}}
+{{- if (.Values.scheduler).enabled -}}
+{{- if or (eq (include "copyset.mode" .) "single") (not (and (.Values.adminService).enabled $adminSecret)) -}}
+{{- fail "the scheduler needs a site of nodes and its admin API: use several pods, and set adminService.enabled and adminService.tlsSecret" -}}
+{{- end -}}
+{{- if not (and .Values.scheduler.image .Values.scheduler.existingSecret) -}}
+{{- fail "the scheduler needs an image and an access key: set scheduler.image and scheduler.existingSecret" -}}
+{{- end -}}
+{{- end -}}
+{{- if and (.Values.fleet).enabled (not (and (.Values.fleet).existingSecret (.Values.fleet).budget)) -}}
+{{- fail "the fleet needs the token from `copyset edge add`, and disk space: set fleet.existingSecret and fleet.budget" -}}
+{{- end -}}
+{{- if and .Values.ingress.enabled (not .Values.ingress.hosts) -}}
+{{- fail "the ingress needs the name under which clients reach it: set ingress.hosts" -}}
+{{- end -}}
+{{- end -}}

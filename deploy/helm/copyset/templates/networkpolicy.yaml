@@ -1,0 +1,30 @@
+{{- $policy := .Values.networkPolicy | default dict -}}
+{{- if include "copyset.hasNetworkPolicy" . -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "copyset.fullname" . }}
+  labels: {{- include "copyset.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "copyset.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    # Only the site's own pods reach the node port and etcd.
+    - ports: [{ port: 9001 }, { port: 9004 }, { port: 9005 }]
+      from:
+        - podSelector:
+            matchLabels: {{- include "copyset.selector" . | nindent 14 }}
+    {{- if (.Values.fleet).enabled }}
+    - ports: [{ port: 9002 }]
+      from:
+        - podSelector:
+            matchLabels: {{- include "copyset.fleetSelector" . | nindent 14 }}
+    {{- end }}
+    {{- range $value, $port := dict "s3From" 9000 "sitesFrom" 9002 "adminFrom" 9003 "metricsFrom" 9101 }}
+    - ports: [{ port: {{ $port }} }]
+      {{- with get $policy $value }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
+{{- end }}

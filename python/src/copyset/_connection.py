@@ -1,0 +1,121 @@
+"""Signs and sends single requests. The operations of Copyset are not in botocore's model of S3."""
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from html import unescape
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.configprovider import ConfiguredEndpointProvider
+from botocore.exceptions import BotoCoreError, ClientError
+from botocore.httpsession import URLLib3Session
+from botocore.session import Session
+from botocore.utils import get_environ_proxies
+from urllib3.exceptions import HTTPError
+
+from ._errors import ConfigurationError, Error, Refused, Unavailable
+
+MAX_BODY_BYTES = 16 * 2**20
+
+
+def parse_url(url: str) -> tuple[str, str]:
+    """Returns the bucket and the key, which may be empty."""
+    bucket, _, key = url.removeprefix("s3://").partition("/")
+    if not url.startswith("s3://") or not bucket:
+        raise ValueError(f"{url!r} must have the form s3://BUCKET/PATH")
+    return bucket, key
+
+
+@dataclass(frozen=True)
+class Reply:
+    """A successful response. The names of its headers are in lower case."""
+
+    headers: Mapping[str, str]
+    body: bytes
+
+    def json(self) -> Any:
+        try:
+            return json.loads(self.body)
+        except ValueError as cause:
+            raise ConfigurationError("the endpoint lacks this operation; it must be a recent Copyset") from cause
+
+
+class Connection:
+    """Threads may share a connection, but processes may not. A request fails after `timeout` seconds of silence."""
+
+    def __init__(self, endpoint_url: str | None, profile: str | None, timeout: float) -> None:
+        try:
+            session = Session(profile=profile)
+            configured = ConfiguredEndpointProvider(session.full_config, session.get_scoped_config(), "s3")
+            self._endpoint = (endpoint_url or configured.provide() or "").rstrip("/")
+            if not self._endpoint.startswith(("http://", "https://")):
+                raise ConfigurationError("set AWS_ENDPOINT_URL to the URL of the store, such as https://store:9000")
+            credentials = session.get_credentials()
+        except BotoCoreError as cause:
+            raise ConfigurationError(f"the AWS settings cannot be used: {cause}") from cause
+        if credentials is None:
+            raise ConfigurationError("no access key is configured; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+        self._credentials = credentials
+        self._region = session.get_config_variable("region") or "us-east-1"
+        authorities = session.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
+        self._http = URLLib3Session(
+            verify=authorities or True,  # type: ignore[arg-type]  # The stubs allow no path.
+            proxies=get_environ_proxies(self._endpoint),
+            timeout=timeout,  # type: ignore[arg-type]  # The stubs allow only whole seconds.
+        )
+
+    def send(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: bytes = b"",
+    ) -> Reply:
+        """Makes one attempt. `path` is BUCKET or BUCKET/KEY. Raises `Refused` or `Unavailable`."""
+        url = f"{self._endpoint}/{quote(path)}"
+        if query:
+            url += "?" + urlencode(query, quote_via=quote)
+        request = AWSRequest(method, url, headers=headers, data=body, stream_output=True)
+        try:
+            # Temporary credentials may be refreshed at any time, so one signature must use a frozen copy.
+            S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
+            response = self._http.send(request.prepare())
+            content = _read_body(response.raw, path)
+        except ClientError as cause:
+            raise ConfigurationError(f"the temporary credentials could not be refreshed: {cause}") from cause
+        except (BotoCoreError, HTTPError) as cause:
+            raise Unavailable(f"the request to {self._endpoint} failed: {cause}") from cause
+        if response.status_code >= 300:
+            raise _error_of(path, response.status_code, content.decode(errors="replace"))
+        return Reply({name.lower(): value for name, value in response.headers.items()}, content)
+
+    def close(self) -> None:
+        self._http.close()
+
+
+def _read_body(raw: Any, path: str) -> bytes:
+    # Version 1 of urllib3 would accept a body that was cut short.
+    raw.enforce_content_length = True
+    content = bytearray()
+    while chunk := raw.read(2**20):
+        content += chunk
+        if len(content) > MAX_BODY_BYTES:
+            raw.close()
+            raise Error(f"the reply for s3://{path} is larger than 16 MiB")
+    return bytes(content)
+
+
+def _error_of(path: str, status: int, document: str) -> Error:
+    fields = dict(re.findall(r"<(Code|Message)>([^<]*)<", document))
+    code = fields.get("Code", str(status))
+    message = f"s3://{path}: {unescape(fields.get('Message', 'the store refused the request'))} ({code})"
+    if status in (408, 429, 500, 502, 503, 504):
+        return Unavailable(message)
+    return Refused(message, status, code)

@@ -1,0 +1,161 @@
+/** Chooses the placement class of a bucket: its copies or its erasure code, and the kinds of volumes that store it. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { storageKind } from '../../base/config/value.ts';
+import { counted } from '../../base/counted.ts';
+import { codeOfClass, type ErasureCode, isCodedClass, parseCode } from '../../base/erasure-code.ts';
+import { CopysetError, needsForce } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
+import { type BucketPlacement, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
+import { type BucketRecord, bucketKey, classOf } from '../../store/catalog/records/bucket.ts';
+import { kindOf, type VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
+import { type ClassLayout, type PlacementRule, parseRule, printRule } from '../../store/layout/layout.ts';
+import { startMove } from '../../store/maintenance/move-buckets.ts';
+import { codedPlacement, defaultQuorum } from '../../store/object/buckets.ts';
+import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
+import { classWithRule } from '../../store/replica/change-volumes.ts';
+import type { CodedClass } from '../../store/replica/core/code-fit.ts';
+import { settledSlots, slotsNeeded, spare } from '../../store/replica/core/spare.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+import type { prepareCodedClass } from './coded-classes.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+export type PlacementParts = Pick<ServiceParts, 'storage' | 'jobs'> & {
+  readonly prepareCode: (wanted: CodedClass, options: CallOptions) => ReturnType<typeof prepareCodedClass>;
+};
+
+/** Returns the rule of a class of copies, the kind of volume of a coded class, or `any`. */
+export function printPlacement({ coded, rule }: ClassLayout): string {
+  return coded?.kind ?? printRule(rule);
+}
+
+/** Checks that the volumes can hold a new bucket. For a coded bucket, it finds or creates the class. */
+export async function prepareNewBucket(
+  parts: PlacementParts,
+  request: NewBucket,
+  options: CallOptions = {},
+): Promise<UsableSpace & { readonly classId?: number }> {
+  const { storage } = parts;
+  const { bucket, copies = 1 } = request;
+  const code = requestedCode(request);
+  if (code === undefined) {
+    checkPlacement(storage, { copies, rule: [] });
+    return {};
+  }
+  // The first coded class locks older releases out, which a mistake in the name should not do.
+  checkBucketName(bucket);
+  if ((await storage.context.kv.get(bucketKey(bucket), options)) !== undefined)
+    throw new CopysetError('already_exists', `bucket ${bucket} already exists`, {
+      details: { hint: `\`copyset bucket placement ${bucket} --erasure ${request.erasure}\` converts it` },
+    });
+  refuseReservedName(bucket);
+  return parts.prepareCode({ code }, options);
+}
+
+function requestedCode({ erasure, copies, writeQuorum }: NewBucket): ErasureCode | undefined {
+  if (erasure === undefined) return undefined;
+  if ((copies ?? writeQuorum) === undefined) return parseCode(erasure);
+  throw new CopysetError('request.invalid', '--erasure replaces --copies and --write-quorum; leave them out');
+}
+
+/**
+ * Changes the placement of a bucket and reports the progress of the move. If the placement is unchanged, this only
+ * reports on the objects that are still being moved.
+ */
+export async function* changePlacement(
+  parts: PlacementParts,
+  request: NewPlacement,
+  options: CallOptions,
+): AsyncGenerator<PlacementProgress> {
+  const { storage, jobs } = parts;
+  const { kv, stamps } = storage.context;
+  const { record } = await findBucket(kv, request.bucket, options);
+  const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
+  const before = survivedNodes(storage, await storage.layouts.current(classOf(record), options));
+  const after = survivedNodes(storage, await storage.layouts.refresh(classOf(placement), options));
+  const warning = `Bucket ${record.name} will survive the loss of ${counted(after, 'node')} instead of ${before}.`;
+  if (classOf(placement) !== classOf(record))
+    await placeBucket(kv, record.name, { placement, mark: stamps.next().stamp }, options);
+  for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
+    yield { ...progress, usableBytes, ...(after < before && { warning }) };
+}
+
+/** How many nodes a complete block of the class can lose. */
+function survivedNodes({ registry }: Storage, { classId, copysets }: ClassLayout): number {
+  const domainOf = (id: VolumeId) => registry.get(id)?.entry.domain.slice(0, -1).join('/') ?? id;
+  const question = { needed: slotsNeeded(classId), domainOf };
+  return Math.max(0, Math.min(...copysets.map((copyset) => spare(settledSlots(copyset), question))));
+}
+
+async function prepareClass(
+  parts: PlacementParts,
+  bucket: BucketRecord,
+  request: NewPlacement,
+  options: CallOptions,
+): Promise<BucketPlacement & UsableSpace> {
+  const { storage } = parts;
+  const code = requestedCode(request) ?? (request.copies === undefined ? codeOfClass(classOf(bucket)) : undefined);
+  const placement = request.placement ?? printPlacement(await storage.layouts.current(classOf(bucket), options));
+  if (code !== undefined) {
+    const kind = parseKind(placement);
+    const { classId: current, coded } = await storage.layouts.current(classOf(bucket), options);
+    // A repeated command only watches the conversion, which must also work after the loss of a disk.
+    const { data, parity } = codeOfClass(current) ?? {};
+    if (data === code.data && parity === code.parity && coded?.kind === kind) return codedPlacement(current);
+    refuseWeakening(bucket, code.parity, request);
+    const { classId, usableBytes } = await parts.prepareCode({ code, kind }, options);
+    return { ...codedPlacement(classId), usableBytes };
+  }
+  const { copies = bucket.copies } = request;
+  const wasCoded = isCodedClass(classOf(bucket));
+  const keepsKind = wasCoded && request.placement === undefined && placement !== 'any';
+  const rule = keepsKind ? [{ kind: placement, copies }] : parseRule(placement);
+  checkPlacement(storage, { copies, rule });
+  if (wasCoded) refuseWeakening(bucket, copies - 1, request);
+  const classId = await classWithRule(storage.context.kv, { copies, rule }, options);
+  return { classId, copies, writeQuorum: copies === bucket.copies ? bucket.writeQuorum : defaultQuorum(copies) };
+}
+
+function parseKind(placement: string): string | undefined {
+  if (placement === 'any') return undefined;
+  if (storageKind.read(placement) !== undefined) return placement;
+  throw new CopysetError(
+    'request.invalid',
+    `An erasure code cannot follow the rule ${placement}. As the rule, give one kind of disk, such as nvme, or any.`,
+  );
+}
+
+function refuseWeakening({ name, copies }: BucketRecord, survivedDisks: number, { force }: NewPlacement): void {
+  if (survivedDisks >= copies - 1 || force === true) return;
+  const loss = `Bucket ${name} would survive the loss of ${counted(survivedDisks, 'disk')} instead of ${copies - 1}.`;
+  throw needsForce([loss]);
+}
+
+type PlacementRequest = { readonly copies: number; readonly rule: PlacementRule };
+
+/** Rejects a placement that needs more failure domains than are available, because the bucket would not be writable. */
+function checkPlacement({ registry }: Storage, { copies, rule }: PlacementRequest): void {
+  const active = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
+  const inRule = rule.reduce((sum, term) => sum + term.copies, 0);
+  if (inRule > copies)
+    throw new CopysetError(
+      'request.invalid',
+      `${printRule(rule)} places ${inRule} copies, but the bucket has ${copies}; add --copies ${inRule}`,
+    );
+  const isOther = (entry: VolumeEntry) => rule.every(({ kind }) => kind !== kindOf(entry));
+  const needs = [
+    ...rule.map((term) => ({ ...term, volumes: active.filter((entry) => kindOf(entry) === term.kind) })),
+    { kind: rule.length === 0 ? 'any' : 'another', copies: copies - inRule, volumes: active.filter(isOther) },
+  ];
+  for (const need of needs) {
+    const domains = new Set(need.volumes.map(({ id }) => registry.domainOf(id))).size;
+    if (need.copies <= domains) continue;
+    const kinds = [...Map.groupBy(active, kindOf)].map(([kind, { length }]) => `${length} ${kind}`).join(', ');
+    throw new CopysetError(
+      'precondition_failed',
+      `${need.copies} of the copies need ${need.copies} failure domains of ${need.kind} kind, ` +
+        `but there are only ${domains} (volumes: ${kinds}). ` +
+        'Add such a volume in another failure domain with `copyset volume add`, or choose fewer copies.',
+    );
+  }
+}

@@ -1,0 +1,57 @@
+/** The part of `status` about checkpoint rules. It reads only the summaries that the passes have stored. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { CheckpointStatus } from '../../clients/admin/checkpoint-status.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { allCheckpointPasses, checkpointPassCodec } from '../../store/catalog/records/checkpoint-pass.ts';
+import { collectRecords } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import { emptySummary, withFindings } from '../../store/maintenance/checkpoints/findings.ts';
+import { isPrunedHere } from '../../store/maintenance/checkpoints/passes.ts';
+
+/** No pass runs during a restore, so the stored summary cannot report one that was interrupted. */
+const restoring = {
+  kind: 'failed',
+  run: '',
+  detail: 'a restore into the bucket has not ended. If it was interrupted, run it again',
+} as const;
+
+/** A bucket is missing from the result until its first pass in this site has ended. */
+export async function checkpointHealth(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
+  const ruled = buckets.filter(isPrunedHere);
+  const saved = ruled.length === 0 ? [] : await collectRecords(kv, checkpointPassCodec, allCheckpointPasses, options);
+  const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
+  const statuses = ruled.flatMap(({ id, name: bucket, restore }): CheckpointStatus[] => {
+    const last = passes.get(id);
+    const pass = restore === undefined || restore.isNew ? last : withFindings(last ?? emptySummary(id), [restoring]);
+    if (pass === undefined) return [];
+    const { runs, checkpoints, dueCheckpoints, troubledRuns } = pass;
+    const findings = pass.findings.map(({ kind, run, detail }) => ({ kind, run: `s3://${bucket}/${run}`, detail }));
+    return [{ bucket, runs, checkpoints, dueCheckpoints, troubledRuns, findings }];
+  });
+  const issues = statuses.flatMap(({ bucket, findings }) => findings.flatMap((each) => issueOf(bucket, each) ?? []));
+  return { statuses, issues };
+}
+
+function issueOf(bucket: string, { kind, run, detail }: CheckpointStatus['findings'][number]): Issue | undefined {
+  const about = { buckets: [bucket] };
+  const list = `copyset checkpoint ls ${shellWord(run)}`;
+  switch (kind) {
+    case 'failed':
+      return issue('data.checkpoints_kept', about, `The checkpoint rule could not be applied to ${run}: ${detail}.`);
+    case 'stuck':
+      return issue('data.checkpoints_kept', about, (_, show) => `The run ${run} keeps ${detail}. See ${show(list)}.`);
+    case 'conflict':
+      return issue(
+        'data.checkpoints_conflict',
+        about,
+        (_, show) =>
+          `Checkpoints of ${run} conflict, as after a rollback, with two jobs in one folder, ` +
+          `or when a clock was ahead: ${detail}. They stay ` +
+          `until you delete those that you do not need, each beginning with its last file. See ${show(list)}.`,
+      );
+    case 'crowded':
+      return undefined;
+  }
+}

@@ -1,0 +1,189 @@
+/**
+ * Decides when a request may start. A single `SlowDown` can cost a client its checkpoint, so a request is delayed
+ * before it is refused. See docs/decisions/teams.md.
+ *
+ * 1. The caller verifies the signature, so that nobody can use the share of another team.
+ * 2. The renewal or release of a lock waits only for others of its kind and team.
+ * 3. Any other request waits for the limits of its team (pacer.ts), and then for its turn in the load limiter. Its body
+ *    has not been read yet.
+ * 4. A request is refused when its waits add up to `maxWaitMs`, or if `maxWaitersOfTeam` of its team already wait.
+ */
+
+import { LinkedAbort } from '../../../base/async/abort.ts';
+import type { Requester } from '../../../base/async/fair-shares.ts';
+import { TeamQueue } from '../../../base/async/team-queue.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { BodySource } from '../../../store/object/store.ts';
+import type { Transfer } from '../transfer-memory.ts';
+import type { HttpServerOptions } from './http-server.ts';
+import { LoadLimiter, type Work } from './load-limiter.ts';
+import { Pacer, pacedBody } from './pacer.ts';
+import type { BodySink, Transport } from './transport.ts';
+
+/** A copy that may be paced counts as load for this long, because most copies rewrite nothing and never wait. */
+const copyLoadMs = 1000;
+
+type QueueOptions = Pick<HttpServerOptions, 'clock' | 'limits' | 'waiting'>;
+
+/** What the admissions of one server share. */
+export type Queues = {
+  readonly load: LoadLimiter;
+  readonly urgent: TeamQueue;
+  /** The number of waiting requests of each team. Urgent requests are counted apart. */
+  readonly waiters: Readonly<Record<'ordinary' | 'urgent', Map<string, number>>>;
+};
+
+export function newQueues(options: QueueOptions): Queues {
+  const urgent: TeamQueue = new TeamQueue((team) => urgent.heldBy(team) < options.limits.maxUrgentOfTeam);
+  return { load: new LoadLimiter(options), urgent, waiters: { ordinary: new Map(), urgent: new Map() } };
+}
+
+type AdmissionContext = QueueOptions & Pick<HttpServerOptions, 's3Api'> & { readonly queues: Queues };
+
+/** The way of one request through the queues. Call `end` when the request has ended, however it did. */
+export class Admission {
+  hasEntered = false;
+  /** Whether a queue has refused the request. */
+  isRefused = false;
+  waitedMs = 0;
+  readonly #context: AdmissionContext;
+  readonly #transport: Transport;
+  #team = '';
+  #cancelTimer: (() => void) | undefined;
+  #pacer: Pacer | undefined;
+  #kind: keyof Queues['waiters'] = 'ordinary';
+  #place: Pick<Work, 'end'> | undefined;
+
+  constructor(context: AdmissionContext, transport: Transport) {
+    this.#context = context;
+    this.#transport = transport;
+  }
+
+  /**
+   * Resolves when the request may start, and rejects with `busy` if it is refused. Returns undefined if there is no
+   * need to wait. Only the first call has an effect.
+   */
+  enter(requester: Requester, { isUrgent }: { readonly isUrgent: boolean }): Promise<void> | undefined {
+    if (this.hasEntered) return undefined;
+    this.hasEntered = true;
+    this.#team = requester.team;
+    if (isUrgent) return this.#enterUrgent();
+    return requester.limits === undefined ? this.#enterLoad() : this.#enterWithLimits(requester);
+  }
+
+  /** The time in queues, and the time for which the limits have slowed the transfer. */
+  get delayMs(): number {
+    return this.waitedMs + (this.#pacer?.waitedMs ?? 0);
+  }
+
+  /** Sends the body of the response at the pace of the team. */
+  get sink(): BodySink {
+    return this.#pacer?.sink ?? this.#transport;
+  }
+
+  /** The connection, for the memory of transfers. It may be read before `enter`. */
+  get link(): Transfer['link'] {
+    if (this.hasEntered && this.#pacer === undefined) return this.#transport;
+    return {
+      clientWait: this.#transport.clientWait,
+      interrupt: (reason) => this.#transport.interrupt(reason),
+      setHurried: (isHurried) => this.#pacer?.setHurried(isHurried),
+    };
+  }
+
+  /** Works like `readBody` of the transport, at the pace of the team. It may be called before `enter`. */
+  readBody(): BodySource {
+    const source = this.#transport.readBody();
+    return this.hasEntered && !this.#pacer?.pacesBody ? source : pacedBody(source, () => this.#pacer);
+  }
+
+  /** Call this before waiting for another server, which would otherwise make this one delay its own requests. */
+  stopCountingAsLoad(): void {
+    const { clientWait } = this.#transport;
+    clientWait.work?.pause();
+    clientWait.work = undefined;
+  }
+
+  /**
+   * Delays reading from a client that was refused. Clients that retry immediately would otherwise cost the server as
+   * much as the clients that it serves.
+   */
+  async pauseClient(): Promise<void> {
+    const { clock, limits } = this.#context;
+    const { isArriving, signal } = this.#transport;
+    // The sleep rejects if the client disconnects.
+    if (!isArriving) await clock.sleep(limits.overloadPauseMs, { signal }).catch(() => undefined);
+  }
+
+  end(): void {
+    this.#transport.clientWait.work = undefined;
+    this.#cancelTimer?.();
+    this.#place?.end();
+    this.#pacer?.end();
+  }
+
+  /** Runs one wait of the request. `step` must reject when its signal aborts, which happens after `leftMs`. */
+  async wait<T>(step: (signal: AbortSignal, leftMs: number) => Promise<T>): Promise<T> {
+    const { clock, limits } = this.#context;
+    const sinceMs = clock.monotonicMs();
+    const leftMs = Math.max(0, limits.maxWaitMs - this.waitedMs);
+    using limit = new LinkedAbort(this.#transport.signal);
+    const cancel = clock.timer(leftMs, () => limit.abort(this.#busy(`got no turn within ${limits.maxWaitMs} ms`)));
+    try {
+      if (this.#countWaiters(1) > limits.maxWaitersOfTeam) throw this.#busy('has too many requests waiting');
+      return await step(limit.signal, leftMs);
+    } catch (error) {
+      this.isRefused = isCopysetError(error, 'busy');
+      throw error;
+    } finally {
+      cancel();
+      this.#countWaiters(-1);
+      this.waitedMs += clock.monotonicMs() - sinceMs;
+    }
+  }
+
+  async #enterUrgent(): Promise<void> {
+    const { urgent } = this.#context.queues;
+    this.#kind = 'urgent';
+    if (!urgent.tryTake(this.#team, 1)) await this.wait((signal) => urgent.take(this.#team, 1, { signal }));
+    this.#place = { end: () => urgent.release(this.#team, 1) };
+  }
+
+  async #enterWithLimits(requester: Requester): Promise<void> {
+    const pacer = new Pacer(this.#context.s3Api.limitCalls, requester, this.#transport);
+    this.#pacer = pacer;
+    // The pacer's result replaces the measured time, because a message to the main thread is no delay.
+    this.waitedMs = await this.wait((signal) => pacer.start(signal));
+    await this.#enterLoad();
+    // A copy waits for its bytes inside the store, which cannot pause it in the load limiter.
+    const { method, headers } = this.#transport.head;
+    if (requester.limits?.writeBytes !== undefined && method === 'PUT' && headers.has('x-amz-copy-source'))
+      this.#cancelTimer = this.#context.clock.timer(copyLoadMs, () => this.stopCountingAsLoad());
+  }
+
+  #enterLoad(): Promise<void> | undefined {
+    const { load } = this.#context.queues;
+    const work = load.tryBegin(this.#team);
+    if (work === undefined) return this.wait(async (signal) => this.#start(await load.begin(this.#team, { signal })));
+    this.#start(work);
+    return undefined;
+  }
+
+  #start(work: Work): void {
+    this.#place = work;
+    this.#transport.clientWait.work = work;
+  }
+
+  /** Changes the number of the team's waiting requests, and returns the new number. */
+  #countWaiters(change: number): number {
+    const waiters = this.#context.queues.waiters[this.#kind];
+    const count = (waiters.get(this.#team) ?? 0) + change;
+    if (count === 0) waiters.delete(this.#team);
+    else waiters.set(this.#team, count);
+    return count;
+  }
+
+  #busy(problem: string): CopysetError {
+    return new CopysetError('busy', `team ${this.#team} ${problem}; send fewer requests at a time`);
+  }
+}

@@ -1,0 +1,155 @@
+import { S3 } from '@aws-sdk/client-s3';
+import { afterEach, describe, expect, test } from 'vitest';
+import { signForm, submit } from '../../../../test/api/s3/forms/forms.ts';
+import { type Ask, errorCode, startTestS3Api, type TestS3ApiOptions } from '../../../../test/support/s3-api.ts';
+import { until } from '../../../../test/support/until.ts';
+import { raceAbort } from '../../../base/async/abort.ts';
+import { type Clock, systemClock } from '../../../base/clock.ts';
+import { seededRandom } from '../../../base/random.ts';
+import type { TeamLimits } from '../../../base/team.ts';
+import { MiB } from '../../../base/units.ts';
+import { makeToken } from '../../../clients/hub/format/tokens.ts';
+
+const everything = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];
+const content = Buffer.alloc(3 * MiB, seededRandom(1).bytes(10_007));
+const servers: AsyncDisposable[] = [];
+
+afterEach(async () => {
+  for (const server of servers.splice(0)) await server[Symbol.asyncDispose]();
+});
+
+/** The time of the token buckets passes only while somebody waits for them, and only after `flow` was called. */
+function limitTime() {
+  const { promise: flowing, resolve: flow } = Promise.withResolvers<void>();
+  const time = { seconds: 0, sleeps: 0, reads: 0, flow };
+  const clock: Clock = {
+    ...systemClock,
+    monotonicMs: () => {
+      time.reads += 1;
+      return 1000 * time.seconds;
+    },
+    sleep: async (ms, options) => {
+      time.sleeps += 1;
+      await raceAbort(flowing, options?.signal);
+      time.seconds += ms / 1000;
+    },
+  };
+  return { time, clock };
+}
+
+async function start(limits: TeamLimits, options: TestS3ApiOptions = {}) {
+  const { time, clock } = limitTime();
+  const api = await startTestS3Api({ ...options, limitClock: clock });
+  servers.push(api);
+  const key = await api.createKey('team', everything, undefined, limits);
+  const ask = (method: string, target: string, more: Partial<Ask> = {}) => api.ask({ method, target, key, ...more });
+  return { api, key, time, ask };
+}
+
+test('child keys and the Hub use the same budget of requests', async () => {
+  const { api, key, time, ask } = await start({ requests: 1 });
+  const child = await api.createKey('child', everything, key);
+  const token = makeToken({ accessKeyId: key.accessKeyId }, key.secretAccessKey, 'bucket');
+  const hub = `http://127.0.0.1:${api.server.address.port}/_hf/bucket/api/whoami-v2`;
+  time.flow();
+  for (let round = 0; round < 4; round++) {
+    expect((await ask('HEAD', '/bucket')).status).toBe(200);
+    expect((await ask('HEAD', '/bucket', { key: child })).status).toBe(200);
+    expect((await fetch(hub, { headers: { authorization: `Bearer ${token}` } })).status).toBe(200);
+  }
+  expect(time.seconds).toBeCloseTo(10, 0);
+});
+
+test('every 100 keys that are deleted cost another request', async () => {
+  const { time, ask } = await start({ requests: 1 });
+  const objects = Array.from({ length: 350 }, (_, index) => `<Object><Key>${index}</Key></Object>`);
+  time.flow();
+  expect((await ask('POST', '/bucket?delete', { body: `<Delete>${objects.join('')}</Delete>` })).status).toBe(200);
+  await ask('HEAD', '/bucket');
+  expect(time.seconds).toBeCloseTo(3, 0);
+});
+
+test('a lock is renewed and released while other requests of its team are refused', async () => {
+  const { ask } = await start({ requests: 1 }, { limits: { maxWaitMs: 50 } });
+  const { token } = JSON.parse((await ask('POST', '/bucket/job?copyset-lock')).text) as { token: number };
+  await ask('GET', '/bucket');
+  expect(errorCode(await ask('GET', '/bucket'))).toBe('SlowDown');
+  expect((await ask('PUT', `/bucket/job?copyset-lock&token=${token}`)).status).toBe(200);
+  expect((await ask('DELETE', `/bucket/job?copyset-lock&token=${token}`)).status).toBe(204);
+});
+
+test('neither a team without limits nor a forged signature touches a token bucket', async () => {
+  const { api, key, time, ask } = await start({ requests: 1 });
+  await api.put('/bucket/key', content);
+  await api.get('/bucket/key');
+  expect((await ask('GET', '/bucket', { key: { ...key, secretAccessKey: 'forged' } })).status).toBe(403);
+  expect(time.reads).toBe(0);
+});
+
+test('a small upload waits before it takes memory', async () => {
+  const { api, time, ask } = await start({ writeBytes: MiB });
+  const put = () => ask('PUT', '/bucket/key', { body: content.subarray(0, MiB) });
+  await put();
+  await put();
+  const waiting = put();
+  await until('the upload waits', () => time.sleeps > 0, { pollMs: 5 });
+  expect(api.storage.context.memory.inUse).toBe(0);
+  time.flow();
+  expect((await waiting).status).toBe(200);
+});
+
+test('ten large uploads run at the lowest limit, and one that fails passes its turn on', async () => {
+  const { api, key, time, ask } = await start({ writeBytes: MiB }, { limits: { maxWaitMs: 50 } });
+  const request = { method: 'PUT', target: '/bucket/key', key, body: content };
+  const { headers } = api.sign({ ...request, headers: [['expect', '100-continue']] });
+  const begin = async () => {
+    const connection = await api.connect();
+    connection.sendHead(request.method, request.target, headers);
+    return connection;
+  };
+  const [first] = await Promise.all([begin(), ...Array.from({ length: 9 }, begin)]);
+  await until('ten uploads run', () => api.storage.context.memory.inUse === 10 * MiB, { pollMs: 5 });
+  expect(await (await begin()).receive('PUT')).toMatchObject({ status: 503, interim: [] });
+  first.end();
+  await api.recorded(2);
+  time.flow();
+  expect((await ask('PUT', request.target, request)).status).toBe(200);
+});
+
+describe.each(['fast', 'portable'] as const)('with the %s server', (httpServer) => {
+  test.each([
+    { method: 'PUT', limits: { writeBytes: MiB }, body: content },
+    { method: 'GET', limits: { readBytes: MiB }, body: '' },
+  ])('a $method keeps its rate, and outlasts the longest wait of a request', async ({ method, limits, body }) => {
+    const { api, time, ask } = await start(limits, { httpServer, limits: { maxWaitMs: 10 } });
+    if (method === 'GET') await api.put('/bucket/key', content);
+    const transfer = ask(method, '/bucket/key', { body });
+    await until('the transfer waits', () => time.sleeps > 0, { pollMs: 5 });
+    // Timers fire in order, so a deadline of the transfer would come first.
+    await systemClock.sleep(20);
+    time.flow();
+    const response = await transfer;
+    expect((method === 'GET' ? response : await api.get('/bucket/key')).body.equals(content)).toBe(true);
+    expect(time.seconds / 2).toBeCloseTo(1, 1);
+    await api.recorded(2);
+    expect(api.records.find((record) => record.method === method)?.delayMs).toBeGreaterThan(1500);
+  });
+});
+
+test('a form is paced, although its team is known only after its body has begun', async () => {
+  const { api, key, time } = await start({ writeBytes: MiB });
+  const endpoint = `http://127.0.0.1:${api.server.address.port}`;
+  const client = new S3({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials: { ...key } });
+  time.flow();
+  expect((await submit(await signForm(client), { file: content })).outcome).toBe('204');
+  expect(time.seconds / 2).toBeCloseTo(1, 1);
+});
+
+test('a paced document hurries when another team waits for its memory', async () => {
+  const { api, time, ask } = await start({ writeBytes: MiB }, { limits: { heldDocumentBytes: 5 * MiB } });
+  const body = '<Delete><Object><Key>a</Key></Object></Delete>'.padEnd(3 * MiB);
+  const paced = ask('POST', '/bucket?delete', { body });
+  await until('the document waits', () => time.sleeps > 0, { pollMs: 5 });
+  expect((await api.ask({ method: 'POST', target: '/bucket?delete', body })).status).toBe(200);
+  expect((await paced).status).toBe(200);
+});

@@ -1,0 +1,13 @@
+/** Writes to a client and waits for the result. Both HTTP servers use this function. */
+import type { Writable } from 'node:stream';
+import { CopysetError } from '../../../base/errors.ts';
+
+/** Resolves when the caller may reuse `bytes`. Rejects with `request.aborted` if the client has disconnected. */
+export function writeAndWait(stream: Writable, bytes: Uint8Array): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  stream.write(bytes, (cause) => {
+    if (cause) reject(new CopysetError('request.aborted', 'the client disconnected', { cause }));
+    else resolve();
+  });
+  return promise;
+}

@@ -1,0 +1,106 @@
+/**
+ * Checkpoints and their rules (docs/checkpoints.md). These operations are Copyset's own. Rules delete objects, so they
+ * need the permissions of lifecycle rules. Replies are JSON, and errors are S3's.
+ */
+import type { CheckpointRule, CheckpointRuleChange } from '../../../base/checkpoints/contract.ts';
+import { checkKey } from '../../../store/object/names.ts';
+import { readDocument } from '../body.ts';
+import { s3Error } from '../errors.ts';
+import { type AnyOperation, type Call, jsonReply, type Operation, type Reply } from '../operation.ts';
+import type { BucketTarget } from '../request.ts';
+
+const onRules = { level: 'bucket', when: { query: { 'copyset-checkpoint-rules': true } } } as const;
+
+const getRules = {
+  ...onRules,
+  name: 'GetCopysetCheckpointRules',
+  method: 'GET',
+  action: 's3:GetLifecycleConfiguration',
+  body: 'none',
+  handle: (call) => rulesReply(call),
+} as const satisfies Operation<BucketTarget>;
+
+/** A request changes one rule, so that two teams that share a bucket cannot undo each other's changes. */
+const putRule = {
+  ...onRules,
+  name: 'PutCopysetCheckpointRule',
+  method: 'PUT',
+  action: 's3:PutLifecycleConfiguration',
+  body: 'document',
+  handle: async (call) =>
+    changeRules(call, { put: parseRule(Buffer.concat(await readDocument(call.body)).toString()) }),
+} as const satisfies Operation<BucketTarget>;
+
+const deleteRule = {
+  ...onRules,
+  name: 'DeleteCopysetCheckpointRule',
+  method: 'DELETE',
+  query: ['pattern'],
+  action: 's3:PutLifecycleConfiguration',
+  body: 'none',
+  async handle(call) {
+    const pattern = call.query.get('pattern');
+    if (pattern === undefined) throw s3Error('InvalidArgument', 'pattern must name the rule to remove');
+    return await changeRules(call, { remove: pattern });
+  },
+} as const satisfies Operation<BucketTarget>;
+
+const listCheckpoints = {
+  name: 'ListCopysetCheckpoints',
+  level: 'bucket',
+  method: 'GET',
+  when: { query: { 'copyset-checkpoints': true } },
+  query: ['after', 'prefix', 'rule', 'view'],
+  action: 's3:ListBucket',
+  // With a rule of its own choice, a client could learn about keys beside its prefix.
+  additionalPermissions: (_, query) => (query.has('rule') ? [{ action: 's3:GetLifecycleConfiguration' }] : []),
+  conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
+  body: 'none',
+  async handle({ target: { bucket }, query, store, requester, signal }) {
+    const [prefix = '', after, rule, view] = ['prefix', 'after', 'rule', 'view'].map((name) => query.get(name));
+    for (const key of [prefix, after]) if (key) checkKey(key);
+    if (view === 'latest') return jsonReply(await store.latestCheckpoint(bucket, prefix, { requester, signal }));
+    if (view === 'one') return jsonReply(await store.checkpointProgress(bucket, prefix, { requester, signal }));
+    if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
+    const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
+    return jsonReply(await store.listCheckpoints(bucket, page, { requester, signal }));
+  },
+} as const satisfies Operation<BucketTarget>;
+
+async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChange): Promise<Reply> {
+  await call.store.changeBucket(call.target.bucket, { checkpointRules: change }, { signal: call.signal });
+  return rulesReply(call);
+}
+
+async function rulesReply({ target, store, signal }: Call<BucketTarget>): Promise<Reply> {
+  return jsonReply({ rules: await store.listCheckpointRules(target.bucket, { signal }) });
+}
+
+const maxRuleCharacters = 8192;
+
+const ruleTypes: Readonly<Record<string, string>> = {
+  pattern: 'string',
+  lastFile: 'string',
+  keep: 'number',
+  every: 'number',
+  sites: 'number',
+  graceMs: 'number',
+} satisfies Record<keyof CheckpointRule, string>;
+
+/** The store checks the values. Unknown fields are refused, because a misspelled `every` would delete too much. */
+function parseRule(text: string): CheckpointRule {
+  const fields = Object.entries(ruleTypes).map(([name, type]) => `${name} (${type})`);
+  const malformed = () => s3Error('InvalidRequest', `A rule is a JSON object with the fields ${fields.join(', ')}`);
+  if (text.length > maxRuleCharacters) throw malformed();
+  let rule: unknown;
+  try {
+    rule = JSON.parse(text);
+  } catch {
+    throw malformed();
+  }
+  if (typeof rule !== 'object' || rule === null || !('pattern' in rule)) throw malformed();
+  if (Object.entries(rule).some(([name, value]) => ruleTypes[name] !== typeof value)) throw malformed();
+  return rule as CheckpointRule;
+}
+
+export const checkpointOperations: readonly AnyOperation[] = [listCheckpoints, getRules, putRule, deleteRule];

@@ -1,0 +1,106 @@
+/**
+ * A queue in which teams take turns. The team that holds the least goes next, so many waiting requests gain it nothing.
+ * Teams that hold equally much are served in rotation, and the requests of one team in order of arrival.
+ */
+import { getOrCreate } from '../memoize.ts';
+import { abortedError, type CallOptions, throwIfAborted } from './abort.ts';
+
+type Waiter = { readonly team: string; readonly amount: number; readonly grant: () => void };
+
+/** The owner chooses the unit of the amounts, such as requests or bytes. It must also bound the number of waiters. */
+export class TeamQueue {
+  readonly #fits: (team: string, amount: number) => boolean;
+  readonly #heldByTeam = new Map<string, number>();
+  /** The teams that wait, in the order of their rotation. */
+  readonly #waiters = new Map<string, Set<Waiter>>();
+  #held = 0;
+
+  /** `fits` says whether a team may take an amount now. */
+  constructor(fits: (team: string, amount: number) => boolean) {
+    this.#fits = fits;
+  }
+
+  get held(): number {
+    return this.#held;
+  }
+
+  /** The number of teams that hold something. */
+  get holders(): number {
+    return this.#heldByTeam.size;
+  }
+
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0;
+  }
+
+  heldBy(team: string): number {
+    return this.#heldByTeam.get(team) ?? 0;
+  }
+
+  /** Takes the amount if it fits and no waiter goes first. */
+  tryTake(team: string, amount: number): boolean {
+    const next = this.#next();
+    if (next !== undefined && this.heldBy(next.team) <= this.heldBy(team)) return false;
+    if (!this.#fits(team, amount)) return false;
+    this.add(team, amount);
+    return true;
+  }
+
+  /** Resolves when the amount has been taken. If the signal aborts before that, it rejects and takes nothing. */
+  async take(team: string, amount: number, { signal }: CallOptions = {}): Promise<void> {
+    throwIfAborted(signal);
+    if (this.tryTake(team, amount)) return;
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    const onAbort = () => {
+      this.#remove(waiter);
+      reject(abortedError(signal as AbortSignal));
+      this.serve();
+    };
+    const grant = () => {
+      signal?.removeEventListener('abort', onAbort);
+      resolve();
+    };
+    const waiter = { team, amount, grant };
+    getOrCreate(this.#waiters, team, () => new Set()).add(waiter);
+    signal?.addEventListener('abort', onAbort, { once: true });
+    this.serve();
+    await promise;
+  }
+
+  /** Takes the amount even if it does not fit. */
+  add(team: string, amount: number): void {
+    const held = this.heldBy(team) + amount;
+    this.#held += amount;
+    if (held === 0) this.#heldByTeam.delete(team);
+    else this.#heldByTeam.set(team, held);
+  }
+
+  release(team: string, amount: number): void {
+    this.add(team, -amount);
+    this.serve();
+  }
+
+  /** Starts the waiters that fit. The owner calls this if `fits` has changed for another reason than a release. */
+  serve(): void {
+    for (let next = this.#next(); next !== undefined && this.#fits(next.team, next.amount); next = this.#next()) {
+      this.#remove(next);
+      const others = this.#waiters.get(next.team);
+      this.#waiters.delete(next.team);
+      if (others !== undefined) this.#waiters.set(next.team, others);
+      this.add(next.team, next.amount);
+      next.grant();
+    }
+  }
+
+  #next(): Waiter | undefined {
+    if (!this.hasWaiters) return undefined;
+    const team = this.#waiters.keys().reduce((best, each) => (this.heldBy(each) < this.heldBy(best) ? each : best));
+    return this.#waiters.get(team)?.values().next().value;
+  }
+
+  #remove(waiter: Waiter): void {
+    const waiters = this.#waiters.get(waiter.team);
+    waiters?.delete(waiter);
+    if (waiters?.size === 0) this.#waiters.delete(waiter.team);
+  }
+}

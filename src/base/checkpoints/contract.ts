@@ -1,0 +1,111 @@
+/** What the store and its clients say to each other about checkpoints. docs/checkpoints.md explains the terms. */
+import type { CallOptions } from '../async/abort.ts';
+
+export type CheckpointRule = {
+  /** The keys of the checkpoints, without the bucket. pattern.ts has the syntax. */
+  readonly pattern: string;
+  /** The file that a writer stores after all others. Only a pattern of folders has one. */
+  readonly lastFile?: string | undefined;
+  /** A checkpoint is due when this many others supersede it. Without this number, the rule deletes nothing. */
+  readonly keep?: number | undefined;
+  /** The multiples of this step are never due. */
+  readonly every?: number | undefined;
+  /** In how many sites a checkpoint must be durable. The default is 2 in a replicated bucket, and otherwise 1. */
+  readonly sites?: number | undefined;
+  /** How long the superseding checkpoints must have been unchanged and durable before a deletion. */
+  readonly graceMs?: number | undefined;
+};
+
+export const defaultGraceMs = 10 * 60_000;
+
+/** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
+export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly remove: string };
+
+/** A checkpoint is `incomplete` without its last file, and `changed` if another file was written after that one. */
+export type CheckpointState = 'complete' | 'incomplete' | 'changed';
+
+/** Why a checkpoint is not due, with a text for people. */
+export const keepReasons = {
+  conflict: 'conflicts with another checkpoint',
+  'no-keep': 'its rule has no --keep',
+  every: 'multiple of --every',
+  tag: 'has the tag copyset-keep',
+  locked: 'protected by object lock',
+  'other-rule': 'shares files with a checkpoint of another rule',
+  newest: 'among the newest',
+  'not-superseded': 'higher steps are too small, not later, or in conflict',
+  'not-durable': 'higher steps are in too few sites',
+} as const;
+
+export type KeepReason = keyof typeof keepReasons;
+
+export type CheckpointInfo = {
+  /** `s3://BUCKET/KEY`, with a final slash if the checkpoint is a folder. */
+  readonly url: string;
+  /** The URL of the parent folder. */
+  readonly run: string;
+  readonly step: number;
+  readonly state: CheckpointState;
+  /** The size of its objects, without open uploads. */
+  readonly bytes: number;
+  /** The time of its newest file. */
+  readonly modifiedAtMs: number;
+  /** The sites that are known to have all its objects. The list is empty if the bucket is not replicated. */
+  readonly durableIn: readonly string[];
+};
+
+/** A checkpoint that is due is deleted after the grace period. */
+export type ListedCheckpoint = CheckpointInfo & {
+  readonly isDue: boolean;
+  readonly keptBecause?: KeepReason | undefined;
+};
+
+export type CheckpointQuery = {
+  readonly prefix: string;
+  /** The value of `next` in the previous page. */
+  readonly after?: string | undefined;
+  /** The listing is made as if this rule had been stored. */
+  readonly rule?: CheckpointRule | undefined;
+};
+
+/** A page has whole runs, each sorted by step. Any page may be empty. */
+export type CheckpointPage = {
+  readonly checkpoints: readonly ListedCheckpoint[];
+  /** One sentence for each run that is too large to be judged. */
+  readonly problems: readonly string[];
+  readonly next?: string | undefined;
+};
+
+export type LatestCheckpoint =
+  | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo }
+  /** No checkpoint has its last file at the bucket's home, so a job may start from scratch. */
+  | { readonly outcome: 'none' }
+  /** No checkpoint has its last file in this replica, but the home may have one. */
+  | { readonly outcome: 'ask-home' }
+  /** A person must choose the checkpoint. */
+  | { readonly outcome: 'unclear'; readonly problem: string };
+
+export type CheckpointProgress = {
+  /** Undefined if the checkpoint has no file yet. */
+  readonly checkpoint?: CheckpointInfo | undefined;
+  readonly requiredSites: number;
+  /** The number of sites that have the bucket. */
+  readonly siteCount: number;
+  /** The former home, if it has not returned since a failover. It counts as a site, but receives nothing. */
+  readonly absentSite?: string | undefined;
+  /** Whether the checkpoint is complete, and durable in the required sites. */
+  readonly isSafe: boolean;
+};
+
+/**
+ * The questions that a site answers from its own catalog. The last two reject with `request.invalid` if no rule
+ * matches, and with `request.too_large` if the run is too large to be judged.
+ */
+export type CheckpointCalls<Options = CallOptions> = {
+  listCheckpointRules(bucket: string, options?: Options): Promise<readonly CheckpointRule[]>;
+  listCheckpoints(bucket: string, query: CheckpointQuery, options?: Options): Promise<CheckpointPage>;
+  /** `run` is a folder with its final slash, or empty for the bucket's root. */
+  latestCheckpoint(bucket: string, run: string, options?: Options): Promise<LatestCheckpoint>;
+  /** `path` is the key of the checkpoint's object, or its folder with the final slash. */
+  checkpointProgress(bucket: string, path: string, options?: Options): Promise<CheckpointProgress>;
+};

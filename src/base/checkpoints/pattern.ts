@@ -1,0 +1,89 @@
+/**
+ * A pattern says which keys are checkpoints. Each of its folders is a name, or `*` for any one name. Its last segment
+ * contains `{step}`, and `{n}` for any other number. With a final slash each checkpoint is a folder, and otherwise one
+ * object.
+ */
+import { CopysetError } from '../errors.ts';
+
+export type Pattern = {
+  /** The folders that lead to a run. */
+  readonly folders: readonly string[];
+  /** The text with which the name of every checkpoint begins. */
+  readonly namePrefix: string;
+  readonly name: RegExp;
+  readonly isFolder: boolean;
+};
+
+/** `path` is the key of a checkpoint's object, or its folder with the final slash. */
+export type PatternMatch = { readonly path: string; readonly step: number };
+
+const placeholder = /(\{step\}|\{n\})/;
+
+/** Throws `request.invalid` with the reason if the text is no pattern. */
+export function parsePattern(text: string): Pattern {
+  const isFolder = text.endsWith('/');
+  const folders = (isFolder ? text.slice(0, -1) : text).split('/');
+  const name = folders.pop() ?? '';
+  const problem = problemOf(folders, name);
+  if (problem !== undefined) throw new CopysetError('request.invalid', `The pattern ${text} is not valid: ${problem}`);
+  const pieces = name.split(placeholder);
+  return { folders, namePrefix: pieces[0] ?? '', name: new RegExp(`^${pieces.map(sourceOf).join('')}$`), isFolder };
+}
+
+function problemOf(folders: readonly string[], name: string): string | undefined {
+  if (name.split('{step}').length !== 2) return 'its last segment must contain {step} once, as in */step-{step}/';
+  if (folders.includes('')) return 'it has a folder without a name';
+  const literals = [...folders.filter((folder) => folder !== '*'), ...name.split(/\{step\}|\{n\}/)];
+  if (literals.some((literal) => literal.includes('*'))) return '* stands only for the whole name of a parent folder';
+  if (literals.some((literal) => /[{}]/.test(literal)))
+    return 'the only placeholders are {step} and {n}, in the last segment';
+  // A name could otherwise be read in several ways, and matching it could take very long.
+  if (/\}[\d{]/.test(name)) return 'a digit or another placeholder must not follow a placeholder';
+  return undefined;
+}
+
+function sourceOf(piece: string): string {
+  if (piece === '{step}') return '(\\d+)';
+  return piece === '{n}' ? '\\d+' : piece.replace(/[\\^$.+?()[\]|]/g, '\\$&');
+}
+
+/** Returns the checkpoint to which a key belongs. A step that is too large to be compared exactly matches nothing. */
+export function matchKey({ folders, name, isFolder }: Pattern, key: string): PatternMatch | undefined {
+  const depth = folders.length;
+  const segments = key.split('/', depth + 2);
+  if (segments.length !== depth + (isFolder ? 2 : 1) || !beginsWith(segments, folders)) return undefined;
+  const step = Number(name.exec(segments[depth] ?? '')?.[1]);
+  if (!Number.isSafeInteger(step)) return undefined;
+  return { path: isFolder ? `${segments.slice(0, -1).join('/')}/` : key, step };
+}
+
+/** Whether the folder is a run of this pattern. A folder ends with a slash, except that the bucket's root is empty. */
+export function matchesRun({ folders }: Pattern, folder: string): boolean {
+  const segments = folder.split('/');
+  return segments.pop() === '' && segments.length === folders.length && beginsWith(segments, folders);
+}
+
+/** Whether a file of some checkpoint could have a key with this prefix. In doubt, the answer is yes. */
+export function mayMatchBelow({ folders, namePrefix }: Pattern, prefix: string): boolean {
+  const segments = prefix.split('/');
+  return segments.every((segment, depth) => {
+    if (depth === folders.length) return segment.startsWith(namePrefix) || namePrefix.startsWith(segment);
+    const folder = folders[depth] ?? '*';
+    return folder === '*' || (depth === segments.length - 1 ? folder.startsWith(segment) : folder === segment);
+  });
+}
+
+/** Whether one file could belong to checkpoints of both patterns. In doubt, the answer is yes. */
+export function mayOverlap(outer: Pattern, inner: Pattern): boolean {
+  if (outer.folders.length > inner.folders.length) return mayOverlap(inner, outer);
+  const names = inner.folders.map((folder, depth) => (folder === '*' ? (outer.folders[depth] ?? '*') : folder));
+  if (!beginsWith(names, outer.folders)) return false;
+  const below = names[outer.folders.length];
+  if (below !== undefined) return outer.isFolder && (below === '*' || outer.name.test(below));
+  if (outer.isFolder !== inner.isFolder) return false;
+  return outer.namePrefix.startsWith(inner.namePrefix) || inner.namePrefix.startsWith(outer.namePrefix);
+}
+
+function beginsWith(segments: readonly string[], folders: readonly string[]): boolean {
+  return folders.every((folder, depth) => folder === '*' || folder === segments[depth]);
+}

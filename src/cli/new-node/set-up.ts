@@ -1,0 +1,128 @@
+/** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
+import { resolve } from 'node:path';
+import type { KeptOptionName } from '../../base/config/node-file.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { isLoopback } from '../../clients/admin/wire.ts';
+import type { Call, CommandContext } from '../../clients/terminal/command.ts';
+import { printCount } from '../../clients/terminal/print.ts';
+import { rootKeyOf } from '../../server/server-options.ts';
+import { urlOf } from '../../server/url.ts';
+import { parseAddress } from '../../store/managed/addresses.ts';
+import type { NewNode } from '../../store/managed/admission/check-machine.ts';
+import { initSite, type NewSite } from '../../store/managed/admission/init-site.ts';
+import { parseInvitation } from '../../store/managed/admission/invitation.ts';
+import { joinSite } from '../../store/managed/admission/join-site.ts';
+import { pathsOf } from '../../store/storage/directory/open-directory.ts';
+import { makeDirectoryFor, ownerBelowRoot } from '../../store/storage/directory/store-owner.ts';
+import { checkConfiguration, writeConfiguration } from './configure.ts';
+import { type Service, serviceOf, startService } from './service.ts';
+
+type SharedName = KeptOptionName | 'dir' | 'config' | 'nodeName' | 'noStart';
+type InitName = SharedName | 'replicas' | 'nameHash' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
+
+type Machine = NewNode & Call<SharedName>['options'] & { readonly service: Service | undefined };
+
+export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
+  const { options } = call;
+  const machine = await machineOf(call);
+  const store = { copies: options.replicas, nameHash: options.nameHash, rootKey: await rootKeyOf(options) };
+  const onProgress = ({ done }: { readonly done: number }) =>
+    output.progress(`Moving the catalog to etcd: ${printCount(done)} records read`);
+  const site = await untilInterrupted((signal) => initSite({ ...machine, ...store, onProgress }, { signal }));
+  output.progress('');
+  const disks = typeof options.volumes === 'number' ? options.volumes : options.volumes.length;
+  if (disks < 2 && !site.hadStore && options.replicas !== 1 && !output.lines)
+    output.note('Writes need two volumes, so they fail until another node has joined.');
+  const { self, rootKey, invitation, expiresAtMs } = site;
+  await start(machine, (isStarted) => {
+    const node = describe(machine, self, isStarted);
+    output.value({ ...node, invitation, expiresAtMs, ...rootKey }, () =>
+      welcome(site, node.endpoint, next(machine, isStarted)),
+    );
+  });
+}
+
+export async function runJoin(call: Call<SharedName>, invitation: string, { output }: CommandContext): Promise<void> {
+  const access = parseInvitation(invitation);
+  const machine = await machineOf(call);
+  let shown: string | undefined;
+  const onWaiting = (reason: string) => {
+    if (reason !== shown && !output.lines) output.note(`Waiting: ${reason}.`);
+    shown = reason;
+  };
+  const self = await joinSite({ ...machine, access, onWaiting });
+  await start(machine, (isStarted) => {
+    const node = describe(machine, self, isStarted);
+    const joined = `Node ${self.name} has joined the site. Its endpoint is ${node.endpoint}`;
+    output.value(node, () => `${joined}\n${next(machine, isStarted)}\n`);
+  });
+}
+
+/** Turns Ctrl-C into an abort, so that `work` can remove what it has created. */
+async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const interrupted = new AbortController();
+  const abort = () => interrupted.abort();
+  process.once('SIGINT', abort);
+  return await work(interrupted.signal).finally(() => process.off('SIGINT', abort));
+}
+
+async function machineOf(call: Call<SharedName>): Promise<Machine> {
+  const directory = resolve(call.options.dir);
+  const service = await serviceOf(directory);
+  await checkConfiguration(call, service?.config ?? call.options.config);
+  const owner = service?.user ?? (await ownerBelowRoot(directory));
+  const configure: NewNode['configure'] = (place) => writeConfiguration(directory, call, place);
+  return { ...call.options, directory, service, owner, configure };
+}
+
+/** `report` is called even if the start fails, because the node exists by then. */
+async function start(machine: Machine, report: (isStarted: boolean) => void): Promise<void> {
+  const { directory, volumes, owner, service, noStart } = machine;
+  let isStarted = false;
+  try {
+    for (const path of pathsOf(volumes)) if (!isUrl(path)) await makeDirectoryFor(path, owner);
+    if (noStart || service?.canStart !== true) return;
+    await startService(directory);
+    isStarted = true;
+  } finally {
+    report(isStarted);
+  }
+}
+
+function describe({ directory, listen, tls }: Machine, { name, address }: NewSite['self'], isStarted: boolean) {
+  const host = ['0.0.0.0', '::'].includes(listen.host) ? parseAddress(address).host : listen.host;
+  const endpoint = urlOf({ host, port: listen.port }, tls === undefined ? 'http' : 'https');
+  return { node: name, directory, address, endpoint, isStarted };
+}
+
+function next({ directory, config, service, owner }: Machine, isStarted: boolean): string {
+  if (isStarted) return 'The service is running. `copyset status` shows the site.';
+  const file = service?.config ?? config;
+  const sudo = owner === undefined ? '' : `sudo -u '#${owner.uid}' `;
+  const serve = `${sudo}copyset serve --dir ${shellWord(directory)}${file ? ` --config ${shellWord(file)}` : ''}`;
+  return `Start this node with:\n\n  ${service?.canStart === true ? 'systemctl enable --now copyset' : serve}`;
+}
+
+function welcome({ self, rootKey, invitation, hadStore }: NewSite, endpoint: string, nextStep: string): string {
+  const where = isLoopback(parseAddress(self.address).host)
+    ? 'This node listens on loopback, so only this machine can have more nodes.\n' +
+      'For each, with its own --dir and --listen'
+    : 'On each other machine';
+  return `${hadStore ? 'The store is a site now' : 'Created a site'}. Its first node is ${self.name}.
+
+  endpoint    ${endpoint}
+  access key  ${rootKey.accessKeyId}
+  secret key  ${rootKey.secretAccessKey}
+
+Keep this root key away from the site. You need it if only the disks are left.
+
+${nextStep}
+
+${where}, run this within an hour:
+
+  copyset node join ${invitation} --volumes PATH,...
+
+Whoever has the invitation can take over the site. \`copyset node invite\` replaces it.
+`;
+}

@@ -1,0 +1,25 @@
+/** The part of `status` about checkpoint rules. */
+
+/** What the last pass has left in a bucket. Only the bucket's home reports it. */
+export type CheckpointStatus = {
+  readonly bucket: string;
+  readonly runs: number;
+  readonly checkpoints: number;
+  /** The checkpoints that will be deleted when their grace period ends. */
+  readonly dueCheckpoints: number;
+  /** The runs with a finding other than `crowded`, including those that `findings` omits. */
+  readonly troubledRuns: number;
+  /** The list has at most five findings of each kind. */
+  readonly findings: readonly {
+    /**
+     * `failed`: the rule could not be applied. `conflict`: some checkpoints contradict each other. `stuck`: the run has
+     * more than twice `keep` checkpoints, because the newer ones cannot replace the older ones. `crowded`: it has that
+     * many only if those count that are tagged, locked, in conflict or in their grace period.
+     */
+    readonly kind: 'failed' | 'conflict' | 'stuck' | 'crowded';
+    /** The URL of the run. */
+    readonly run: string;
+    /** A text for people, with the error, the conflicting checkpoints or the reasons. */
+    readonly detail: string;
+  }[];
+};

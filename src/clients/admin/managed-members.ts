@@ -1,0 +1,44 @@
+/** The part of `status` that only a site with managed etcd has. */
+import { counted } from '../../base/counted.ts';
+import { type Issue, issue } from './issues.ts';
+
+export type ManagedMembers = {
+  /** The number of voting members now, and the number that suits the site's nodes. */
+  readonly voters: number;
+  readonly wantedVoters: number;
+  /** A sentence about the change that is under way or pending. */
+  readonly change?: string | undefined;
+};
+
+export function describeManaged({ voters, change }: ManagedMembers): string {
+  return `Copyset runs etcd on ${counted(voters, 'node')}.${change === undefined ? '' : ` ${change}`}`;
+}
+
+/** `down` has the names of the voters that do not work, which are also the names of their nodes. */
+export function managedIssues(managed: ManagedMembers, down: readonly string[]): Issue[] {
+  return [...down.map(memberDown), ...(managed.voters < 3 ? [withoutRedundancy(managed)] : [])];
+}
+
+function memberDown(name: string): Issue {
+  return issue(
+    'catalog.member_down',
+    { member: name },
+    (offer) =>
+      `The member of etcd on node ${name} does not answer. Start that node or repair the network, and stop no other ` +
+      'node that has a member. If the machine is gone for good, add a new node and run ' +
+      `${offer(`copyset node replace ${name} NEW`)}.`,
+  );
+}
+
+function withoutRedundancy({ voters, wantedVoters, change }: ManagedMembers): Issue {
+  const risk =
+    voters === 1
+      ? 'The catalog is on a single node. Its failure stops the site, and the loss of its data directory can lose ' +
+        'the latest writes.'
+      : 'The catalog is on two nodes, and the failure of either stops the site.';
+  return issue('catalog.no_redundancy', {}, (offer) =>
+    wantedVoters === 1
+      ? `${risk} Add nodes until there are three; ${offer('copyset node invite')} prints the command for that.`
+      : `${risk} ${change ?? 'It spreads to three nodes by itself when they are up and out of maintenance.'}`,
+  );
+}

@@ -1,0 +1,44 @@
+/** Copyset's own operations on checkpoints and their rules. docs/checkpoints.md describes the requests. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
+import type { S3Client, S3SiteOptions } from '../client.ts';
+import type { RequestSender, S3Request } from '../wire/request-sender.ts';
+import type { S3Response } from '../wire/response.ts';
+
+const maxReplyBytes = 64 * MiB;
+const onRules = { 'copyset-checkpoint-rules': '' };
+const onCheckpoints = { 'copyset-checkpoints': '' };
+
+export function checkpointOperations(sender: RequestSender) {
+  const get = <T>(bucket: string, query: NonNullable<S3Request['query']>, options: S3SiteOptions = {}) => {
+    const headers = options.atHome ? [['x-copyset-read', 'home'] as const] : [];
+    return sender.send({ method: 'GET', bucket, query, headers }, readJson<T>, options);
+  };
+  const listCheckpointRules = async (bucket: string, options?: CallOptions) =>
+    (await get<{ rules: CheckpointRule[] }>(bucket, onRules, options)).rules;
+  return {
+    listCheckpointRules,
+    changeCheckpointRules: async (bucket, change, options) => {
+      // An endpoint that ignores the unknown parameter would create or delete the bucket, so a read comes first.
+      await listCheckpointRules(bucket, options);
+      const request: S3Request =
+        'put' in change
+          ? { method: 'PUT', bucket, query: onRules, body: utf8(JSON.stringify(change.put)) }
+          : { method: 'DELETE', bucket, query: { ...onRules, pattern: change.remove } };
+      await sender.do(request, options);
+    },
+    listCheckpoints: (bucket, { prefix, after, rule }, options) =>
+      get(bucket, { ...onCheckpoints, prefix, after, rule: rule && JSON.stringify(rule) }, options),
+    latestCheckpoint: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'latest' }, options),
+    checkpointProgress: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'one' }, options),
+  } satisfies Partial<S3Client>;
+}
+
+async function readJson<T>(response: S3Response): Promise<T> {
+  const text = Buffer.from(await response.bytes(maxReplyBytes)).toString();
+  if (response.header('content-type') === 'application/json') return JSON.parse(text) as T;
+  throw new CopysetError('unsupported', 'the endpoint knows no checkpoints; use a current release of Copyset');
+}

@@ -1,0 +1,52 @@
+/** Answers the calls of other members. Whoever has the edge's token may read every cached block. */
+import { present } from '../../../base/assert.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
+import { checkKey } from '../../../store/object/names.ts';
+import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
+import type { BlockCache } from '../block-cache.ts';
+import { loadCall, readCall } from './messages.ts';
+import type { SharedCache } from './shared-cache.ts';
+
+type Parts = {
+  readonly cache: Pick<BlockCache, 'sizeOf' | 'touch' | 'read'>;
+  readonly shared: SharedCache | undefined;
+};
+
+/** `memory` is the pool from which the cache takes its buffers. */
+export function memberHandlers({ cache, shared }: Parts, memory?: ReadBufferPool): RpcHandlers {
+  const owner = present(shared, 'the shared cache of a member');
+  return {
+    [readCall.name]: async (message, { signal, reserve, afterResponse }) => {
+      const { name, ...range } = decode(readCall.request, message);
+      const missing = () => new CopysetError('block.missing', `the member lacks block ${name}`);
+      const size = cache.sizeOf(name);
+      if (size === undefined) throw missing();
+      const { from = 0, to = size } = range;
+      if (from > to || to > size) throw new CopysetError('request.invalid', `block ${name} has no such range`);
+      cache.touch(name);
+      if (from === to) return [];
+      await reserve?.(to - from);
+      const bytes = await cache.read(name, { from, to, of: size }, { signal });
+      if (bytes === undefined) throw missing();
+      afterResponse?.(() => memory?.give(bytes));
+      return [bytes];
+    },
+    [loadCall.name]: async (message, { signal }) => {
+      const { name, bytes, of } = decode(loadCall.request, message);
+      // An impossible key would fail the whole request to the site, with the blocks of other readers.
+      if (of !== undefined) checkKey(of.key);
+      await owner.loadForOther({ name, bytes, of }, { signal });
+      return [];
+    },
+  };
+}
+
+const maxRequestBytes = 4096;
+
+/** The request is copied, because its memory may be used again while a fetch that it has started goes on. */
+function decode<Request>(codec: RecordCodec<Request>, message: Uint8Array): Request {
+  if (message.byteLength > maxRequestBytes) throw new CopysetError('request.too_large', 'the request is too long');
+  return codec.decode(new Uint8Array(message));
+}

@@ -1,0 +1,98 @@
+/** Works out which blocks this machine must keep for a list of pins. If not all fit, the earlier pins go first. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockName } from '../../base/block-name.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
+import { type VersionRecord, versionsIn } from '../../store/catalog/records/version.ts';
+import { type KeyRange, readRecord } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import { storedBytes } from '../../store/object/encryption/read-plain.ts';
+import { currentVersions, type PinPath } from '../sites/edges/pin-path.ts';
+import { spaceFor } from './block-cache.ts';
+import type { Fetcher, Located, Wanted } from './fetcher.ts';
+
+export type Pin = PinPath & {
+  readonly isFromSite?: boolean;
+  /** The machine keeps only the blocks for which it ranks first in its fleet, and the manifests that name the rest. */
+  readonly isShared?: boolean;
+};
+
+export type Plan = Pin & {
+  readonly range: KeyRange | undefined;
+  readonly blocks: readonly Wanted[];
+  /** The next three fields count what `blocks` lacks. This is the size of the objects whose manifests are missing. */
+  readonly unknownBytes: number;
+  /** There is no room for these bytes. */
+  readonly excessBytes: number;
+  /** The size of the objects that only the upstream can serve. */
+  readonly uncacheableBytes: number;
+};
+
+/** `neededBytes` is the space that all pins would take, and `blocks` has those that fit. */
+export type Plans = { plans: Plan[]; blocks: Map<BlockName, Wanted>; takenBytes: number; neededBytes: number };
+
+type Parts = { readonly kv: Kv; readonly fetcher: Fetcher };
+
+/** With `isLocal`, no manifest is fetched. `maxBytes` is the disk space that all pins may take. */
+export type PlanOptions = CallOptions & { readonly isLocal: boolean; readonly maxBytes: number };
+
+export function noPlans(): Plans {
+  return { plans: [], blocks: new Map(), takenBytes: 0, neededBytes: 0 };
+}
+
+export async function planPins(parts: Parts, pins: readonly Pin[], options: PlanOptions): Promise<Plans> {
+  const all = noPlans();
+  for (const pin of pins) all.plans.push(await addPin(parts, pin, all, options));
+  return all;
+}
+
+async function addPin({ kv, fetcher }: Parts, pin: Pin, all: Plans, options: PlanOptions): Promise<Plan> {
+  const bucket = (await readRecord(kv, bucketCodec, bucketKey(pin.bucket), options))?.record;
+  const lacking = { unknownBytes: 0, excessBytes: 0, uncacheableBytes: 0 };
+  if (bucket === undefined) return { ...pin, ...lacking, range: undefined, blocks: [] };
+  const range = versionsIn(bucket.id, pin.prefix);
+  const spaceOf = ({ name, bytes }: Wanted) => spaceFor(bytes ?? fetcher.cache.sizeOf(name) ?? 0);
+  const isKept = ({ name, bytes }: Wanted) => !pin.isShared || bytes === undefined || fetcher.fleet?.ranksFirst(name);
+  const own = new Map<BlockName, Wanted>();
+  for await (const version of currentVersions(kv, range, options)) {
+    if (!isCacheable(version)) {
+      lacking.uncacheableBytes += version.bytes;
+      continue;
+    }
+    const blocks = (await blocksOf(fetcher, { bucket: bucket.id, version }, options))?.filter(isKept);
+    if (blocks === undefined) {
+      if (!pin.isShared) all.neededBytes += version.bytes;
+      lacking.unknownBytes += version.bytes;
+      continue;
+    }
+    const added = new Map(blocks.filter(({ name }) => !all.blocks.has(name)).map((each) => [each.name, each]));
+    const space = added.values().reduce((sum, each) => sum + spaceOf(each), 0);
+    all.neededBytes += space;
+    if (all.takenBytes + space > options.maxBytes) {
+      // Even if only a manifest does not fit, the pin must not count as complete.
+      lacking.excessBytes += totalOf(blocks) || space;
+      continue;
+    }
+    all.takenBytes += space;
+    for (const block of added.values()) all.blocks.set(block.name, block);
+    for (const block of blocks) own.set(block.name, block);
+  }
+  return { ...pin, ...lacking, range, blocks: [...own.values()] };
+}
+
+/** The upstream withholds the blocks of objects with SSE-C. An older one withholds those of all encrypted objects. */
+function isCacheable({ encryption, blocks, manifest }: VersionRecord): boolean {
+  return encryption === undefined || manifest !== undefined || blocks.length > 0;
+}
+
+function blocksOf(fetcher: Fetcher, located: Located, options: PlanOptions): Promise<Wanted[] | undefined> {
+  return fetcher.blocksOf(located, { from: 0, to: storedBytes(located.version) }, options).catch((error: unknown) => {
+    if (options.isLocal && isCopysetError(error, 'block.missing', 'site.unreachable')) return undefined;
+    throw error;
+  });
+}
+
+export function totalOf(blocks: readonly Wanted[]): number {
+  return blocks.reduce((sum, { bytes = 0 }) => sum + bytes, 0);
+}

@@ -1,0 +1,100 @@
+/**
+ * The sender's side of differences. Two steps of a model are almost equal, but have no block in common. So a block can
+ * cross a link as its difference from bytes that the receiver already has:
+ *
+ * 1. The receiver names a base when it requests the block.
+ * 2. The sender checks that the receiver may read the base (link/serve-blocks.ts), and that the link is slow.
+ * 3. It encodes one unit after the other. A unit goes plain if it does not shrink, or if the base cannot be read.
+ * 4. The receiver rebuilds the block and checks its hash. After a failure, it asks again without a base
+ *    (link/transfer.ts).
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { ByteRange } from '../../../base/byte-range.ts';
+import { concatBytes } from '../../../base/bytes.ts';
+import { type Clock, deadline } from '../../../base/clock.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import { type BaseRange, sizeField } from '../link/messages.ts';
+import type { Peer } from '../peers.ts';
+import { type Base, readBase } from './base.ts';
+import { encodeUnit } from './codec.ts';
+import { fastBytesPerSecond, LinkSpeed } from './link-speed.ts';
+
+/** The values of the option `differences`. */
+export type DifferenceMode = 'auto' | 'always' | 'off';
+
+/** Turns the bytes of one unit of a block into what is sent for it. */
+export type UnitEncoder = (content: Uint8Array, unit: ByteRange) => Promise<Uint8Array>;
+
+/** zstd runs in the thread pool, which the disks need too. */
+const maxUnitsAtOnce = 4;
+const maxPeers = 2_048;
+/** A base on a disk that hangs is given up long before the receiver would give up the call. */
+const baseTimeoutMs = 10_000;
+
+/** A process has one sender for all its sites and edges. */
+export class DifferenceSender {
+  readonly #mode: DifferenceMode;
+  readonly #clock: Clock;
+  readonly #encoders = newEncoders();
+  readonly #peers = new BoundedMap<string, { readonly speed: LinkSpeed; readonly encoders: Semaphore }>(maxPeers);
+
+  constructor(mode: DifferenceMode, clock: Clock) {
+    this.#mode = mode;
+    this.#clock = clock;
+  }
+
+  /** With `off`, neither this process nor its edges search for bases, because a search also reveals similar files. */
+  get isOff(): boolean {
+    return this.#mode === 'off';
+  }
+
+  /** Whether the peer should get differences now. `limit` is the bandwidth limit of its link, in bytes per second. */
+  encodesFor(peer: Peer, limit = Number.POSITIVE_INFINITY): boolean {
+    if (this.#mode !== 'auto') return this.#mode === 'always';
+    return limit <= fastBytesPerSecond || !this.#stateOf(peer).speed.isFast;
+  }
+
+  /** Passes the pieces of plain blocks on, and learns from them how fast the link is. */
+  measure(peer: Peer, pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    return this.#stateOf(peer).speed.measure(pieces);
+  }
+
+  /** Returns the encoder for one block. The base must be valid, and the peer must be allowed to read it. */
+  encoderFor<Range extends BaseRange>(peer: Peer, base: Base<Range>, options: CallOptions): UnitEncoder {
+    let hasBase = true;
+    return async (content, unit) => {
+      const similar = hasBase ? await this.#readInTime(base, unit, options) : undefined;
+      hasBase = similar !== undefined;
+      const frame = similar && (await this.#inTurn(peer, () => encodeUnit(content, similar), options));
+      return concatBytes(sizeField(frame?.byteLength ?? 0), frame ?? content);
+    };
+  }
+
+  async #readInTime<Range extends BaseRange>(base: Base<Range>, unit: ByteRange, { signal }: CallOptions) {
+    using reading = deadline(this.#clock, baseTimeoutMs, 'reading a base', { signal });
+    try {
+      return await readBase(base, unit, { signal: reading.signal });
+    } catch (error) {
+      throwIfBug(error);
+      return undefined;
+    }
+  }
+
+  /** Each peer has only a few units in the common queue, so one with many calls cannot make the others wait long. */
+  #inTurn<T>(peer: Peer, work: () => Promise<T>, options: CallOptions): Promise<T> {
+    return this.#stateOf(peer).encoders.use(1, () => this.#encoders.use(1, work, options), options);
+  }
+
+  #stateOf({ name, number }: Peer) {
+    const create = () => ({ speed: new LinkSpeed(this.#clock), encoders: newEncoders() });
+    return getOrCreate(this.#peers, `${number} ${name}`, create);
+  }
+}
+
+/** The queue needs no limit of its own, because the answers that can wait in it are limited. */
+function newEncoders(): Semaphore {
+  return new Semaphore('encoders of differences', maxUnitsAtOnce, Number.POSITIVE_INFINITY);
+}

@@ -1,0 +1,60 @@
+/** Lets a node with managed etcd say on its admin socket why it has no catalog, and what to do. */
+import { startLocalAdmin } from '../api/admin/http/server.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { silentLog } from '../base/observe/log.ts';
+import { shellWord } from '../base/shell-word.ts';
+import type { AdminService } from '../clients/admin/contract.ts';
+import { operationNames } from '../clients/admin/operations.ts';
+import type { ManagedNode } from '../store/managed/managed-node.ts';
+import { describeMove } from '../store/managed/open-store.ts';
+import type { Monitoring } from './monitoring/monitoring.ts';
+
+/** Refuses every operation with `not_serving` until `open` has ended. The data directory must be locked. */
+export async function explainWhileWaiting<T>(
+  node: ManagedNode,
+  { readiness, audit }: Monitoring,
+  open: () => Promise<T>,
+): Promise<T> {
+  const refuse = () => {
+    throw refusal(node, readiness.startProblem);
+  };
+  const service = Object.fromEntries(operationNames.map((name) => [name, refuse])) as unknown as AdminService;
+  // The log has the reason for the delay already.
+  const admin = await startLocalAdmin({ service, directory: node.directory, log: silentLog, audit });
+  try {
+    return await open();
+  } finally {
+    await admin.close();
+  }
+}
+
+/** Adds the same advice to the failure of `status` on a node that has lost its catalog while it was serving. */
+export function explainInStatus(node: ManagedNode | undefined, service: AdminService): AdminService {
+  if (node === undefined) return service;
+  const status: AdminService['status'] = (input, call) =>
+    service.status(input, call).catch((cause: unknown) => {
+      if (!isCopysetError(cause, 'kv.unreachable', 'timeout')) throw cause;
+      throw new CopysetError(cause.code, cause.message, { cause, details: { hint: adviceOf(node) } });
+    });
+  return { ...service, status };
+}
+
+function refusal(node: ManagedNode, delay: string | undefined): CopysetError {
+  const { file, member, self } = node;
+  const notServing = (message: string, hint: string) => new CopysetError('not_serving', message, { details: { hint } });
+  if (file.halted !== undefined) return notServing(file.halted, 'a restart alone does not help');
+  if (delay === undefined) return notServing(`Node ${self.name} is starting`, 'try again in a moment');
+  // A recovery would bring back the catalog as it was before the move.
+  const move = file.movedTo === undefined ? delay : describeMove(file.movedTo);
+  if (move.includes('`copyset catalog migrate`')) return notServing(move, 'the site serves again after the move');
+  const own = member.failure === undefined ? '' : ` Its own member of etcd has failed: ${member.failure}.`;
+  return notServing(`Node ${self.name} waits for its catalog.${own} ${delay}`, adviceOf(node));
+}
+
+function adviceOf({ file, directory }: ManagedNode): string {
+  const voters = file.record.nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
+  return (
+    `most members of etcd (on ${voters.join(', ')}) must run and reach each other. If they are lost for good, ` +
+    `\`copyset catalog recover --dir ${shellWord(directory)}\` shows what is left`
+  );
+}

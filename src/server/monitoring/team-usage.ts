@@ -1,0 +1,90 @@
+/** Counts the requests of each team, for the metrics and for `status`. A request is counted when it ends. */
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
+import type { Clock } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import { anonymousTeam } from '../../base/team.ts';
+import { sumByTeam, type TeamUsage } from '../../clients/admin/teams.ts';
+
+/** Further teams are counted as `other`, which bounds the number of series. Anonymous requests take no name away. */
+const maxNamedTeams = 200;
+
+const windowSeconds = 60;
+
+type Ended = Pick<RequestRecord, 'team' | 'delayMs' | 'code' | 'isRefusedThere' | 'sentBytes' | 'receivedBytes'>;
+
+/** The usage of a team in one second of the monotonic clock. */
+type Slot = { -readonly [Field in keyof TeamUsage]: TeamUsage[Field] } & { readonly second: number };
+
+type Series = ReturnType<ReturnType<typeof defineCounters>>;
+
+/** `slots` is a ring with one place for each second of the window. */
+type Account = { readonly team: string; readonly series: Series; readonly slots: Map<number, Slot> };
+
+export class TeamMeter {
+  readonly #clock: Clock;
+  readonly #seriesOf: (team: string) => Series;
+  readonly #accounts = new Map<string, Account>();
+
+  constructor(metrics: Metrics, clock: Clock) {
+    this.#clock = clock;
+    this.#seriesOf = defineCounters(metrics);
+    this.#open(anonymousTeam);
+  }
+
+  add({ team = anonymousTeam, delayMs = 0, code, isRefusedThere, sentBytes, receivedBytes }: Ended): void {
+    const account = this.#accounts.get(team) ?? this.#open(this.#accounts.size <= maxNamedTeams ? team : 'other');
+    const refused = code === 'SlowDown' || isRefusedThere === true ? 1 : 0;
+    const { series } = account;
+    series.requests.add();
+    series.sent.add(sentBytes);
+    series.received.add(receivedBytes);
+    series.delay.add(delayMs / 1000);
+    series.refused.add(refused);
+    const slot = this.#currentSlot(account);
+    slot.requests += 1;
+    slot.sentBytes += sentBytes;
+    slot.receivedBytes += receivedBytes;
+    slot.delayed += delayMs > 0 ? 1 : 0;
+    slot.refused += refused;
+  }
+
+  /** Teams without a request in the last minute are left out. */
+  lastMinute(): TeamUsage[] {
+    const since = this.#second() - windowSeconds;
+    const slots = this.#accounts.values().flatMap((account) => account.slots.values());
+    return sumByTeam(slots.filter(({ second }) => second > since).toArray());
+  }
+
+  #open(team: string): Account {
+    return getOrCreate(this.#accounts, team, () => ({ team, series: this.#seriesOf(team), slots: new Map() }));
+  }
+
+  #second(): number {
+    return Math.floor(this.#clock.monotonicMs() / 1000);
+  }
+
+  #currentSlot({ team, slots }: Account): Slot {
+    const second = this.#second();
+    const known = slots.get(second % windowSeconds);
+    if (known?.second === second) return known;
+    const fresh = { second, team, requests: 0, sentBytes: 0, receivedBytes: 0, delayed: 0, refused: 0 };
+    slots.set(second % windowSeconds, fresh);
+    return fresh;
+  }
+}
+
+function defineCounters(metrics: Metrics) {
+  const requests = metrics.counter('copyset_team_requests_total', 'Requests to the S3 API and the Hub, by team.');
+  const sent = metrics.counter('copyset_team_sent_bytes_total', 'Sent bytes of response bodies.');
+  const received = metrics.counter('copyset_team_received_bytes_total', 'Received bytes of request bodies.');
+  const delay = metrics.counter('copyset_team_delay_seconds_total', 'Seconds of waiting for shares and limits.');
+  const refused = metrics.counter('copyset_team_refused_total', 'Requests that were answered with SlowDown.');
+  return (team: string) => ({
+    requests: requests.with({ team }),
+    sent: sent.with({ team }),
+    received: received.with({ team }),
+    delay: delay.with({ team }),
+    refused: refused.with({ team }),
+  });
+}

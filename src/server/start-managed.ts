@@ -1,0 +1,57 @@
+/** Starts the part of a node with managed etcd that outlives the restarts of its store. */
+
+import { systemClock } from '../base/clock.ts';
+import { CopysetError } from '../base/errors.ts';
+import { createLog } from '../base/observe/log.ts';
+import { withNewestCopy } from '../features/backup/catalog-copy/read-copy.ts';
+import { answerApplicants } from '../store/managed/admission/admit-nodes.ts';
+import { answerPeers } from '../store/managed/admission/find-site.ts';
+import { followSite } from '../store/managed/follow-site.ts';
+import { type ManagedNode, openManagedNode } from '../store/managed/managed-node.ts';
+import { announceStop } from '../store/managed/members/announce-stop.ts';
+import { watchCatchUp } from '../store/managed/members/catch-up.ts';
+import { followMembers } from '../store/managed/members/follow-members.ts';
+import { startFencing } from '../store/managed/recovery/fencing.ts';
+import { answerRecoveries, type CopyReader } from '../store/managed/recovery/participant.ts';
+import { keyOfDirectory } from '../store/storage/directory/root-key.ts';
+import { readSiteFile } from '../store/storage/site/site-file.ts';
+import { loadSiteKey } from '../store/storage/site/site-key.ts';
+import type { ServerOptions } from './running-server.ts';
+import { keepSiteCertificate } from './site-certificate.ts';
+
+/** Does not wait for a quorum. Close `stack` after the store has stopped. */
+export async function startManagedNode(stack: AsyncDisposableStack, options: ServerOptions): Promise<ManagedNode> {
+  const node = await openManagedNode(stack, { ...options, log: logOf(options) });
+  answerApplicants(node);
+  answerPeers(node);
+  const fencing = startFencing(node);
+  answerRecoveries({ node, withCopy: copyReader(options), onFounded: async () => (await fencing).wake() });
+  await fencing;
+  if (options.siteTls !== undefined) await keepSiteCertificate(node, options.siteTls);
+  await node.member.start();
+  followSite(node);
+  followMembers(node);
+  watchCatchUp(node);
+  announceStop(node);
+  return node;
+}
+
+/** After the catalog has moved to an external database, only the renewal of the certificate of `tls: site` is left. */
+export async function startFormerNode(stack: AsyncDisposableStack, options: ServerOptions): Promise<undefined> {
+  const { directory, siteTls } = options;
+  if (siteTls === undefined) return;
+  const [{ self }, siteKey] = await Promise.all([readSiteFile(directory), loadSiteKey(directory)]);
+  await keepSiteCertificate({ stack, self, siteKey, log: logOf(options) }, siteTls);
+}
+
+function logOf({ logLevel: level, logTo = process.stderr, logFields }: ServerOptions) {
+  return createLog({ level, clock: systemClock, write: (line) => void logTo.write(`${line}\n`) }, logFields);
+}
+
+function copyReader({ rootKey, directory }: ServerOptions): CopyReader {
+  return async (place, use, call) => {
+    const key = rootKey ?? (await keyOfDirectory(directory));
+    if (key === undefined) throw new CopysetError('precondition_failed', `${directory} has no root key`);
+    return await withNewestCopy({ ...place, rootSecret: key.secretAccessKey }, use, call);
+  };
+}

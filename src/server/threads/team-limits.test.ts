@@ -1,0 +1,33 @@
+import { MessageChannel } from 'node:worker_threads';
+import { expect, onTestFinished, test } from 'vitest';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { KiB } from '../../base/units.ts';
+import { minTurns } from '../../store/object/limits/upload-turns.ts';
+import { createObjectStore } from '../../store/object/object-store.ts';
+import { serveStore } from './serve-store.ts';
+import { connectStore } from './thread-store.ts';
+
+test('threads share the limits of a team, and a thread that ends gives its turns back', async () => {
+  const { context } = await startMemoryStorage({ volumes: 3 });
+  const connect = () => {
+    const { port1, port2 } = new MessageChannel();
+    onTestFinished(() => port1.close());
+    return { server: serveStore(createObjectStore(context), port1), store: connectStore(port2).store };
+  };
+  const [first, second] = [connect(), connect()];
+  const member = { team: 'user:a', limits: { writeBytes: 256 * KiB } };
+  for (let turn = 0; turn < minTurns; turn++) {
+    const started = Promise.withResolvers<void>();
+    const holdForever = () => new Promise<void>(() => started.resolve());
+    first.store.takeUploadTurn(member, { announce: holdForever }).catch(() => undefined);
+    await started.promise;
+  }
+  const waits: number[] = [];
+  const next = second.store.takeUploadTurn(member, { announce: async (waitedMs) => void waits.push(waitedMs) });
+  await second.store.listBuckets();
+  expect(waits).toEqual([]);
+  await first.server.close(new CopysetError('closed', 'the thread ended'));
+  await next;
+  expect(waits[0]).toBeGreaterThan(0);
+});

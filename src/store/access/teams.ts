@@ -1,0 +1,20 @@
+/** Finds the team of a verified sender. Nothing that a tenant can create or choose leads to another team. */
+import type { Requester } from '../../base/async/fair-shares.ts';
+import { anonymousTeam, type Membership } from '../../base/team.ts';
+import type { Identity } from './credentials.ts';
+
+/** A key belongs to the team of its topmost parent. A session counts for its key, or for its first role by name. */
+export function teamOf(identity: Identity): Membership {
+  if (identity.kind === 'anonymous') return { team: anonymousTeam };
+  if (identity.kind === 'root') return { team: 'root' };
+  const { name, limits } =
+    identity.kind === 'user'
+      ? (identity.users.at(-1) ?? identity.users[0])
+      : identity.roles.reduce((first, role) => (role.name < first.name ? role : first));
+  return { team: `${identity.kind}:${name}`, limits };
+}
+
+export function requesterOf(identity: Identity, address: string): Requester {
+  const { team, limits } = teamOf(identity);
+  return { key: identity.kind === 'anonymous' ? '' : identity.accessKeyId, address, team, limits };
+}

@@ -1,0 +1,148 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import type { VersionRecord } from '../records/version.ts';
+import type { Scanned } from '../stored.ts';
+import { type Checkpoint, findLatest, judgeRun, type Run, stateOf } from './judge.ts';
+
+type Save = Partial<Checkpoint> & { readonly step: number; readonly atMs: number; readonly revision?: number };
+
+function saved({ atMs, revision = atMs, ...given }: Save): Checkpoint {
+  const { step, state = 'complete', path = `step-${step}/` } = given;
+  const last = { revision, record: { key: `${path}done`, modifiedAtMs: atMs } } as Scanned<VersionRecord>;
+  const lastFile = state === 'incomplete' ? undefined : last;
+  const newest = state === 'changed' ? { atMs: atMs + 15, revision: revision + 15 } : { atMs, revision };
+  return { path, state, bytes: 100, lastFile, newest, isLocked: false, isNested: false, ...given };
+}
+
+const pattern = 'step-{step}/';
+const always = () => true;
+const inOrder = (...steps: number[]) => steps.map((step, atMs) => saved({ step, atMs }));
+const judge = (checkpoints: Checkpoint[], keep: number) => judgeRun([{ rule: { pattern, keep }, checkpoints }], always);
+const reasons = (checkpoints: Checkpoint[], keep: number) =>
+  Object.fromEntries(judge(checkpoints, keep).map((each) => [each.checkpoint.step, each.keptBecause ?? 'due']));
+const dueIn = (run: Run, isSafe: (checkpoint: Checkpoint) => boolean) =>
+  new Set(judgeRun(run, isSafe).flatMap(({ checkpoint, isDue }) => (isDue ? [checkpoint.path] : [])));
+
+test('step 1000 is higher than step 900', () => {
+  expect(reasons(inOrder(900, 1000), 1)).toEqual({ 900: 'due', 1000: 'newest' });
+  expect(findLatest(judge(inOrder(900, 1000), 1))).toMatchObject({ highest: { step: 1000 }, rival: undefined });
+});
+
+test('a rollback keeps both branches and the checkpoint from which it began', () => {
+  const run = inOrder(10, 20, 40, 30);
+  expect(reasons(run, 1)).toEqual({ 10: 'due', 20: 'not-superseded', 30: 'conflict', 40: 'conflict' });
+  expect(findLatest(judge(run, 1))?.rival?.step).toBe(30);
+  expect(reasons(inOrder(20, 40, 30, 50), 1)).toEqual({ 20: 'due', 30: 'conflict', 40: 'conflict', 50: 'newest' });
+});
+
+test('a new revision of the higher step does not hide a rollback', () => {
+  const run = [saved({ step: 40, atMs: 1, revision: 9 }), saved({ step: 30, atMs: 2 })];
+  expect(findLatest(judge(run, 1))?.rival?.step).toBe(30);
+});
+
+test.each([
+  ['written later', { atMs: 101, revision: 11 }, 'changed'],
+  ['written later, and replicated in the same commit', { atMs: 101, revision: 10 }, 'changed'],
+  ['moved', { atMs: 99, revision: 11 }, 'complete'],
+  ['written earlier by a node whose clock is ahead', { atMs: 1100, revision: 9 }, 'complete'],
+  ['written much later, before the last file was tagged', { atMs: 60_101, revision: 9 }, 'changed'],
+])('the state of a checkpoint with a shard that was %s', (_, shard, state) => {
+  expect(stateOf({ atMs: 100, revision: 10 }, [shard])).toBe(state);
+});
+
+const mostly = <T>(usual: T, ...others: T[]) =>
+  fc.oneof({ weight: 7, arbitrary: fc.constant(usual) }, { weight: 1, arbitrary: fc.constantFrom(...others) });
+
+/** These runs are orderly, apart from a few rollbacks, clock jumps, rewritten records and failed saves. */
+const runs = fc
+  .array(
+    fc.record({
+      rollback: mostly(0, 1, 3),
+      jumpMs: mostly(0, -25, -10, 25),
+      rewrite: mostly(0, 10, 1000),
+      state: mostly<Checkpoint['state']>('complete', 'incomplete', 'changed'),
+      bytes: mostly(100, 0, 49, 50, 300),
+      isLocked: mostly(false, true),
+    }),
+    { maxLength: 12, size: 'max' },
+  )
+  .map((saves) =>
+    saves.map(({ rollback, jumpMs, rewrite, ...rest }, index) => {
+      const tick = 100 + 10 * index;
+      return saved({
+        ...rest,
+        path: `${index}/`,
+        step: 5 + index - rollback,
+        atMs: tick + jumpMs,
+        revision: tick + rewrite,
+      });
+    }),
+  );
+
+const rules = fc.record({
+  pattern: fc.constant(pattern),
+  keep: fc.option(fc.integer({ min: 1, max: 3 }), { nil: undefined }),
+  every: fc.constantFrom(undefined, 4),
+});
+
+const durabilities = fc.integer({ min: 130, max: 300 }).map((revision) => {
+  return ({ newest }: Checkpoint) => newest.revision <= revision;
+});
+
+/** The definition in docs/checkpoints.md, applied to every pair of checkpoints. */
+function dueByDefinition(all: Checkpoint[], { keep, every }: CheckpointRule, isSafe: (one: Checkpoint) => boolean) {
+  const isInverted = (lower: Checkpoint, { step, lastFile }: Checkpoint) =>
+    lower.step < step && lastFile !== undefined && lower.newest.atMs > lastFile.record.modifiedAtMs;
+  const undisputed = all.filter(
+    (one) => !all.some((two) => one !== two && (one.step === two.step || isInverted(one, two) || isInverted(two, one))),
+  );
+  const successorsOf = (old: Checkpoint) =>
+    undisputed
+      .filter((each) => each.state === 'complete' && isSafe(each) && each.step > old.step)
+      .filter(({ bytes }) => bytes > 0 && bytes >= old.bytes / 2)
+      .filter(({ newest }) => newest.atMs > old.newest.atMs && newest.revision >= old.newest.revision);
+  const due = undisputed
+    .filter(({ step, isLocked }) => !isLocked && (every === undefined || step % every !== 0))
+    .filter((old) => keep !== undefined && successorsOf(old).length >= keep);
+  return new Set(due.map(({ path }) => path));
+}
+
+test('the judgment follows its definition, in whatever order the checkpoints are read', () => {
+  const property = fc.property(runs, rules, durabilities, (checkpoints, rule, isSafe) => {
+    for (const order of [checkpoints, checkpoints.toReversed()])
+      expect(dueIn([{ rule, checkpoints: order }], isSafe)).toEqual(dueByDefinition(checkpoints, rule, isSafe));
+  });
+  fc.assert(property, { numRuns: 500 });
+});
+
+test('deleting all that is due leaves enough safe checkpoints above each, and the same latest one', () => {
+  const property = fc.property(runs, rules, durabilities, (checkpoints, rule, isSafe) => {
+    const due = dueIn([{ rule, checkpoints }], isSafe);
+    const left = checkpoints.filter(({ path }) => !due.has(path));
+    for (const { step } of checkpoints.filter(({ path }) => due.has(path))) {
+      const above = left.filter((each) => each.step > step && each.state === 'complete' && isSafe(each));
+      expect(above.length).toBeGreaterThanOrEqual(rule.keep ?? Number.POSITIVE_INFINITY);
+    }
+    expect(findLatest(judge(left, 1))).toEqual(findLatest(judge(checkpoints, 1)));
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+test('two rules delete only what each would delete alone', () => {
+  const property = fc.property(runs, rules, rules, (checkpoints, one, other) => {
+    const due = (...given: CheckpointRule[]) => [
+      ...dueIn(
+        given.map((rule) => ({ rule, checkpoints })),
+        always,
+      ),
+    ];
+    expect(due(one, other)).toEqual(due(one).filter((path) => due(other).includes(path)));
+  });
+  fc.assert(property);
+});
+
+test('a run of empty checkpoints is refused before each was compared with all others', () => {
+  const run = Array.from({ length: 20_000 }, (_, step) => saved({ step, atMs: step, bytes: 0 }));
+  expect(() => judge(run, 3)).toThrow('too many comparisons');
+});

@@ -1,0 +1,66 @@
+/** Validates and changes the checkpoint rules of a bucket. */
+import { utf8 } from '../../../base/bytes.ts';
+import type { CheckpointRule, CheckpointRuleChange } from '../../../base/checkpoints/contract.ts';
+import { parsePattern } from '../../../base/checkpoints/pattern.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { BucketRecord } from '../records/bucket.ts';
+import { isReplicated } from '../replicated.ts';
+
+/** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
+const maxRules = 100;
+const maxTextBytes = 512;
+const maxKeep = 1000;
+
+/** Returns in how many sites a checkpoint must be durable before it supersedes another one. */
+export function requiredSites(rule: CheckpointRule, bucket: BucketRecord): number {
+  return rule.sites ?? (isReplicated(bucket) ? 2 : 1);
+}
+
+/** Returns the rules after the change, or undefined if none is left. Throws `request.invalid` with the reason. */
+export function changedRules(bucket: BucketRecord, change: CheckpointRuleChange): CheckpointRule[] | undefined {
+  const pattern = 'put' in change ? change.put.pattern : change.remove;
+  const others = (bucket.checkpointRules ?? []).filter((rule) => rule.pattern !== pattern);
+  if ('remove' in change) return others.length === 0 ? undefined : others;
+  const problem = problemOfLayout(change.put) ?? problemOfNumbers(change.put);
+  if (problem !== undefined) throw new CopysetError('request.invalid', problem);
+  if (bucket.sites?.writers !== undefined)
+    throw new CopysetError(
+      'request.invalid',
+      `Bucket ${bucket.name} is multi-primary, so its writes have no single order, which checkpoint rules need. ` +
+        `Use another bucket, or run \`copyset bucket replicate ${bucket.name} --no-multi-primary\``,
+    );
+  if (others.length >= maxRules)
+    throw new CopysetError('request.invalid', `A bucket has at most ${maxRules} checkpoint rules; combine some with *`);
+  return [...others, change.put];
+}
+
+function problemOfLayout({ pattern, lastFile }: CheckpointRule): string | undefined {
+  const text = `${pattern}${lastFile ?? ''}`;
+  if (utf8(text).byteLength > maxTextBytes || /[\p{Cc}\p{Cs}]/u.test(text))
+    return `The pattern and the last file may have ${maxTextBytes} bytes together, and no control characters`;
+  if (!parsePattern(pattern).isFolder)
+    return lastFile === undefined ? undefined : 'Only a folder has a last file; end the pattern with a slash';
+  if (lastFile === undefined)
+    return 'A pattern of folders needs --last-file, the file that is written after all others, such as .metadata';
+  if (lastFile.split('/').includes('') || /[*{}]/.test(lastFile))
+    return "The last file must be an exact name below the checkpoint's folder, such as .metadata";
+  return undefined;
+}
+
+function problemOfNumbers({ keep = 1, every = 1, sites = 1, graceMs = 0 }: CheckpointRule): string | undefined {
+  for (const [name, value] of Object.entries({ keep, every, sites }))
+    if (!Number.isSafeInteger(value) || value < 1) return `${name} must be a whole number from 1 on, not ${value}`;
+  if (keep > maxKeep) return `keep must be at most ${maxKeep}; without it, the rule keeps all checkpoints`;
+  if (!Number.isSafeInteger(graceMs) || graceMs < 0) return 'The grace period must be whole milliseconds, from 0 on';
+  return undefined;
+}
+
+/** Throws `precondition_failed` if the bucket cannot become multi-primary because of its rules. */
+export function requireNoRules({ name, checkpointRules }: BucketRecord): void {
+  if (checkpointRules === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Bucket ${name} cannot be multi-primary, because its checkpoint rules need a single order of writes. ` +
+      `\`copyset checkpoint rule s3://${name}\` lists them, and --off removes one`,
+  );
+}

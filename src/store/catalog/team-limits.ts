@@ -1,0 +1,65 @@
+/**
+ * The limits of a team are stored in each of its topmost keys, which are the keys of one name that have no parent. So a
+ * request needs no further read, and replacing a key keeps the limits.
+ *
+ * These keys may not fit into one commit, and other nodes may change or add some at the same time. So a change has two
+ * steps:
+ *
+ * 1. Change the limits of the team's oldest key.
+ * 2. Copy that key's limits to the others until none differs. Each commit expects the oldest key to be unchanged, so
+ *    that a slow change cannot undo a later one.
+ *
+ * If a change is interrupted, the next one completes it.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { areSameLimits, type TeamLimits } from '../../base/team.ts';
+import type { CommitResult, Kv } from '../kv/kv.ts';
+import { type AccessKeyRecord, accessKeyCodec, accessKeyRange } from './records/access-key.ts';
+import { maxAttempts, type Stored, scanRecords, unchanged } from './stored.ts';
+
+type StoredKey = Stored<AccessKeyRecord>;
+type Limits = TeamLimits | undefined;
+
+/** The limits that a new topmost key with this name must get. */
+export async function readTeamLimits(kv: Kv, name: string, options: CallOptions): Promise<Limits> {
+  const [oldest] = await topmostKeys(kv, name, options);
+  return oldest?.record.limits;
+}
+
+/** Resolves with the limits that all topmost keys with this name then have. */
+export async function changeTeamLimits(
+  kv: Kv,
+  name: string,
+  change: (limits: Limits) => Limits,
+  options: CallOptions,
+): Promise<Limits> {
+  let isOldestChanged = false;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const [oldest, ...others] = await topmostKeys(kv, name, options);
+    if (oldest === undefined) return undefined;
+    const limits: Limits = isOldestChanged ? oldest.record.limits : change(oldest.record.limits);
+    const differs = ({ record }: StoredKey) => !areSameLimits(record.limits, limits);
+    const write = (stored: StoredKey): Promise<CommitResult> => {
+      const put = [{ key: stored.key, value: accessKeyCodec.encode({ ...stored.record, limits }) }];
+      return kv.commit({ expect: [...new Set([oldest, stored])].map(unchanged), put }, options);
+    };
+    if (differs(oldest)) {
+      isOldestChanged = (await write(oldest)).committed;
+      continue;
+    }
+    isOldestChanged = true;
+    const outdated = others.filter(differs);
+    if (outdated.length === 0) return limits;
+    for (const stored of outdated) await write(stored);
+  }
+  throw new CopysetError('conflict', `${maxAttempts} attempts conflicted with other changes of the keys of ${name}`);
+}
+
+/** The oldest key comes first. */
+async function topmostKeys(kv: Kv, name: string, options: CallOptions): Promise<StoredKey[]> {
+  const keys: StoredKey[] = [];
+  for await (const stored of scanRecords(kv, accessKeyCodec, accessKeyRange, options))
+    if (stored.record.name === name && stored.record.parent === undefined) keys.push(stored);
+  return keys.sort((left, right) => left.record.createdAtMs - right.record.createdAtMs);
+}

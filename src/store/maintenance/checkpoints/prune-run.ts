@@ -1,0 +1,61 @@
+/** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
+import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { type Checkpoint, judgeRun, type Run, type Verdict } from '../../catalog/checkpoints/judge.ts';
+import { readRun } from '../../catalog/checkpoints/read-run.ts';
+import { requiredSites } from '../../catalog/checkpoints/rules.ts';
+import type { Expiry } from '../../catalog/lifecycle/expire.ts';
+import { isReplicated, readLinkReports } from '../../catalog/replicated.ts';
+import type { Kv, Revision } from '../../kv/kv.ts';
+import { deleteCheckpoint } from './delete-checkpoint.ts';
+import { Grace, type Sightings } from './grace.ts';
+
+export type Pruning = Expiry & {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  readonly onDeleted: (verdict: Verdict) => void;
+};
+
+export type PrunedRun = {
+  readonly run: Run;
+  /** The verdicts on the checkpoints that are left. Those that are due wait for their grace period. */
+  readonly remaining: readonly Verdict[];
+};
+
+type RunState = {
+  readonly folder: string;
+  /** What the previous pass has seen of this run. */
+  readonly earlier: Sightings | undefined;
+  /** Receives what the next pass needs. It is called before any deletion, and only if a checkpoint is due. */
+  readonly remember: (sightings: Sightings) => void;
+};
+
+export async function pruneRun(pruning: Pruning, { folder, earlier, remember }: RunState): Promise<PrunedRun> {
+  const { kv, bucket, stamps, clock, signal } = pruning;
+  const run = await readRun(kv, bucket.record, folder, { nowMs: stamps.passedMs(), signal });
+  const reached = await readReached(pruning);
+  const isDurable = ({ newest }: Checkpoint, rule: CheckpointRule) =>
+    1 + reached.filter((revision) => revision >= newest.revision).length >= requiredSites(rule, bucket.record);
+  const verdicts = judgeRun(run, isDurable);
+  if (!verdicts.some(({ isDue }) => isDue)) return { run, remaining: verdicts };
+  const grace = new Grace(earlier, clock.monotonicMs());
+  const ripe = judgeRun(run, (each, rule) => isDurable(each, rule) && grace.observe(each, rule));
+  remember(grace.sightings);
+  const deleted = new Set<string>();
+  // The lowest step goes first, because a successor may itself be due.
+  for (const verdict of ripe.filter(({ isDue }) => isDue)) {
+    // A replica that has begun a scan, or any change of the run, makes all the verdicts doubtful.
+    if ((await readReached(pruning)).some((revision, at) => revision < (reached[at] ?? 0))) break;
+    if (!(await deleteCheckpoint({ ...pruning, folder, run }, verdict))) break;
+    deleted.add(verdict.checkpoint.path);
+    pruning.onDeleted(verdict);
+  }
+  return { run, remaining: verdicts.filter(({ checkpoint }) => !deleted.has(checkpoint.path)) };
+}
+
+/** Returns for each replica the revision of this site's catalog up to which it has all changes. */
+async function readReached({ kv, bucket: { record }, signal }: Pruning): Promise<Revision[]> {
+  if (!isReplicated(record)) return [];
+  const reports = await readLinkReports(kv, record, { signal });
+  return record.sites.replicas.map((site) => reports.get(site)?.record.revision ?? 0);
+}

@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest';
+import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
+import { enqueueRepairs } from '../catalog/repair-queue.ts';
+import { findIncomplete } from '../replica/stored-slots.ts';
+import { survivalOf } from '../replica/survival.ts';
+import { findMissing } from './missing-copies.ts';
+
+test.each([
+  ['b1 c2 d3 e4 f5', 1],
+  ['a0 c2 d3 e4 f5', 1],
+  ['a0 b1 c2 d3 e4 f5', 2],
+])('if disks return from an old copy during a move, a block with %s survives %i more', async (places, spare) => {
+  const site = await PlacedFragments.start();
+  const { storage } = site;
+  await site.store(places);
+  await site.plan('gbcdef');
+  const restored = new Set(['a', 'b', 'g'].map((letter) => site.volume(letter).id));
+  await enqueueRepairs(storage.kv, await Array.fromAsync(findMissing(storage, restored, {})), 0);
+  const question = { classes: [block], serving: [], incomplete: await findIncomplete(storage, {}) };
+  expect((await survivalOf(storage, question, {})).volumes).toBe(spare);
+});

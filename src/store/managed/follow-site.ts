@@ -1,0 +1,74 @@
+/**
+ * Keeps site.json up to date, so that a node finds its catalog at the next start. Each round copies the site record and
+ * the list of voters. If no known voter answers, the other nodes are asked, because the voters may all have changed
+ * while this node was off.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { systemClock } from '../../base/clock.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { shuffled, systemRandom } from '../../base/random.ts';
+import { readMemberChanges } from '../catalog/member-changes.ts';
+import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../catalog/records/site.ts';
+import type { ManagedNode } from './managed-node.ts';
+import { votersCall } from './site-calls.ts';
+
+const pauseMs = 1_000;
+const nodesPerSearch = 5;
+
+export function followSite(node: ManagedNode): void {
+  node.handle(votersCall.handle(() => ({ cluster: node.file.cluster, voters: node.file.voters })));
+  const round = async (signal: AbortSignal) => {
+    if (node.file.halted !== undefined) return;
+    try {
+      await refreshSiteFile(node, { signal });
+    } catch (error) {
+      if (!isCopysetError(error, 'kv.unreachable', 'timeout')) throw error;
+      await searchVoters(node, { signal });
+    }
+  };
+  const job = new BackgroundJob({ name: 'site follower', clock: systemClock, log: node.log, pauseMs, round });
+  node.stack.defer(() => job.stop());
+}
+
+/** Reads the record and the voters, and publishes this node's addresses. Halts the node if it was forgotten. */
+export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Promise<void> {
+  const { cluster, self } = node.file;
+  const kv = await node.catalog(call);
+  let record = await readSiteRecord(kv, call);
+  if (node.file.cluster !== cluster || node.file.halted !== undefined) return;
+  if (!record.nodes.some(({ id }) => id === self.id)) return await node.halt(forgotten(self.name));
+  const withSelf = (current: SiteRecord) => ({
+    ...current,
+    nodes: current.nodes.map((each) => (each.id === self.id ? { ...each, ...self } : each)),
+  });
+  if (!isDeepStrictEqual(withSelf(record), record)) record = await changeSiteRecord(kv, withSelf, call);
+  const listed = await kv.voters(call);
+  const known = isDeepStrictEqual(listed, node.file.voters) ? node.file.changeCount : undefined;
+  const changeCount = known ?? (await readMemberChanges(kv, call)).changes.count;
+  await node.update((file) =>
+    file.cluster === cluster
+      ? { ...file, record, changeCount, voters: listed.length > 0 ? listed : file.voters }
+      : file,
+  );
+}
+
+function forgotten(name: string): string {
+  return (
+    `Node ${name} was removed from its site. To add this machine again, stop it, run \`copyset node invite\` on a ` +
+    'node of the site, and then `copyset node join` here.'
+  );
+}
+
+/** The answers may be outdated too, so they only add candidates. The next successful round removes the wrong ones. */
+async function searchVoters(node: ManagedNode, call: CallOptions): Promise<void> {
+  const others = node.file.record.nodes.filter(({ id }) => id !== node.self.id);
+  const ask = async ({ address }: (typeof others)[number]) => {
+    const { cluster, voters } = await node.ask(address, votersCall, undefined, call);
+    await node.update((file) =>
+      file.cluster === cluster ? { ...file, voters: [...new Set([...file.voters, ...voters])] } : file,
+    );
+  };
+  await Promise.allSettled(shuffled(systemRandom, others).slice(0, nodesPerSearch).map(ask));
+}

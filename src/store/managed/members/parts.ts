@@ -1,0 +1,43 @@
+/** What the jobs of this folder use of the world around them. The simulation supplies its own etcd and nodes. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { EtcdControl, EtcdMember } from '../../kv/etcd/control.ts';
+import type { Kv } from '../../kv/kv.ts';
+
+export type EtcdCalls = Omit<EtcdControl, 'close'>;
+
+export type MemberParts = {
+  readonly kv: Kv;
+  readonly etcd: EtcdCalls;
+  /** The cluster id in hexadecimal. */
+  readonly cluster: string;
+  /** Lists the members, with every change that was committed before the call. */
+  readonly listMembers: (call: CallOptions) => Promise<readonly EtcdMember[]>;
+  readonly clock: Clock;
+  readonly log: Log;
+};
+
+/** What a node says about the member in its data directory. */
+export type MemberReport = {
+  /** Undefined if the node has no member. A node records the id before it starts the member for the first time. */
+  readonly id: string | undefined;
+  /** Whether the member's directory is empty, or etcd keeps ending. */
+  readonly isBroken: boolean;
+  /** Why the node's latest new member has failed, even if that one was removed since. */
+  readonly joinFailure?: string | undefined;
+};
+
+/** Within this time, all nodes stop sending calls to a member that is about to be removed or defragmented. */
+export const clientsLeaveMs = 2_000;
+
+/** Returns undefined if the call fails, as it does for a member or a node that is down. */
+export async function answerOf<T>(call: Promise<T>): Promise<T | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    throwIfBug(error);
+    return undefined;
+  }
+}

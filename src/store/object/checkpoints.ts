@@ -1,0 +1,182 @@
+/** Answers questions about checkpoints. catalog/checkpoints/judge.ts makes the decisions. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { TeamQueue } from '../../base/async/team-queue.ts';
+import type {
+  CheckpointCalls,
+  CheckpointInfo,
+  CheckpointPage,
+  CheckpointProgress,
+  CheckpointQuery,
+  CheckpointRule,
+  LatestCheckpoint,
+  ListedCheckpoint,
+} from '../../base/checkpoints/contract.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import { findRuns } from '../catalog/checkpoints/find-runs.ts';
+import { type Checkpoint, findLatest, judgeRun } from '../catalog/checkpoints/judge.ts';
+import { readRun } from '../catalog/checkpoints/read-run.ts';
+import { changedRules, requiredSites } from '../catalog/checkpoints/rules.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { isHome, isReplica, isReplicated, mayLackVersions, readLinkReports } from '../catalog/replicated.ts';
+import type { ObjectContext } from './context.ts';
+import { sitesWith } from './replication-info.ts';
+import type { Charged } from './store.ts';
+
+/** A page ends with the run that reaches one of these numbers. */
+const perPage = { runs: 100, checkpoints: 1000 } as const;
+
+/** A question keeps a whole run in memory. The S3 API bounds the number of those that wait. */
+const questionsPerTeam = 2;
+
+export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOptions & Charged> {
+  const turns: TeamQueue = new TeamQueue((team) => turns.heldBy(team) < questionsPerTeam);
+  const inTurn = async <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) => {
+    const team = requester?.team ?? '';
+    await turns.take(team, 1, { signal });
+    return await answer().finally(() => turns.release(team, 1));
+  };
+  const find = async (name: string, options: CallOptions) => (await findBucket(context.kv, name, options)).record;
+  return {
+    listCheckpointRules: async (name, options = {}) => (await find(name, options)).checkpointRules ?? [],
+    listCheckpoints: async (name, { rule, ...query }, options = {}) => {
+      const bucket = await find(name, options);
+      const checkpointRules = rule === undefined ? bucket.checkpointRules : changedRules(bucket, { put: rule });
+      return inTurn(options, async () => list(await openView(context, { ...bucket, checkpointRules }, options), query));
+    },
+    latestCheckpoint: async (name, run, options = {}) =>
+      inTurn(options, async () =>
+        latest(await openView(context, withoutKeep(await find(name, options)), options), run),
+      ),
+    checkpointProgress: async (name, path, options = {}) =>
+      inTurn(options, async () => progress(await openView(context, await find(name, options), options), path)),
+  };
+}
+
+/** Spares the search for successors, so that a job can resume even if that search would take too long. */
+function withoutKeep(bucket: BucketRecord): BucketRecord {
+  return { ...bucket, checkpointRules: bucket.checkpointRules?.map((rule) => ({ ...rule, keep: undefined })) };
+}
+
+type View = Awaited<ReturnType<typeof openView>>;
+
+/** Returns what one request needs to judge and describe the runs of a bucket. */
+async function openView({ kv, stamps }: ObjectContext, bucket: BucketRecord, { signal }: CallOptions) {
+  // A scan copies objects in the order of their keys, so a last file may arrive before its shards.
+  if (mayLackVersions(bucket))
+    throw new CopysetError('site.not_home', `This site's copy of bucket ${bucket.name} is not complete; try again`);
+  const reports = isReplicated(bucket) ? await readLinkReports(kv, bucket, { signal }) : new Map<string, never>();
+  const durableIn = ({ newest }: Checkpoint) =>
+    isReplicated(bucket) ? sitesWith(bucket, newest.revision, reports) : [];
+  const isSafe = (checkpoint: Checkpoint, rule: CheckpointRule) =>
+    checkpoint.state === 'complete' && Math.max(1, durableIn(checkpoint).length) >= requiredSites(rule, bucket);
+  const urlOf = (path: string) => `s3://${bucket.name}/${path}`;
+  return {
+    bucket,
+    absentSite: absentSiteOf(bucket, reports),
+    isSafe,
+    urlOf,
+    runs: (query: CheckpointQuery) => findRuns(kv, bucket, { ...query, withParents: true, signal }),
+    judge: async (folder: string, only?: string) => {
+      const run = await readRun(kv, bucket, folder, { nowMs: stamps.passedMs(), only, signal });
+      return { rules: run.map(({ rule }) => rule), verdicts: judgeRun(run, isSafe) };
+    },
+    describe: (checkpoint: Checkpoint): CheckpointInfo => ({
+      url: urlOf(checkpoint.path),
+      run: urlOf(runOf(checkpoint.path)),
+      step: checkpoint.step,
+      state: checkpoint.state,
+      bytes: checkpoint.bytes,
+      modifiedAtMs: checkpoint.newest.atMs,
+      durableIn: durableIn(checkpoint),
+    }),
+  };
+}
+
+/** A site that forces a failover begins an epoch, and has no report of the old home until that one reads its log. */
+function absentSiteOf(bucket: BucketRecord, reports: ReadonlyMap<string, unknown>): string | undefined {
+  if (!isHome(bucket) || bucket.sites.epochSite !== bucket.sites.selfNumber) return undefined;
+  return bucket.sites.replicas.find((site) => !reports.has(site));
+}
+
+function runOf(path: string): string {
+  return path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
+}
+
+async function list(view: View, query: CheckpointQuery): Promise<CheckpointPage> {
+  const checkpoints: ListedCheckpoint[] = [];
+  const problems: string[] = [];
+  let runs = 0;
+  for await (const folder of view.runs(query)) {
+    try {
+      for (const { checkpoint, isDue, keptBecause } of (await view.judge(folder)).verdicts) {
+        // The client may be allowed to list only this prefix.
+        if (!checkpoint.path.startsWith(query.prefix)) continue;
+        checkpoints.push({ ...view.describe(checkpoint), isDue, keptBecause });
+      }
+    } catch (error) {
+      if (!isCopysetError(error, 'request.too_large')) throw error;
+      problems.push(error.message);
+    }
+    runs++;
+    if (runs >= perPage.runs || checkpoints.length >= perPage.checkpoints)
+      return { checkpoints, problems, next: folder };
+  }
+  return { checkpoints, problems };
+}
+
+async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
+  const { bucket, urlOf } = view;
+  const unclear = (problem: string) => ({ outcome: 'unclear', problem }) as const;
+  const { rules, verdicts } = await view.judge(folder);
+  if (rules.length === 0) throw noRule(bucket, `the run ${urlOf(folder)}`);
+  if (isBeingRestored(bucket, folder)) return unclear(unfinishedRestore(bucket));
+  const { highest, rival } = findLatest(verdicts) ?? {};
+  if (highest !== undefined) {
+    if (rival === undefined) return { outcome: 'found', checkpoint: view.describe(highest) };
+    const relation = rival.step === highest.step ? 'has the same step as' : 'was written after';
+    return unclear(
+      `${urlOf(rival.path)} ${relation} ${urlOf(highest.path)}, ` +
+        'as after a rollback, with two jobs in one folder, or when a clock was ahead. ' +
+        'Move or delete the checkpoints that you have given up, or name the one to resume from',
+    );
+  }
+  const doubtful = verdicts.findLast(({ lastFiles }) => lastFiles.length > 0);
+  if (doubtful === undefined) return { outcome: isReplica(bucket) ? 'ask-home' : 'none' };
+  const { path, state } = doubtful.checkpoint;
+  return unclear(
+    `No checkpoint of ${urlOf(folder)} is complete. ${urlOf(path)} has a last file, but is ${state}. ` +
+      'If its files belong together, write its last file again',
+  );
+}
+
+async function progress(view: View, path: string): Promise<CheckpointProgress> {
+  const { bucket } = view;
+  const { rules, verdicts } = await view.judge(runOf(path), path);
+  if (rules.length === 0) throw noRule(bucket, view.urlOf(path));
+  if (path.endsWith('/') && isBeingRestored(bucket, path))
+    throw new CopysetError('request.invalid', unfinishedRestore(bucket));
+  const checkpoint = verdicts[0]?.checkpoint;
+  return {
+    checkpoint: checkpoint && view.describe(checkpoint),
+    requiredSites: Math.max(...rules.map((rule) => requiredSites(rule, bucket))),
+    siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
+    absentSite: view.absentSite,
+    isSafe: checkpoint !== undefined && rules.every((rule) => view.isSafe(checkpoint, rule)),
+  };
+}
+
+function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {
+  return restore !== undefined && (folder.startsWith(restore.prefix) || restore.prefix.startsWith(folder));
+}
+
+function unfinishedRestore({ name }: BucketRecord): string {
+  return `A restore into bucket ${name} has not ended, so checkpoints may lack files. Finish it first`;
+}
+
+function noRule({ name }: BucketRecord, subject: string): CopysetError {
+  const advice = `\`copyset checkpoint rule s3://${name}\` lists the rules, and adds one if you give it a pattern`;
+  return new CopysetError('request.invalid', `No checkpoint rule matches ${subject}. ${advice}`, {
+    details: { what: 'checkpoint_rule' },
+  });
+}

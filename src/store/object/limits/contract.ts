@@ -1,0 +1,35 @@
+/**
+ * The calls through which requests keep to the limits of their team. They belong to the object API, so that all S3
+ * threads of a node use the same token buckets. Teams without limits need none of them. The calls wait as long as
+ * necessary, and reject only if their signal aborts.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { Taken } from '../../../base/async/token-bucket.ts';
+import type { Membership } from '../../../base/team.ts';
+
+export type ByteRate = 'readBytes' | 'writeBytes';
+
+/** `announce` is called when the turn begins, with the wait in milliseconds. The turn ends when its promise settles. */
+export type UploadTurnOptions = CallOptions & { readonly announce: (waitedMs: number) => Promise<void> };
+
+export type LimitCalls = {
+  /**
+   * Waits until the team may start a request and write `bodyBytes`. Resolves with the wait in milliseconds. The given
+   * limits replace the earlier ones, also for running transfers.
+   */
+  payForRequest(member: Membership, bodyBytes: number, options?: CallOptions): Promise<number>;
+  /** Waits until the team may transfer some of the wanted bytes, and at least one. */
+  payForBytes(member: Membership, rate: ByteRate, wantedBytes: number, options?: CallOptions): Promise<Taken>;
+  /** Charges work that is already done as further requests, without waiting. */
+  chargeRequests(member: Membership, requests: number, options?: CallOptions): Promise<void>;
+  /** Waits until the team may run another large upload. Resolves when that turn has ended. */
+  takeUploadTurn(member: Membership, options: UploadTurnOptions): Promise<void>;
+};
+
+/** What a write needs if its team has a limit on writes. */
+export type WritePace = {
+  /** Waits until the team may write bytes that its client has not sent. Call it before reserving memory. */
+  pay(bytes: number, options: CallOptions): Promise<void>;
+  /** The time for which the team has been at its limit since the write began. */
+  waitedMs(): number;
+};

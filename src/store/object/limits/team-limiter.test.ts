@@ -1,0 +1,38 @@
+import { expect, test } from 'vitest';
+import { bodyOf } from '../../../../test/support/bodies.ts';
+import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { SimTime } from '../../../../test/support/sim-clock.ts';
+import { createObjectStore } from '../object-store.ts';
+import { chargingKeys } from './charge-keys.ts';
+
+const requester = { team: 'user:a', key: 'a', address: '', limits: { requests: 1, writeBytes: 1000 } };
+
+async function start() {
+  const time = new SimTime();
+  const limits = { requestDeadlineMs: 2000 };
+  const store = createObjectStore((await startMemoryStorage({ volumes: 3, clock: time.clock(), limits })).context);
+  const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the call');
+  await store.createBucket('bucket');
+  const put = (key: string, bytes: number) =>
+    run(store.put('bucket', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes)) }));
+  return { time, store, run, put };
+}
+
+test('a copy pays only if it rewrites data, and that wait does not count toward its deadline', async () => {
+  const { time, store, run, put } = await start();
+  const from = { bucket: 'bucket', key: 'from' };
+  const to = { bucket: 'bucket', key: 'to' };
+  await put(from.key, 11_000);
+  await run(store.copy(from, to, { requester }));
+  expect(time.nowMs).toBe(0);
+  await run(store.copy(from, to, { requester, encryption: { kind: 'sse-s3' } }));
+  expect(time.nowMs / 1000).toBeCloseTo(10, 0);
+});
+
+test('the pages that one request lists add up to further requests', async () => {
+  const { store, run, put } = await start();
+  for (let index = 0; index < 30; index++) await put(`key-${index}`, 0);
+  const own = chargingKeys(store, requester);
+  for (let page = 0; page < 10; page++) await own.list('bucket', { prefix: '', delimiter: '', after: '', limit: 100 });
+  expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
+});

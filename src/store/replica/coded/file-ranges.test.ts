@@ -1,0 +1,50 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
+import { startCodedStorage } from '../../../../test/support/coded-blocks.ts';
+import { newFileVolume, readExtent } from '../../../../test/support/file-volumes.ts';
+import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { libc } from '../../../base/libc.ts';
+import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import { MiB } from '../../../base/units.ts';
+
+test.runIf(libc !== undefined)('a healthy download is one file range for each data fragment', async () => {
+  const root = await mkdtemp(join(tmpdir(), 'copyset-fragments-'));
+  const readMemory = new ReadBufferPool({ maxFreeBytes: 16 * MiB });
+  const { store, classId, registry, context } = await startCodedStorage('4+2', {
+    // Without timers, a busy machine causes neither stragglers nor hedges.
+    clock: { ...systemClock, timer: () => () => undefined },
+    readMemory,
+    openVolume: (id) => newFileVolume(join(root, id), id, readMemory),
+    bucketDefaults: { blockBytes: 4 * MiB },
+  });
+  onTestFinished(async () => {
+    await Promise.all(registry.local().map((volume) => volume.close()));
+    await rm(root, { recursive: true });
+  });
+  const content = context.random.bytes(4 * MiB + 700_001);
+  await store.createBucket('bucket', { classId });
+  await store.put('bucket', 'key', { body: bodyOf(content), headers: noHeaders });
+  const download = async () => {
+    const parts: Uint8Array[] = [];
+    let fileRanges = 0;
+    for await (const piece of (await store.get('bucket', 'key')).pieces) {
+      parts.push('span' in piece ? readExtent(piece) : Buffer.from(piece.bytes));
+      if ('span' in piece) fileRanges++;
+      piece.release();
+    }
+    expect(Buffer.concat(parts).equals(content)).toBe(true);
+    return fileRanges;
+  };
+  // The first download opens the segments, and the second one verifies the fragments in them.
+  await download();
+  await download();
+  expect(await download()).toBe(8);
+  for (const registered of registry.all().slice(0, 2)) registered.isOffline = true;
+  expect(await download()).toBeLessThan(8);
+  expect(equalBytes(await readAll(await store.get('bucket', 'key')), content)).toBe(true);
+});

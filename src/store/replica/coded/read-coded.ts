@@ -1,0 +1,148 @@
+/**
+ * Reads coded blocks for the block store. A read tries the slots of the cached layout, then those of the current one,
+ * and at last searches all volumes for fragments that hash to the block's name.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import type { ByteRange } from '../../../base/byte-range.ts';
+import { slicePieces, totalBytes } from '../../../base/bytes.ts';
+import { fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
+import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
+import type { ClassLayout } from '../../layout/layout.ts';
+import { decodeHeader, payloadOf } from '../../volume/stored-form.ts';
+import type { BlockLocation } from '../block-store.ts';
+import type { ReadContext } from '../cached-copies.ts';
+import { wanted } from '../core/wanted.ts';
+import type { Layouts } from '../layouts.ts';
+import { rebuildFragments } from './check-block.ts';
+import type { Fragment } from './codec.ts';
+import { FragmentReads } from './fragment-reads.ts';
+import { codeOf, cutAtFragments, fragmentBytes, fragmentRanges, indexesBetween, parityBytes } from './fragments.ts';
+import { type RangeRequest, type RangeResult, readRange } from './range-read.ts';
+import { isIntact } from './slot-health.ts';
+
+type CodedContext = { readonly layouts: Layouts; readonly read: ReadContext };
+
+type CodedReadOptions = CallOptions & {
+  readonly range?: ByteRange | undefined;
+  readonly prefersPageCache?: boolean | undefined;
+};
+
+/** Memory is reserved for a block of this size if the real size is not known yet. */
+const usualBlockBytes = 8 * MiB;
+
+/** Returns the verified bytes of the range, or of the whole block. Rejects with `block.unavailable`. */
+export async function readCoded(
+  context: CodedContext,
+  block: BlockLocation,
+  options: CodedReadOptions,
+): Promise<Uint8Array> {
+  const { layouts, read } = context;
+  const { range, signal } = options;
+  const cached = layouts.known(block.classId) ?? (await layouts.refresh(block.classId, { signal }));
+  let result = await readFromSlots(read, cached, block, options);
+  if (result === 'too-few') {
+    const current = await layouts.refresh(block.classId, { signal });
+    if (current !== cached) result = await readFromSlots(read, current, block, options);
+  }
+  if (typeof result !== 'string') return result;
+  const pieces = await readByName(context, { ...block, bytes: range?.of ?? block.bytes }, { signal }).catch(
+    (error: unknown) => {
+      // The wrong fragment is not known yet, but a report about any fragment gets the block its full check.
+      const slot = result === 'mismatch' ? wanted(cached, block.name).findLast(({ volume }) => volume) : undefined;
+      if (slot?.volume !== undefined) read.onBadCopy(slot.volume, slot.address, toCopysetError(error));
+      throw error;
+    },
+  );
+  if (range !== undefined && range.of !== totalBytes(pieces))
+    throw new CopysetError('block.unavailable', `block ${block.name} has ${totalBytes(pieces)} bytes, not ${range.of}`);
+  read.coding.counts.decodedReads += 1;
+  return Buffer.concat(range === undefined ? pieces : slicePieces(pieces, range.from, range.to));
+}
+
+/** Returns the pieces of a block, verified against its name. Rejects with `block.unavailable`. */
+export async function readByName(
+  context: CodedContext,
+  block: BlockLocation,
+  options: CallOptions,
+): Promise<Uint8Array[]> {
+  const code = codeOf(block.classId);
+  const bytes = Math.ceil((block.bytes ?? usualBlockBytes) * spaceFactor(code));
+  using _ = await context.read.coding.readPool.acquire(bytes, options);
+  const fragments = await rebuildFragments(context, block, options);
+  return fragments.slice(0, code.data).flatMap(({ payload }) => payload);
+}
+
+async function readFromSlots(
+  context: ReadContext,
+  layout: ClassLayout,
+  block: BlockLocation,
+  { range, prefersPageCache, signal }: CodedReadOptions,
+): Promise<RangeResult> {
+  const code = codeOf(block.classId);
+  const request = { code, slots: wanted(layout, block.name), signal };
+  if (range === undefined) return ifNameMatches(block, await readWithoutSize(context, block, request));
+  const parts = cutAtFragments(code, range);
+  if (parts.length === 1 || range.to - range.from > parityBytes(code, range.of))
+    return readRange(context, { ...request, range, prefersPageCache });
+  // The end of one fragment and the start of the next are far apart in the parity, so each is decoded by itself.
+  const results = await Promise.all(parts.map((part) => readRange(context, { ...request, range: part })));
+  return results.find((result) => typeof result === 'string') ?? Buffer.concat(results as Uint8Array[]);
+}
+
+/** Garbage collection trusts a manifest, and caches keep a whole block, so a repair would come too late for those. */
+function ifNameMatches({ name }: BlockLocation, result: RangeResult): RangeResult {
+  return typeof result === 'string' || nameBlock([result], knownNameHash(name)) === name ? result : 'mismatch';
+}
+
+type SlotsRequest = Pick<RangeRequest, 'code' | 'slots' | 'signal'>;
+
+/** Reads a whole block. Its size comes from a fragment's header, because a reference to a manifest has another size. */
+async function readWithoutSize(
+  context: ReadContext,
+  block: BlockLocation,
+  request: SlotsRequest,
+): Promise<RangeResult> {
+  const known = await readFirstFragment(context, block, request);
+  if (known === undefined) return 'too-few';
+  const { index, blockBytes, payload } = known;
+  if (payload.byteLength !== fragmentBytes(request.code, blockBytes, index)) return 'mismatch';
+  if (payload.byteLength === blockBytes) return payload;
+  const result = await readRange(context, { ...request, known, range: { from: 0, to: blockBytes, of: blockBytes } });
+  context.coding.buffers.give(payload);
+  return result;
+}
+
+/** Reads fragment 0 or, failing that, parity. A block that lacks all of these m+1 fragments cannot be decoded. */
+async function readFirstFragment(
+  context: ReadContext,
+  { bytes }: BlockLocation,
+  { code, slots, signal }: SlotsRequest,
+): Promise<Fragment | undefined> {
+  using reads = new FragmentReads(context, slots, { signal });
+  const unasked = reads.readyFirst([0, ...indexesBetween(code.data, fragmentCount(code))]);
+  do {
+    const done = reads.all.find(({ state }) => state === 'done');
+    if (done !== undefined) {
+      const stored = reads.take(done);
+      return { index: done.index, blockBytes: decodeHeader(stored)?.blockBytes as number, payload: payloadOf(stored) };
+    }
+    const next = reads.all.some(({ state }) => state === 'running') ? undefined : unasked.shift();
+    if (next !== undefined) reads.start(next, [{ asStored: true, blockBytes: bytes && parityBytes(code, bytes) }]);
+  } while (await reads.nextChange());
+  return undefined;
+}
+
+/** Whether all data fragments of the block are expected to be readable. */
+export function needsNoDecoding(context: ReadContext, layout: ClassLayout, { name }: BlockLocation): boolean {
+  const { data } = codeOf(layout.classId);
+  return wanted(layout, name).every((slot, index) => index >= data || isIntact(context, slot));
+}
+
+/** Says where a range of the block is stored. Returns undefined unless it lies within one fragment. */
+export function placeInFragment(layout: ClassLayout, { name }: BlockLocation, range: ByteRange) {
+  const [part, second] = fragmentRanges(codeOf(layout.classId), range);
+  const slot = part && second === undefined ? wanted(layout, name)[part.index] : undefined;
+  return part && slot && { address: slot.address, holders: slot.holders, range: part };
+}

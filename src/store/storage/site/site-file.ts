@@ -1,0 +1,91 @@
+/**
+ * `site.json` in the data directory has what a node of a site with managed etcd must know before its catalog answers.
+ * The format is described in docs/formats/data-directory.md.
+ */
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+
+/** A member of etcd on this node. `folder` is relative to the data directory, and is never used for another member. */
+export type OwnMember = { readonly id: string; readonly folder: string };
+
+type Replacement = {
+  /** All replaced clusters, oldest first. */
+  readonly clusters: readonly string[];
+  /** The number of the recovery for which the node has stopped. It is absent if the node has taken no part. */
+  readonly attempt?: number | undefined;
+  /** The new cluster, if a node that has taken no part has heard of it. */
+  readonly successor?: string | undefined;
+};
+
+export type SiteFile = {
+  readonly self: SiteNode;
+  /** The id of the site's cluster. The node uses no other one. */
+  readonly cluster: string;
+  /** The client addresses of the voters, as last seen. */
+  readonly voters: readonly string[];
+  /** The `count` in the cluster's record of member changes when this node first saw these voters. */
+  readonly changeCount?: number | undefined;
+  /** The site record, as last seen. */
+  readonly record: SiteRecord;
+  readonly member?: OwnMember | undefined;
+  /** The version of etcd with which the node last started. */
+  readonly etcdVersion?: string | undefined;
+  /** Replaces etcd's quota. Copyset never sets it, and it must be the same on all nodes. */
+  readonly quotaBytes?: number | undefined;
+  /** Says why this node runs no member and serves nothing, and what to do. */
+  readonly halted?: string | undefined;
+  /** Set, together with `halted`, once the node knows that a recovery replaces its cluster. */
+  readonly replaced?: Replacement | undefined;
+  /** The database to which the catalog was moved, as last seen. The node must still know that without a quorum. */
+  readonly movedTo?: string | undefined;
+  /** Set until `node init` has finished. */
+  readonly isFounding?: boolean | undefined;
+};
+
+const formatVersion = 1;
+const fileName = 'site.json';
+
+/** Returns undefined if the file does not exist. Rejects with `format.damaged` or `format.unknown_version`. */
+export async function findSiteFile(directory: string): Promise<SiteFile | undefined> {
+  const bytes = await readWholeFile(openOsDisk(directory), fileName);
+  if (bytes === undefined) return undefined;
+  const path = `${directory}/${fileName}`;
+  const { format = 0, ...file } = parse(bytes);
+  if (format > formatVersion) {
+    const problem = `${path} has format ${format}; this program reads up to ${formatVersion}`;
+    throw new CopysetError('format.unknown_version', problem);
+  }
+  const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
+  if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
+  const advice =
+    'If the site works without this node, move the file away and run `copyset node join` again. If this node has ' +
+    'the only member of etcd, follow "A damaged site.json" in docs/operating/recover-a-site.md';
+  throw new CopysetError('format.damaged', `${path} is damaged. ${advice}`);
+}
+
+/** Like `findSiteFile`, but rejects with `not_found` if the file does not exist. */
+export async function readSiteFile(directory: string): Promise<SiteFile> {
+  const file = await findSiteFile(directory);
+  if (file !== undefined) return file;
+  throw new CopysetError(
+    'not_found',
+    `${directory} is not a node of a site that runs its own etcd. Add it to a site with \`copyset node join\`, or ` +
+      'create a site with `copyset node init`',
+  );
+}
+
+export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
+  const text = JSON.stringify({ format: formatVersion, ...file }, null, 2);
+  await replaceFile(openOsDisk(directory), fileName, utf8(`${text}\n`));
+}
+
+function parse(bytes: Uint8Array): Partial<SiteFile & { format: number }> {
+  try {
+    return JSON.parse(fromUtf8(bytes) ?? '') ?? {};
+  } catch {
+    return {}; // JSON.parse throws only SyntaxError.
+  }
+}

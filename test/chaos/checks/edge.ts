@@ -1,0 +1,51 @@
+/**
+ * After the faults, every machine of the edge must serve the tenants again, and hold no plaintext of encrypted objects.
+ */
+import { ownerOf, publishedPlan, sessionAtEdge } from '../clients/edge.ts';
+import { weightsBytes } from '../clients/trainer.ts';
+import { systemDisk } from '../deployment/host.ts';
+import type { Node } from '../deployment/node.ts';
+import { publishedBucket } from '../deployment/plan.ts';
+import type { World } from '../world.ts';
+import { insist, objectsOf } from './reader.ts';
+
+const patienceMs = 30_000;
+const recentObjects = 20;
+
+export async function checkEdge(world: World): Promise<void> {
+  const { timeline, edge, deployment } = world;
+  if (timeline.findings.length > 0) return;
+  await Promise.all(edge.nodes.map((node) => checkReads(world, node)));
+  if (publishedPlan(world).isEncrypted) for (const node of edge.nodes) await checkNoPlaintext(world, node);
+  if (deployment.plan.fleet !== undefined) for (const node of edge.nodes) await checkMembership(world, node);
+}
+
+async function checkReads(world: World, node: Node): Promise<void> {
+  const all = objectsOf(world, publishedBucket);
+  for (const object of all.filter(({ bytes }, at) => bytes === weightsBytes || at >= all.length - recentObjects)) {
+    const session = sessionAtEdge(world, node, ownerOf(world, object));
+    const isPresent = await insist(patienceMs, () => session.exists(object));
+    world.timeline.count('check: object at the edge', isPresent === true);
+    if (isPresent === undefined)
+      return world.timeline.report('data', `${node.name} cannot read ${object.key}: ${session.lastFailure}`);
+  }
+}
+
+async function checkNoPlaintext({ timeline }: World, { host }: Node): Promise<void> {
+  // Every object begins with these words.
+  const files = await host.shell(`grep -rlF 'property of ' ${systemDisk}/data ${host.logOf('copyset')} || :`);
+  timeline.count('check: no plaintext at the edge');
+  if (files !== '') timeline.report('isolation', `${host.name} has the plaintext of encrypted objects in ${files}`);
+}
+
+/** A member may still skip another one that has failed, but its list must have all of them. */
+async function checkMembership({ timeline, edge }: World, { name, admin }: Node): Promise<void> {
+  const status = await insist(patienceMs, async () => {
+    const own = await admin.statusAtEdge({}, { signal: AbortSignal.timeout(8_000) }).catch(() => undefined);
+    const heard = own?.fleet?.members.filter(({ state }) => state !== 'silent');
+    return heard?.length === edge.nodes.length ? own : undefined;
+  });
+  if (status === undefined) return timeline.report('status', `${name} does not know all members of its fleet.`);
+  timeline.log('last-status', JSON.stringify(status));
+  timeline.count('check: blocks from other members', (status.bytesFrom?.members ?? 0) > 0);
+}

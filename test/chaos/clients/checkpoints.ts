@@ -1,0 +1,49 @@
+/**
+ * A tenant who saves small checkpoints under a rule, through any site. The store deletes them by itself, so their files
+ * are not among the objects of the history, and checks/checkpoints.ts looks after them.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pick, type Random } from '../../../src/base/random.ts';
+import type { SavedCheckpoint, StoredObject } from '../checks/history.ts';
+import { checkpointRule } from '../deployment/tenants.ts';
+import { now } from '../timeline.ts';
+import type { World } from '../world.ts';
+import { chooseEndpoint, type Tenant } from './endpoints.ts';
+import { endWrite } from './objects.ts';
+import { contentOf, Session } from './session.ts';
+
+/** The steps soon get a second digit. All their files fit into one page of a listing, even if none is deleted. */
+const steps = { first: 7, last: 240 };
+const shardBytes = [200, 20_000, 140_000];
+const meanPauseMs = 1_500;
+
+/** Resolves after the last step, or after `signal` has aborted and all requests have ended. */
+export async function saveCheckpoints(world: World, random: Random, signal: AbortSignal): Promise<void> {
+  const { deployment, history, timeline, tenants } = world;
+  const bucket = deployment.plan.buckets.find(({ name }) => name === deployment.plan.checkpointBucket);
+  if (bucket === undefined) return;
+  for (let step = steps.first; step <= steps.last && !signal.aborted; step++) {
+    const endpoint = chooseEndpoint(deployment.site(pick(random, bucket.sites)), random);
+    const session = new Session(world, tenants[0] as Tenant, bucket, endpoint);
+    if (!history.isIndependent(bucket.name, endpoint.site))
+      timeline.count('request: save a checkpoint', await save(session, step));
+    await sleep(random.integer(2 * meanPauseMs), undefined, { signal }).catch(() => undefined);
+  }
+}
+
+/** Like a real trainer, this one writes the last file only after all shards were acknowledged. */
+async function save(session: Session, step: number): Promise<boolean> {
+  const { world, tenant, bucket, endpoint } = session;
+  const begin = (name: string, bytes: number): StoredObject => {
+    const key = `${checkpointRule.run}step-${step}/${name}`;
+    const write = { calledMs: now(), returnedMs: Infinity };
+    return { tenant: tenant.name, bucket: bucket.name, site: endpoint.site, key, label: key, bytes, write };
+  };
+  const put = async (file: StoredObject) =>
+    endWrite(file, await session.s3('PUT', file.key, { body: contentOf(file) }));
+  const shards = shardBytes.map((bytes, rank) => begin(`shard-${rank}`, bytes));
+  if (!(await Promise.all(shards.map(put))).every(Boolean)) return false;
+  const checkpoint: SavedCheckpoint = { step, shards, lastFile: begin(checkpointRule.lastFile, 100) };
+  world.history.checkpoints.push(checkpoint);
+  return await put(checkpoint.lastFile);
+}

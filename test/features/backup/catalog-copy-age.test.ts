@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
+import { silentLog } from '../../../src/base/observe/log.ts';
+import { dayMs } from '../../../src/base/units.ts';
+import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
+import {
+  type CatalogCopyRecord,
+  catalogCopyCodec,
+  catalogCopyKey,
+} from '../../../src/store/catalog/records/catalog-copy.ts';
+import { Backups, secret } from './in-memory.ts';
+
+async function copiesWith(record: CatalogCopyRecord, clock = systemClock): Promise<CatalogCopies> {
+  const { source, storage } = await Backups.start();
+  const { registry } = storage;
+  const value = catalogCopyCodec.encode(record);
+  await source.kv.commit({ put: registry.all().map(({ entry }) => ({ key: catalogCopyKey(entry.id), value })) });
+  const copies = new CatalogCopies({
+    source,
+    registry,
+    history: { isOld: false, guardPass: () => expect.unreachable('the writer has stopped') },
+    isCoordinator: () => false,
+    rootSecret: () => secret,
+    usesDisks: true,
+    periodMs: 60_000,
+    workDir: '',
+    clock,
+    log: silentLog,
+  });
+  await copies.stop();
+  return copies;
+}
+
+test('a copy that was dated by a clock a year ahead does not count as fresh while its updates fail', async () => {
+  const record = { triedAtMs: Date.now(), currentAtMs: Date.now() + 365 * dayMs, failure: 'the volume is full' };
+  const copies = await copiesWith(record);
+  expect(await copies.status()).toMatchObject([{ isOverdue: true }]);
+});
+
+test('a copy whose writer is silent becomes overdue, but not right after a start', async () => {
+  let uptimeMs = 0;
+  const clock = Object.create(systemClock, { monotonicMs: { value: () => uptimeMs } });
+  const copies = await copiesWith({ triedAtMs: Date.now(), currentAtMs: Date.now() - dayMs }, clock);
+  expect(await copies.status()).toMatchObject([{ isOverdue: false }]);
+  uptimeMs = 11 * 60_000;
+  expect(await copies.status()).toMatchObject([{ isOverdue: true }]);
+});

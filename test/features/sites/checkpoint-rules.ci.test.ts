@@ -1,0 +1,56 @@
+import { expect, test, vi } from 'vitest';
+import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { TestEdge } from '../../support/test-edge.ts';
+
+const bucket = 'runs';
+const rule = 'checkpoint rule s3://runs/*/step-{step}/ --last-file done --keep 1 --yes';
+
+function run(
+  { server: { endpoint, credentials } }: { server: Pick<TestSite['server'], 'endpoint' | 'credentials'> },
+  line: string,
+) {
+  return runCommand([...line.split(' '), '--json'], {
+    AWS_ENDPOINT_URL: endpoint,
+    AWS_ACCESS_KEY_ID: credentials.accessKeyId,
+    AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey,
+  });
+}
+
+async function save(site: TestSite, step: number) {
+  for (const name of ['shard', 'done'])
+    await site.client().putObject({ Bucket: bucket, Key: `a/step-${step}/${name}`, Body: name });
+}
+
+test('replicas and edges answer, multi-primary is refused, and wait ends after a failover', async () => {
+  await using sites = await startJoinedSites(['a', 'b'], { threads: 2 });
+  const { a, b } = sites;
+  for (const Bucket of [bucket, 'both']) await a.client().createBucket({ Bucket });
+  await a.admin.replicateBucket({ bucket, sites: ['a', 'b'] });
+  await a.admin.replicateBucket({ bucket: 'both', sites: ['a', 'b'], isMultiPrimary: true });
+  expect((await run(a, 'checkpoint rule s3://both/{step} --yes')).err).toContain('is multi-primary');
+  // The sites learn each other's format levels soon after they have joined.
+  await vi.waitFor(async () => expect(await run(b, rule)).toMatchObject({ code: 0 }), 30_000);
+  await expect(a.admin.replicateBucket({ bucket, isMultiPrimary: true })).rejects.toThrow('checkpoint rules');
+
+  await save(a, 1);
+  expect((await run(b, 'wait s3://runs/a/step-1/')).last).toMatchObject({ durableIn: ['a', 'b'] });
+  expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
+  expect((await run(b, 'checkpoint latest s3://runs/new')).code).toBe(4);
+  {
+    await using edge = await TestEdge.start(a.admin, 'lab', [bucket]);
+    const server = { endpoint: edge.status.endpoint, credentials: edge.grant };
+    expect((await run({ server }, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
+  }
+
+  await a.stop();
+  expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
+  await b.admin.takeOverBucket({ bucket, force: true });
+  await save(b, 2);
+  expect((await run(b, 'checkpoint ls s3://runs')).lines).toMatchObject([
+    { step: 1, isDue: false, keptBecause: 'not-durable' },
+    { step: 2, durableIn: ['b'] },
+  ]);
+  expect((await run(b, 'wait s3://runs/a/step-2/')).err).toContain('site a has not returned');
+  expect((await run(b, 'wait s3://runs/a/step-2/ --sites 1')).code).toBe(0);
+}, 120_000);
