@@ -60,7 +60,7 @@ describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () 
     return [...servers].toSorted();
   }
 
-  test('a server that answers SlowDown to some requests keeps getting the others', { timeout: 60_000 }, async () => {
+  test('a server that answers SlowDown to some requests keeps getting the others', async () => {
     // These uploads use up the memory for large bodies on the first server.
     using greedy = new PlainClient(first.ready);
     const lastByteAfter = new Promise<void>(() => undefined);
@@ -75,7 +75,8 @@ describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () 
           () => 'sent',
           (error: Error) => error.name,
         );
-      await expect.poll(download, { timeout: 30_000 }).toBe('SlowDown');
+      // If the queue has become shorter meanwhile, a download waits 20 s for its refusal.
+      await expect.poll(download, { timeout: 60_000 }).toBe('SlowDown');
       expect(await answering(name)).toEqual(['first', 'second']);
     };
     await Promise.all(proxyNames.map(getRefused));

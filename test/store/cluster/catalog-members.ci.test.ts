@@ -45,7 +45,8 @@ describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 
           survives: { nodesForReads: 0, nodesForWrites: 0 },
           problems: { length: 1 },
         });
-      expect(await (await fetch(`${b.metrics}/metrics`)).text()).toContain('copyset_catalog_member_up{member="db3"} 0');
+      const metrics = async () => (await fetch(`${b.metrics}/metrics`)).text();
+      await expect.poll(metrics, waiting).toContain('copyset_catalog_member_up{member="db3"} 0');
       for (const directory of [b.directory, `${site.folder}/stopped`])
         expect((await commandOn({ ...b, directory }, 'doctor', '--catalog', catalog)).text).toContain(
           'Member db3 of etcd',

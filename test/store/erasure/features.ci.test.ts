@@ -17,6 +17,8 @@ const Bucket = 'coded';
 const sizes = [0, 1, 128 * KiB - 1, 128 * KiB, 17 * MiB + 5];
 const objects = new Map(sizes.map((bytes) => [`size-${bytes}`, randomBytes(bytes)]));
 const [largeKey, large] = [...objects].at(-1) as [string, Buffer];
+/** Background jobs copy, convert or cut many megabytes during these waits, and some pause for 5 s before a retry. */
+const patience = { timeout: 90_000, interval: 200 };
 
 let folder: string;
 let site: TestSite;
@@ -92,7 +94,7 @@ test('an edge and a target get whole objects', async () => {
   await expectObjects(edge.client());
   const url = await mkdtemp(join(folder, 'target-'));
   await site.admin.addTarget({ name: 'nas', bucket: Bucket, url });
-  await expect.poll(async () => (await readFile(join(url, largeKey))).equals(large)).toBe(true);
+  await expect.poll(async () => (await readFile(join(url, largeKey))).equals(large), patience).toBe(true);
 });
 
 test('a restored bucket keeps its code, or gets copies in a store that is too small for it', async () => {
@@ -110,10 +112,10 @@ test('a replica chooses its own code, and takes part in later writes', async () 
   await using replica = await TestSite.start('b', { volumes: 4 });
   await site.admit(replica);
   await site.admin.replicateBucket({ bucket: Bucket, sites: ['b'] });
-  await expect.poll(() => run('bucket placement coded --erasure 2+2', replica)).toEqual(success('done'));
+  await expect.poll(() => run('bucket placement coded --erasure 2+2', replica), patience).toEqual(success('done'));
   objects.set('later', randomBytes(300_000));
   await site.client().putObject({ Bucket, Key: 'later', Body: objects.get('later') as Buffer });
-  for (const key of [largeKey, 'later']) await expect.poll(() => codeOf(key, Bucket, replica)).toBe('2+2');
+  for (const key of [largeKey, 'later']) await expect.poll(() => codeOf(key, Bucket, replica), patience).toBe('2+2');
   expect(await codeOf('later')).toBe('4+2');
   await expectObjects(replica.client(site.server.credentials));
   expect(await run('bucket replicate coded --stop --force')).toEqual(success());
@@ -127,7 +129,7 @@ test('models share their equal tensors, also after a multipart upload', async ()
   await client.put('tensors', 'first', first);
   await client.putParts('tensors', 'second', [second.subarray(0, 5 * MiB), second.subarray(5 * MiB)]);
   const tensorBlocks = async (key: string) => (await blocksOf(key, 'tensors')).slice(-2).map(({ block }) => block);
-  await expect.poll(() => tensorBlocks('second')).toEqual(await tensorBlocks('first'));
+  await expect.poll(() => tensorBlocks('second'), patience).toEqual(await tensorBlocks('first'));
   expect((await client.get('tensors', 'second'))?.body.equals(second)).toBe(true);
 });
 
@@ -156,7 +158,8 @@ test('locked and encrypted versions, copies and an open upload survive conversio
 test('after a drain, the database of the catalog and two more disks may be lost together', async () => {
   expect(await run('volume drain v1')).toEqual(success());
   expect(await run('volume forget v1')).toEqual(success());
-  await expect.poll(async () => (await site.admin.status()).catalog.survivesVolumes).toBeGreaterThanOrEqual(2);
+  const survivedVolumes = async () => (await site.admin.status()).catalog.survivesVolumes;
+  await expect.poll(survivedVolumes, patience).toBeGreaterThanOrEqual(2);
   await site.stop();
   for (const lost of ['catalog/catalog.sqlite', 'volumes/v1', 'volumes/v2', 'volumes/v3'])
     await rm(join(site.directory, lost), { recursive: true, force: lost === 'volumes/v1' });

@@ -21,6 +21,7 @@ skipWithoutEtcd();
 
 let site: ManagedSite;
 let a: Machine;
+const patience = { timeout: 60_000 };
 const object = { Bucket: 'photos', Key: 'cat' };
 const read = async (machine: Machine) =>
   (await machine.s3().send(new GetObjectCommand(object))).Body?.transformToString();
@@ -64,7 +65,8 @@ describe('a refusal leaves the machine as it was', () => {
     // The node must refuse the session, so that it reads no request. Otherwise this call would be `unsupported`.
     const { address } = (await a.file()).self;
     const entrance = { address, identity: invitationIdentity, secret: parseInvitation(old).secret };
-    await expect.poll(() => callNode(entrance, votersCall, undefined, {}).catch(String)).toMatch(/has expired/);
+    const call = () => callNode(entrance, votersCall, undefined, {}).catch(String);
+    await expect.poll(call, patience).toMatch(/has expired/);
     await expectRefusal(machine, ['join', old], /has expired.*copyset node invite/);
     await site.invite(a);
     await expectRefusal(machine, ['join', old], /refuses this invitation.*copyset node invite/);
@@ -143,15 +145,17 @@ test('a join can be repeated, and a forgotten node returns only with an invitati
   const b = site.machine('b');
   const names = async () => (await a.file()).record.nodes.map(({ name }) => name);
   for (const _ of [1, 2]) await b.json('node', 'join', site.invitation, ...b.flags);
-  await expect.poll(names).toEqual(['a', 'b']);
+  await expect.poll(names, patience).toEqual(['a', 'b']);
   await a.json('node', 'forget', 'b');
   const program = b.launch();
-  await expect.poll(() => program.err + program.out, { timeout: 60_000 }).not.toBe('');
+  // A slow start may first log that the catalog does not answer.
+  await expect.poll(() => (program.out === '' ? program.err : 'b serves'), patience).toMatch(/b was removed|b serves/);
+  expect(program.out).toBe('');
   expect(program.err).toMatch(/b was removed from its site/);
   await b.stop();
   await site.join('b');
   expect(await read(b)).toBe('meow');
-  await expect.poll(() => existsSync(join(b.root, 'disk1/root-key.json'))).toBe(true);
+  await expect.poll(() => existsSync(join(b.root, 'disk1/root-key.json')), patience).toBe(true);
 });
 
 test('after `node rekey`, the old keys open no port', async () => {

@@ -56,6 +56,7 @@ test.each([0, 1])('no site is founded while a disk of peer %i has data', async (
   await writeFile(join(root, `${at}/volumes/v1/data`), 'data');
   await expect.poll(start(1)).not.toBe('');
   const first = start(0);
-  await expect.poll(first).not.toBe('');
+  // On a busy machine, the other peer may count as silent at first.
+  await expect.poll(first).toMatch(/may have data|^founds$/);
   expect(await first()).toContain('may have data');
 });

@@ -172,7 +172,8 @@ async function restart(trial: Trial): Promise<void> {
  */
 async function refuses(trial: Trial, code: string, mend: (needed: readonly string[]) => Promise<void>): Promise<void> {
   const program = trial.launch();
-  await expect.poll(() => program.err).toContain('Startup blocked');
+  // This wait includes the start of a process.
+  await expect.poll(() => program.err, { timeout: 120_000 }).toContain('Startup blocked');
   const { error } = JSON.parse(program.err.split('\n').find((line) => line.includes('Startup blocked')) ?? '') as {
     error: Refusal;
   };

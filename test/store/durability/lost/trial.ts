@@ -1,6 +1,7 @@
 /**
  * A store that is loaded, damaged, killed and restarted, and is then checked against everything that it acknowledged.
  */
+import { once } from 'node:events';
 import { readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { S3Client } from '../../../support/client.ts';
@@ -18,6 +19,7 @@ export type TrialOptions = {
 const addresses = ['--listen', '--admin-listen', '--metrics-listen'].flatMap((flag) => [flag, '127.0.76.1:0']);
 const options = ['--block-bytes', '1MiB', '--lost-after', '1s', ...addresses];
 const maxLoadMs = 120_000;
+const maxHealingMs = 180_000;
 const pollMs = 100;
 
 /** `await using` ends the process. */
@@ -56,7 +58,7 @@ export class Trial {
 
   /** Runs `harm` under load. */
   async underLoad(harm: () => Promise<unknown>): Promise<void> {
-    await this.load.runFor(this.client, this.#writes);
+    await this.goOn();
     const harmed = new AbortController();
     const loading = this.load.run(this.client, harmed.signal);
     await harm().finally(() => harmed.abort());
@@ -66,10 +68,14 @@ export class Trial {
   /** Continues the load; the store must keep acknowledging writes. */
   async goOn(): Promise<void> {
     const limit = AbortSignal.timeout(maxLoadMs);
-    await this.load.runFor(this.client, this.#writes, limit);
+    // The load waits for its requests, so it does not end while one of them hangs.
+    await Promise.race([this.load.runFor(this.client, this.#writes, limit), once(limit, 'abort')]);
     if (!limit.aborted) return;
-    const log = JSON.stringify(this.dev.err.slice(-2000));
-    throw new Error(`the store accepts no writes: ${String(this.load.report.lastFailure)}. Its log ends with ${log}`);
+    throw this.#failure(`the store accepts no writes, or a request hangs: ${String(this.load.report.lastFailure)}`);
+  }
+
+  #failure(problem: string): Error {
+    return new Error(`${problem}. Its log ends with ${JSON.stringify(this.dev.err.slice(-2000))}`);
   }
 
   /** Kills the server while requests are running. */
@@ -111,11 +117,14 @@ export class Trial {
 
   /** Waits until every block has all copies and every journal is available. */
   async healed(): Promise<void> {
+    const untilMs = performance.now() + maxHealingMs;
     for (;;) {
       const { underReplicatedBlocks, catalog, jobs } = await this.dev.status();
       const journals = catalog.journals.filter(({ state }) => state === 'ok');
       const idle = jobs.every(({ state }) => state !== 'running');
       if (underReplicatedBlocks === 0 && journals.length === 3 && idle) return;
+      if (performance.now() > untilMs)
+        throw this.#failure(`the store does not heal: ${JSON.stringify({ underReplicatedBlocks, catalog, jobs })}`);
       await wait(pollMs);
     }
   }
