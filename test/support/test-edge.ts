@@ -11,6 +11,7 @@ import { type EdgeServerOptions, type RunningEdge, startEdge } from '../../src/s
 import type { AccessKey } from '../../src/store/access/credentials.ts';
 import { runCommand } from './run-command.ts';
 import { SlowLink } from './slow-link.ts';
+import { until } from './until.ts';
 
 type Upstream = Pick<AdminService, 'addEdge'>;
 
@@ -38,6 +39,7 @@ export class TestEdge implements AsyncDisposable {
     this.directory = directory;
   }
 
+  /** Resolves when the edge has scanned its buckets. The edge itself waits only three seconds for that. */
   static async start(
     upstream: Upstream,
     name: string,
@@ -46,6 +48,8 @@ export class TestEdge implements AsyncDisposable {
   ) {
     const edge = new TestEdge(await mkdtemp(join(tmpdir(), 'copyset-edge-')));
     await edge.join(upstream, { name, buckets }, { budgetBytes: 64 * MiB, ...options });
+    const scanned = () => edge.status.buckets.filter(({ viewAgeMs }) => viewAgeMs !== undefined).length;
+    await until(`the view of edge ${name}`, () => scanned() === buckets.length, { withinMs: 60_000, pollMs: 20 });
     return edge;
   }
 

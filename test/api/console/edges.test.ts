@@ -11,12 +11,17 @@ describe.skipIf(noBrowser)(`edges on the page Sites${needsBrowser}`, () => {
     await using site = await TestSite.start('main', { adminListen: '127.0.0.1:0' });
     await using fleet = await addFleet(site);
     await using visit = await browser.open(site.admin, site.server.credentials, '/sites');
-    for (let at = 1; at <= 17; at++) await fleet.sync(`gpu${at}`, { unreachable: at === 2 ? ['gpu9'] : [] });
+    const syncAll = async () => {
+      for (let at = 1; at <= 17; at++) await fleet.sync(`gpu${at}`, { unreachable: at === 2 ? ['gpu9'] : [] });
+    };
+    await syncAll();
     await visit.page.reload();
     await visit.page.getByRole('button', { name: 'Show all 17 members' }).click();
     const rows = visit.page.getByRole('table', { name: 'Members of gpu' }).getByRole('row');
     await expect.poll(() => rows.count()).toBe(18);
-    expect(await rows.nth(1).textContent()).toMatch(/gpu9.*skipped.*of 100/);
+    // The members must keep calling, because they count as silent after 30 seconds.
+    const firstRow = () => syncAll().then(() => rows.nth(1).textContent());
+    await expect.poll(firstRow, { timeout: 60_000 }).toMatch(/gpu9.*skipped.*of 100/);
   });
 
   test('shows an edge, and removes it', async () => {

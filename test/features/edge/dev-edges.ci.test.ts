@@ -25,9 +25,11 @@ test('the members know each other at the first line, and keep their key and cach
   const Body = randomBytes(2 * MiB);
   const expectWeights = async (member: RunningMember) =>
     expect(Body.equals(await download(fleet.client(member), bucket, 'weights'))).toBe(true);
+  // The members have been calling the site since their start, however long ago that was.
+  const sentBefore = fleet.sentBytes();
   await fleet.client(fleet.site).putObject({ Bucket: bucket, Key: 'weights', Body });
   for (const member of members) await expectWeights(member);
-  expect(fleet.sentBytes() / Body.byteLength).toBeCloseTo(1, 1);
+  expect((fleet.sentBytes() - sentBefore) / Body.byteLength).toBeCloseTo(1, 1);
 
   process.kill(second.pid, 'SIGKILL');
   await expect.poll(() => dev.out, { timeout: 30_000 }).toMatch(/"event":"down","name":"gpu2".*\n/);
@@ -48,7 +50,7 @@ test('the members know each other at the first line, and keep their key and cach
   expect(await fleet.statusOf(first)).toMatchObject({ budgetBytes: 64 * MiB, bytesFrom: { site: 0, members: 0 } });
   process.kill(ready.pid, 'SIGKILL');
   await expect.poll(() => again.out, { timeout: 30_000 }).toContain('copyset dev --edges 0 --differences always');
-}, 120_000);
+}, 300_000);
 
 test.each(['--nodes', '--sites'])('--edges is refused together with %s', async (flag) => {
   const { code, err } = await runHere('dev', '--edges', '2', flag, '2', '--listen', '127.0.0.1:0');

@@ -160,6 +160,8 @@ test("the edge's key reads no encrypted object, even if that is public and cache
   await root.putBucketPolicy({ Bucket, Policy: publicPolicy(allow('s3:GetObject', 'public/*')) });
   const Body = randomBytes(100 * KiB);
   await app.putObject({ ...at, Body, ServerSideEncryption: 'aws:kms' });
+  // A forwarded write waits only ten seconds for the edge's view.
+  await expect.poll(() => statusOf(edge.client().headObject(at))).not.toBe(404);
   expect(Body.equals(await (await fetch(`${edge.status.endpoint}/${Bucket}/${at.Key}`)).bytes())).toBe(true);
   await expect(edge.client().getObject(at)).rejects.toThrow('cannot read encrypted objects');
   expect(await statusOf(edge.client().headObject(at))).toBe(403);

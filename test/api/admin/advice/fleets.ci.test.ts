@@ -11,12 +11,14 @@ import { skipTime } from '../../../support/skip-time.ts';
 test('members that are skipped, share a name, fall silent, or are too many', async () => {
   await using site = await TestSite.start('main');
   await using fleet = await addFleet(site);
+  await site.client().putObject({ Bucket: 'models', Key: 'llama', Body: 'weights' });
   const syncAfter = (ms: number, ...call: Parameters<typeof fleet.sync>) => {
     skipTime(ms);
     return fleet.sync(...call);
   };
-  await fleet.sync('a');
   for (const [field, verb] of Object.entries({ unreachable: 'cannot reach', sentWrongBytes: 'got wrong bytes from' })) {
+    // Complaints about a member count only for 30 seconds after its last call.
+    await fleet.sync('a');
     await syncAfter(1_000, 'b', { [field]: ['a'] });
     const { message } = await remedyByHand('edge.member_skipped', site.directory, () => syncAfter(1_000, 'b'));
     expect(message).toContain(`b ${verb} a at 10.0.0.1:7904`);
@@ -24,7 +26,6 @@ test('members that are skipped, share a name, fall silent, or are too many', asy
 
   await syncAfter(1_000, 'b', { address: '10.0.0.2:7904' });
   await syncAfter(1_000, 'b');
-  await site.client().putObject({ Bucket: 'models', Key: 'llama', Body: 'weights' });
   const warmup = ['warmup', 's3://models/llama', '--edge', 'gpu', '--dir', site.directory];
   expect((await runCommand(warmup)).last?.error).toContain('Several machines are named b');
   await runCommand([...warmup, '--evict']);
