@@ -8,7 +8,7 @@ import copyset
 
 
 def test_values_are_objects_and_expire(s3, bucket):
-    cache = copyset.Cache(f"s3://{bucket}/folder/")
+    cache = copyset.Cache(f"s3://{bucket}/folder/", timeout=60)
     name = "a b+c/ü?#%20"
     cache.set(name, b"", ttl=3600)
     assert cache.get(name) == b""
@@ -36,12 +36,12 @@ def test_an_empty_name_does_not_delete_the_bucket(bucket):
 
 def test_a_missing_bucket_is_not_a_miss():
     with pytest.raises(copyset.Refused) as caught:
-        copyset.Cache("s3://no-such-bucket").get("name")
+        copyset.Cache("s3://no-such-bucket", timeout=60).get("name")
     assert pickle.loads(pickle.dumps(caught.value)).code == "NoSuchBucket"
 
 
 def test_worker_processes_share_a_cache(bucket):
-    cache = copyset.Cache(f"s3://{bucket}")
+    cache = copyset.Cache(f"s3://{bucket}", timeout=60)
     cache.set("name", b"value")
     worker = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(cache.get("name") != b"value"))
     worker.start()

@@ -23,14 +23,14 @@ def test_a_profile_gives_the_endpoint_and_the_key(bucket, monkeypatch, tmp_path)
     monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
     for variable in variables.values():
         monkeypatch.delenv(variable)
-    assert copyset.Cache(f"s3://{bucket}", profile="store").get("name") is None
+    assert copyset.Cache(f"s3://{bucket}", profile="store", timeout=60).get("name") is None
 
 
 @pytest.mark.skipif("AWS_CA_BUNDLE" not in os.environ, reason="the store has no authority of its own")
 def test_it_trusts_the_same_authorities_as_boto3(bucket, monkeypatch):
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", os.environ["AWS_CA_BUNDLE"])
     monkeypatch.delenv("AWS_CA_BUNDLE")
-    assert copyset.Cache(f"s3://{bucket}").get("name") is None
+    assert copyset.Cache(f"s3://{bucket}", timeout=60).get("name") is None
 
 
 def test_a_wrong_secret_is_not_retried(monkeypatch):
