@@ -17,7 +17,8 @@ test(
       await first.end('SIGKILL');
       for (const name of ['v1', 'v2']) await rm(join(folder, 'volumes', name), { recursive: true });
 
-      await using second = await startDev(folder);
+      // The numbers below change when the missing volumes are given up, which `dev` does after five seconds.
+      await using second = await startDev(folder, '--lost-after', '1h');
       expect(await second.status()).toMatchObject({
         state: 'serving',
         safety: 'degraded',
