@@ -34,7 +34,7 @@ export function followSite(node: ManagedNode): void {
 
 /** Reads the record and the voters, and publishes this node's addresses. Halts the node if it was forgotten. */
 export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Promise<void> {
-  const { cluster, self } = node.file;
+  const { cluster, self, record: saved } = node.file;
   const kv = await node.catalog(call);
   let record = await readSiteRecord(kv, call);
   if (node.file.cluster !== cluster || node.file.halted !== undefined) return;
@@ -47,11 +47,13 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
   const listed = await kv.voters(call);
   const known = isDeepStrictEqual(listed, node.file.voters) ? node.file.changeCount : undefined;
   const changeCount = known ?? (await readMemberChanges(kv, call)).changes.count;
-  await node.update((file) =>
-    file.cluster === cluster
-      ? { ...file, record, changeCount, voters: listed.length > 0 ? listed : file.voters }
-      : file,
-  );
+  await node.update((file) => {
+    if (file.cluster !== cluster) return file;
+    // An invitation that this node has created during the round may be newer than the one that was read.
+    const hasInvited = !isDeepStrictEqual(file.record.invitation, saved.invitation);
+    const newest = hasInvited ? { ...record, invitation: file.record.invitation } : record;
+    return { ...file, record: newest, changeCount, voters: listed.length > 0 ? listed : file.voters };
+  });
 }
 
 function forgotten(name: string): string {
