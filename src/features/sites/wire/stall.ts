@@ -8,7 +8,11 @@ export type Patience = { readonly clock: Clock; readonly ms: number; readonly si
 /** Settles as `step` does. Rejects with `timeout` if that takes too long, and at once if the signal aborts. */
 export async function unlessStalled<T>(step: Promise<T>, { clock, ms, signal }: Patience): Promise<T> {
   const { promise, resolve, reject } = Promise.withResolvers<T>();
-  const cancel = clock.timer(ms, () => reject(new CopysetError('timeout', `nothing arrived for ${ms / 1000} s`)));
+  const giveUp = () => reject(new CopysetError('timeout', `nothing arrived for ${ms / 1000} s`));
+  // With two timers in a row, a pause of this process cannot end the wait before the sockets were read again.
+  let cancel = clock.timer(ms / 2, () => {
+    cancel = clock.timer(ms / 2, giveUp);
+  });
   step.then(resolve, reject);
   try {
     return await raceAbort(promise, signal);
