@@ -7,7 +7,7 @@ import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:c
 import { createRequire } from 'node:module';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
-import { totalBytes, writeHex } from './bytes.ts';
+import { asBuffer, totalBytes, writeHex } from './bytes.ts';
 
 /** Multihash codes, frozen in the disk format. 0x80 and above are reserved for keyed variants. */
 export const hashAlgorithms = { sha256: 0x12, blake3: 0x1e } as const;
@@ -33,7 +33,9 @@ export function sha256(...pieces: readonly Uint8Array[]): Uint8Array {
 
 /** HMAC-SHA256 (RFC 2104). */
 export function hmacSha256(key: Uint8Array, message: Uint8Array): Uint8Array {
-  return digestFromText(createHmac('sha256', key).update(message).digest('binary'));
+  // Node.js 24 throws and catches two errors while it examines a key that is an object, which takes 40 microseconds.
+  const keyText = asBuffer(key).toString('latin1');
+  return digestFromText(createHmac('sha256', keyText, { encoding: 'latin1' }).update(message).digest('binary'));
 }
 
 /** Converts a digest from a binary string. Node.js returns such a string much faster than a new buffer. */
