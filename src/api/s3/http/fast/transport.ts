@@ -9,8 +9,9 @@ import { type FileSpan, pageBytes } from '../../../../base/libc.ts';
 import type { BodySource, PooledBuffer } from '../../../../store/object/store.ts';
 import type { S3Limits } from '../../limits.ts';
 import { ClientWait, type ReplyHead, type Transport } from '../transport.ts';
+import { BodyQueue, type NextPiece } from './body-queue.ts';
 import type { ParsedHead } from './request-parser.ts';
-import { type FileSender, formatReplyHead, type ReplyWriter } from './writer.ts';
+import { type FileWriter, formatReplyHead, type ReplyWriter } from './writer.ts';
 
 /** The parts of the connection that a transport uses. */
 export type ConnectionContext = {
@@ -24,8 +25,8 @@ export type ConnectionContext = {
    */
   readonly signal: AbortSignal;
   readonly writer: ReplyWriter;
-  /** Sends file ranges. It is undefined if `sendfile` is not available. */
-  readonly files: FileSender | undefined;
+  /** Sends file ranges. It is undefined if the system calls for that are not available. */
+  readonly files: FileWriter | undefined;
   /** Called when the transport may accept more data. */
   onReadable(): void;
   cut(reason: CopysetError): void;
@@ -129,7 +130,8 @@ export class FastTransport implements Transport {
 
   receive(buffer: PooledBuffer): void {
     this.#arrivedBytes += buffer.bytes.byteLength;
-    this.#body.push(buffer);
+    if (this.tlsVersion !== undefined && this.pooledBodyBytes !== undefined) this.#body.gather(buffer);
+    else this.#body.push(buffer);
   }
 
   /** Called when the body is complete. */
@@ -188,7 +190,7 @@ export class FastTransport implements Transport {
     return pending && this.#awaitWrite(pending, bytes.byteLength);
   }
 
-  #sendFile(files: FileSender, span: FileSpan): Awaitable<number> {
+  #sendFile(files: FileWriter, span: FileSpan): Awaitable<number> {
     throwIfAborted(this.signal);
     assert(!this.#isChunked, 'a file is sent only with a Content-Length');
     const head = this.#unsentHead;
@@ -279,88 +281,5 @@ export class FastTransport implements Transport {
     this.#onArrived = resolve;
     this.#connection.onReadable();
     await settlesWithin(arrived, limits.lingerMs, { clock });
-  }
-}
-
-type NextPiece = IteratorResult<PooledBuffer, undefined>;
-
-const ended: NextPiece = { done: true, value: undefined };
-
-/**
- * Received parts of a body that have not been read yet. While the queue is full, the connection reads nothing from its
- * socket.
- */
-class BodyQueue {
-  readonly #maxBytes: number;
-  #buffers: PooledBuffer[] = [];
-  #bytes = 0;
-  #hasEnded = false;
-  #isDiscarded = false;
-  #failure: CopysetError | undefined;
-  #waiting: PromiseWithResolvers<NextPiece> | undefined;
-
-  constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes;
-  }
-
-  get isFull(): boolean {
-    return this.#bytes >= this.#maxBytes;
-  }
-
-  /** Whether a reader is waiting for the next part. */
-  get isAwaited(): boolean {
-    return this.#waiting !== undefined;
-  }
-
-  push(buffer: PooledBuffer): void {
-    if (this.#isDiscarded) buffer.release();
-    else if (this.#waiting === undefined) this.#enqueue(buffer);
-    else this.#settle(({ resolve }) => resolve({ done: false, value: buffer }));
-  }
-
-  end(): void {
-    this.#hasEnded = true;
-    this.#settle(({ resolve }) => resolve(ended));
-  }
-
-  /** Rejects the pending read and releases all queued buffers. */
-  fail(error: CopysetError): void {
-    if (this.#hasEnded && this.#buffers.length === 0) return;
-    this.#failure ??= error;
-    this.discard();
-    this.#settle(({ reject }) => reject(error));
-  }
-
-  /** Releases all queued buffers and every buffer that arrives later. */
-  discard(): void {
-    this.#isDiscarded = true;
-    for (const buffer of this.#buffers.splice(0)) buffer.release();
-    this.#bytes = 0;
-  }
-
-  /** Returns the next part or the end of the body, or undefined if neither has arrived yet. */
-  take(): NextPiece | undefined {
-    if (this.#failure !== undefined) throw this.#failure;
-    const buffer = this.#buffers.shift();
-    if (buffer === undefined) return this.#hasEnded ? ended : undefined;
-    this.#bytes -= buffer.bytes.byteLength;
-    return { done: false, value: buffer };
-  }
-
-  /** Resolves when the next part or the end arrives. */
-  wait(): Promise<NextPiece> {
-    this.#waiting = Promise.withResolvers();
-    return this.#waiting.promise;
-  }
-
-  #enqueue(buffer: PooledBuffer): void {
-    this.#buffers.push(buffer);
-    this.#bytes += buffer.bytes.byteLength;
-  }
-
-  #settle(act: (waiting: PromiseWithResolvers<NextPiece>) => void): void {
-    const waiting = this.#waiting;
-    this.#waiting = undefined;
-    if (waiting !== undefined) act(waiting);
   }
 }
