@@ -54,11 +54,14 @@ export const contenders: readonly Contender[] = [
   { name: 'node-receiver', role: 'limit', prepare: ready(nodeReceiver) },
   { name: 'fio', role: 'limit', prepare: () => fromDebian(fio, { program: 'fio', debianPackage: 'fio' }) },
   { name: 'minio', role: 'peer', prepare: fromConda('minio', minio) },
+  { name: 'minio-tls', role: 'peer', prepare: fromConda('minio', withTls(minio)) },
   { name: 'minio-encrypted', role: 'peer', prepare: fromConda('minio', encryptedMinio) },
-  { name: 'versitygw', role: 'peer', prepare: prepareVersitygw },
+  { name: 'versitygw', role: 'peer', prepare: () => prepareVersitygw(versitygw) },
+  { name: 'versitygw-tls', role: 'peer', prepare: () => prepareVersitygw(withTls(versitygw)) },
   { name: 'rclone', role: 'peer', prepare: fromConda('rclone', rclone) },
   { name: 'garage', role: 'peer', prepare: fromConda('garage', garage) },
   { name: 'seaweedfs', role: 'peer', prepare: fromConda('seaweedfs', seaweedfs) },
+  { name: 'seaweedfs-tls', role: 'peer', prepare: fromConda('seaweedfs', withTls(seaweedfs)) },
 ];
 
 function ready(target: Target): Contender['prepare'] {
@@ -66,6 +69,10 @@ function ready(target: Target): Contender['prepare'] {
 }
 
 type MakeTarget = (program: string, version: string) => Target;
+
+function withTls(target: (program: string, version: string, chosen: { isTls: true }) => Target): MakeTarget {
+  return (program, version) => target(program, version, { isTls: true });
+}
 
 function fromConda(name: Parameters<typeof installPeer>[0], target: MakeTarget): Contender['prepare'] {
   return async () => {
@@ -88,14 +95,14 @@ function prepareNginx(target: Target): Promise<Prepared> {
   return fromDebian(target, { program: nginxProgram, debianPackage: 'nginx-light' });
 }
 
-async function prepareVersitygw(): Promise<Prepared> {
+async function prepareVersitygw(target: MakeTarget): Promise<Prepared> {
   const built = await build(versitygwPackage);
-  return 'missing' in built ? built : { target: versitygw(built.program, versitygwPackage.version) };
+  return 'missing' in built ? built : { target: target(built.program, versitygwPackage.version) };
 }
 
 function encryptedMinio(program: string, version: string): Target {
   const key = { MINIO_KMS_SECRET_KEY: `bench:${Buffer.alloc(32, 1).toString('base64')}` };
-  return encrypted(minio(program, version, key));
+  return encrypted(minio(program, version, { env: key }));
 }
 
 async function prepareVerifying(): Promise<Prepared> {

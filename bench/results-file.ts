@@ -10,6 +10,7 @@ export type ResultSection =
   | 'data-plane'
   | 'peers'
   | 'encrypted'
+  | 'curves'
   | 'large-disks'
   | 'large-threads'
   | 'catalog'

@@ -21,6 +21,7 @@ const programs = {
   'bench:repair': ['bench/repair/main.ts'],
   'bench:erasure': ['bench/erasure/main.ts'],
   'bench:cluster': ['bench/cluster/main.ts'],
+  'bench:curves': ['bench/curves/main.ts'],
   'bench:nodes': ['bench/nodes/main.ts'],
   'bench:sites': ['bench/sites/main.ts'],
   'bench:backup': ['bench/backup/main.ts'],

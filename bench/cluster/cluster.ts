@@ -21,6 +21,8 @@ export type Cluster = {
   readonly nodes: readonly Machine[];
   /** The machines of a separate database. */
   readonly catalog: readonly Machine[];
+  /** The certificate of the S3 API in PEM, if it uses TLS. */
+  readonly ca?: string | undefined;
   /** Its reads are not measured, because they equal those of another contender. */
   readonly onlyWrites?: boolean;
 };
@@ -39,9 +41,13 @@ export function endpointOf({ nodes }: Cluster): HttpEndpoint {
 }
 
 /** Creates the bucket, and waits until every node has accepted an object. */
-export async function untilWritable({ title, nodes }: Cluster): Promise<void> {
+export async function untilWritable({ title, nodes, ca }: Cluster): Promise<void> {
   for (const node of nodes) {
-    using client = new S3Client({ ...serviceKey, endpoint: `http://${node.address}:${s3Port}` });
+    using client = new S3Client({
+      ...serviceKey,
+      endpoint: `${ca ? 'https' : 'http'}://${node.address}:${s3Port}`,
+      ca,
+    });
     let failure: unknown;
     const accepts = async () => {
       if (node === nodes[0]) await client.createBucket(bucket).catch(() => undefined); // The PUT shows if it exists.
@@ -65,7 +71,15 @@ export async function send(cluster: Cluster, requests: readonly PlannedRequest[]
   await writePlan(plan, requests);
   const hosts = cluster.nodes.map(({ address }) => address);
   const once = how.milliseconds === undefined ? { limit: requests.length } : {};
-  const run = { plan, hosts, port: s3Port, milliseconds: noTimeLimitMs, ...once, ...how };
+  const run = {
+    plan,
+    hosts,
+    port: s3Port,
+    isTls: cluster.ca !== undefined,
+    milliseconds: noTimeLimitMs,
+    ...once,
+    ...how,
+  };
   return await runPlan(loadProgram(cacheFolder()), run, { signal: new AbortController().signal });
 }
 

@@ -14,7 +14,7 @@ export type ClusterSample = Sample & {
 };
 
 export function clusterWorkloads(quick: boolean): readonly Workload[] {
-  const large = { bytes: 64 * MiB, connections: quick ? 3 : 6, objects: quick ? 3 : 7 };
+  const large = { bytes: 64 * MiB, connections: quick ? 3 : 8, objects: quick ? 3 : 11 };
   const medium = { bytes: MiB, connections: 24, objects: quick ? 50 : 500 };
   const small = { bytes: 4 * KiB, connections: 96, objects: quick ? 500 : 2000 };
   const listed = { bytes: 16, connections: 6, objects: quick ? 1000 : 10_000 };

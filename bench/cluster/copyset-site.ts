@@ -8,15 +8,19 @@ import type { Machine } from '../../test/store/cluster/machines/machine.ts';
 import type { Network } from '../../test/store/cluster/machines/network.ts';
 import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
+import { certificateFor } from './certificate.ts';
 import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';
 
 export const metricsPort = 9101;
 const program = fileURLToPath(new URL('../../bin/copyset.mjs', import.meta.url));
 
+type Shape = { readonly count: number; readonly catalog: DatabaseKind; readonly isTls?: boolean };
+
 /** The site ends with its network. */
-export async function startCopyset(network: Network, count: number, catalog: DatabaseKind): Promise<Cluster> {
+export async function startCopyset(network: Network, { count, catalog, isTls = false }: Shape): Promise<Cluster> {
   const database = await catalog.start(network);
   const nodes = await addNodes(network, count);
+  const tls = isTls ? await certificateFor(network, nodes) : undefined;
   await database.leader();
   const secret = join(network.folder, 'secret');
   await writeFile(secret, serviceKey.secretAccessKey);
@@ -26,9 +30,10 @@ export async function startCopyset(network: Network, count: number, catalog: Dat
       `--metrics-listen=0.0.0.0:${metricsPort}`,
       ...['--dir', join(node.local, 'data'), '--volumes', join(node.local, 'volume')],
       ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],
+      ...(tls ? ['--tls-cert', tls.certFile, '--tls-key', tls.keyFile] : []),
     ]);
   }
-  const site = { title: 'Copyset', network, nodes, catalog: database.machines };
+  const site = { title: 'Copyset', network, nodes, catalog: database.machines, ca: tls?.pem };
   await untilSafe(site);
   await untilWritable(site);
   return site;

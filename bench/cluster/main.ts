@@ -3,9 +3,11 @@
  *
  *   npm run bench:cluster -- [--quick] [--json] [--write] [--repeats N] [--seconds S] [--scaling-seconds S]
  *                            [--only NAME,...] [--workloads TEXT,...] [--catalog etcd|postgres] [--dir PATH]
+ *                            [--tls on|off]
  *
  * `--only` selects sites for scaling and stores for the comparison. `--workloads` keeps the workloads whose names
- * contain one of the texts. `--write` replaces the sections of the parts that ran.
+ * contain one of the texts. The comparison runs with and without TLS, unless `--tls` chooses. `--write` replaces the
+ * sections of the parts that ran.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
@@ -17,6 +19,8 @@ import { loadText, machine } from '../machine.ts';
 import { installPeer } from '../peers/packages.ts';
 import { peerRows, peerTable, summaryRows, summaryTable } from '../peers/report.ts';
 import { writeResult } from '../results-file.ts';
+import { overTls } from '../run/workload.ts';
+import { certificateFor } from './certificate.ts';
 import { addNodes, type Cluster, untilWritable } from './cluster.ts';
 import { type ClusterSample, clusterWorkloads, compare } from './compare.ts';
 import { startCopyset } from './copyset-site.ts';
@@ -32,13 +36,15 @@ const resultsFile = new URL('../../docs/benchmarks-cluster.json', import.meta.ur
 
 function readOptions(args: readonly string[]) {
   const text = { type: 'string' } as const;
-  const options = { ...commonOptions, only: text, workloads: text, catalog: text, 'scaling-seconds': text };
+  const options = { ...commonOptions, only: text, workloads: text, catalog: text, tls: text, 'scaling-seconds': text };
   const { values } = parseArgs({ args: [...args], options });
   const only = values.only?.split(',') ?? names;
   const unknown = only.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new Error(`--only names "${unknown}"; there are: ${names.join(', ')}`);
   const catalog = catalogs[values.catalog ?? 'etcd'];
   if (catalog === undefined) throw new Error('--catalog must be etcd or postgres');
+  if (![undefined, 'on', 'off'].includes(values.tls)) throw new Error('--tls must be on or off');
+  const tlsModes = values.tls === undefined ? [true, false] : [values.tls === 'on'];
   const texts = values.workloads?.split(',') ?? [''];
   const workloads = clusterWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
@@ -46,7 +52,7 @@ function readOptions(args: readonly string[]) {
   const common = readCommon(values, { repeats: 3, seconds: 1.5, quickSeconds: 0.5 });
   const missing = whyNoNetwork() ?? catalog.whyMissing();
   if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
-  return { ...common, only, catalog, workloads, scalingMs: scalingSeconds * 1000 };
+  return { ...common, only, catalog, workloads, tlsModes, scalingMs: scalingSeconds * 1000 };
 }
 
 type Options = ReturnType<typeof readOptions>;
@@ -74,7 +80,7 @@ async function measureScaling({ only, catalog, scalingMs }: Options) {
   for (const count of only.flatMap((name) => siteSizes[name] ?? [])) {
     console.error(`Measuring ${count} nodes with limited links`);
     await using network = await createNetwork();
-    const site = await startCopyset(network, count, catalog);
+    const site = await startCopyset(network, { count, catalog });
     idle.push(await measureIdle(site, scalingMs / 4));
     await prepareScaling(site);
     scaling.push(await measureReads(site, scalingMs));
@@ -99,21 +105,28 @@ type Others = Awaited<ReturnType<typeof installOthers>>;
 /** Each size of large objects gets new clusters. No store frees overwritten data soon enough to spare the disk. */
 async function compareClusters(options: Options, others: Others) {
   const samples: ClusterSample[] = [];
-  for (const workloads of Map.groupBy(options.workloads, ({ bytes }) => (bytes < MiB ? 0 : bytes)).values()) {
-    await using networks = new AsyncDisposableStack();
-    const clusters = await startClusters(networks, options, others);
-    if (clusters.size > 0) samples.push(...(await compare(clusters, workloads, options)));
+  for (const isTls of options.tlsModes) {
+    const all = isTls ? options.workloads.map(overTls) : options.workloads;
+    for (const workloads of Map.groupBy(all, ({ bytes }) => (bytes < MiB ? 0 : bytes)).values()) {
+      await using networks = new AsyncDisposableStack();
+      const clusters = await startClusters(networks, { ...options, isTls }, others);
+      if (clusters.size > 0) samples.push(...(await compare(clusters, workloads, options)));
+    }
   }
   const rows = peerRows(samples, [...new Set(samples.map(({ server }) => server))]);
   return { summary: summaryRows(samples, rows), rows, costs: requestCosts(samples) };
 }
 
-async function startClusters(networks: AsyncDisposableStack, { only, catalog }: Options, others: Others) {
+async function startClusters(
+  networks: AsyncDisposableStack,
+  { only, catalog, isTls }: Options & { readonly isTls: boolean },
+  others: Others,
+) {
   const clusters = new Map<string, Cluster>();
   if (only.includes('copyset'))
-    clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), 3, catalog));
-  for (const other of others) {
-    const cluster = await startOther(other);
+    clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), { count: 3, catalog, isTls }));
+  for (const other of others.filter(({ store }) => store.hasTls || !isTls)) {
+    const cluster = await startOther(other, isTls);
     networks.use(cluster.network);
     clusters.set(other.name, cluster);
   }
@@ -121,20 +134,22 @@ async function startClusters(networks: AsyncDisposableStack, { only, catalog }: 
 }
 
 /** Tries again, because the nodes of SeaweedFS sometimes do not all find their master. */
-async function startOther(other: Others[number], attempts = 4): Promise<Cluster> {
+async function startOther(other: Others[number], isTls: boolean, attempts = 4): Promise<Cluster> {
   const { store, program, version } = other;
   const network = await createNetwork();
   try {
     const nodes = await addNodes(network, 3);
-    const cluster = { title: store.title(version), network, nodes, catalog: [], onlyWrites: store.onlyWrites ?? false };
-    await store.launch(program, nodes);
+    const tls = isTls ? await certificateFor(network, nodes) : undefined;
+    const onlyWrites = store.onlyWrites ?? false;
+    const cluster = { title: store.title(version), network, nodes, catalog: [], ca: tls?.pem, onlyWrites };
+    await store.launch(program, nodes, tls);
     await untilWritable(cluster);
     return cluster;
   } catch (error) {
     await network[Symbol.asyncDispose]();
     if (attempts === 1 || isInterrupted) throw error;
     console.error(`${store.title(version)} did not start; trying again`);
-    return await startOther(other, attempts - 1);
+    return await startOther(other, isTls, attempts - 1);
   }
 }
 

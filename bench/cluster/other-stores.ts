@@ -5,14 +5,16 @@ import { type Machine, run } from '../../test/store/cluster/machines/machine.ts'
 import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { region } from '../load/signed-head.ts';
+import type { Certificate } from './certificate.ts';
 import { s3Port } from './cluster.ts';
 
 export type OtherStore = {
   readonly package: 'minio' | 'garage' | 'seaweedfs';
   readonly title: (version: string) => string;
   readonly onlyWrites?: boolean;
+  readonly hasTls: boolean;
   /** May return before the store answers. */
-  launch(program: string, nodes: readonly Machine[]): Promise<void>;
+  launch(program: string, nodes: readonly Machine[], tls: Certificate | undefined): Promise<void>;
 };
 
 const { accessKeyId, secretAccessKey } = serviceKey;
@@ -21,13 +23,15 @@ const { accessKeyId, secretAccessKey } = serviceKey;
 const minio: OtherStore = {
   package: 'minio',
   title: (version) => `MinIO ${version}`,
-  launch: async (program, nodes) => {
-    const drives = nodes.map(({ address, local }) => `http://${address}:${s3Port}${local}/drive`);
+  hasTls: true,
+  launch: async (program, nodes, tls) => {
+    const flags = ['--quiet', `--address=:${s3Port}`, ...(tls ? ['--certs-dir', tls.folder] : [])];
+    const drives = nodes.map(({ address, local }) => `${tls ? 'https' : 'http'}://${address}:${s3Port}${local}/drive`);
     const settings = [`MINIO_ROOT_USER=${accessKeyId}`, `MINIO_ROOT_PASSWORD=${secretAccessKey}`];
     // Without the threshold, MinIO refuses a drive that also has the root file system.
     settings.push('MINIO_UPDATE=off', 'MINIO_BROWSER=off', 'MINIO_ROOTDRIVE_THRESHOLD_SIZE=1MiB');
     for (const node of nodes)
-      node.launch(['env', `HOME=${node.local}`, ...settings, program, 'server', `--address=:${s3Port}`, ...drives]);
+      node.launch(['env', `HOME=${node.local}`, ...settings, program, 'server', ...flags, ...drives]);
   },
 };
 
@@ -41,6 +45,7 @@ function garage({ syncs }: { readonly syncs: boolean }): OtherStore {
   return {
     package: 'garage',
     onlyWrites: syncs,
+    hasTls: false,
     title: (version) => `Garage ${version}${syncs ? ' with fsync' : ''}`,
     launch: async (program, nodes) => {
       for (const node of nodes) {
@@ -75,7 +80,8 @@ async function joinGarage(program: string, nodes: readonly Machine[]): Promise<v
 const seaweedfs: OtherStore = {
   package: 'seaweedfs',
   title: (version) => `SeaweedFS ${version}`,
-  launch: async (program, nodes) => {
+  hasTls: true,
+  launch: async (program, nodes, tls) => {
     const credentials = [{ accessKey: accessKeyId, secretKey: secretAccessKey }];
     const identities = [{ name: 'bench', credentials, actions: ['Admin', 'Read', 'Write', 'List'] }];
     const masters = nodes.map(({ address }, at) => `${address}:${9333 + at}`).join();
@@ -89,6 +95,7 @@ const seaweedfs: OtherStore = {
         ...['-filer', `-filer.port=${8888 + at}`, `-filer.localSocket=${local}/filer.sock`],
         ...['-s3', `-s3.port=${s3Port}`, `-s3.port.grpc=${19_000 + at}`, '-s3.port.iceberg=0'],
         ...[`-s3.config=${local}/s3.json`, `-s3.localSocket=${local}/s3.sock`],
+        ...(tls ? [`-s3.cert.file=${tls.certFile}`, `-s3.key.file=${tls.keyFile}`] : []),
       ]);
     }
   },

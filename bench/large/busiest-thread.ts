@@ -6,9 +6,10 @@ import { execFileSync } from 'node:child_process';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { KiB, MiB } from '../../src/base/units.ts';
-import { S3Client } from '../../test/support/client.ts';
-import { launchDev, whenReady } from '../../test/support/dev-process.ts';
+import { S3Client, type S3Target } from '../../test/support/client.ts';
+import { copyset, launchDev, whenReady } from '../../test/support/dev-process.ts';
 import type { SiteReady } from '../../test/support/dev-site.ts';
+import { encryptByDefault, sdkFor } from '../../test/support/sdk-encryption.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import { cpuSecondsByThread } from '../process-usage.ts';
@@ -18,9 +19,18 @@ import { formatFixed, formatWhole } from '../statistics.ts';
 import { loopback } from '../targets/server-process.ts';
 import { type LargeOptions, send, upload } from './load.ts';
 
-const setups = [
+type Setup = {
+  readonly name: string;
+  readonly flags: readonly string[];
+  /** A setup with such a bucket gets only large objects. */
+  readonly bucketKind?: 'encrypted' | 'coded';
+};
+
+const setups: readonly Setup[] = [
   { name: 'one node, no S3 threads', flags: ['--volumes', '4', '--threads', '0'] },
   { name: 'one node, four S3 threads', flags: ['--volumes', '4', '--threads', '4'] },
+  { name: 'four S3 threads, SSE-S3', flags: ['--volumes', '4', '--threads', '4'], bucketKind: 'encrypted' },
+  { name: 'four S3 threads, code 4+2', flags: ['--volumes', '6', '--threads', '4'], bucketKind: 'coded' },
   { name: 'four nodes', flags: ['--nodes', '4', '--volumes', '1', '--threads', '0'] },
 ];
 
@@ -40,12 +50,11 @@ type Cost = { readonly workload: Workload; readonly setup: string; readonly all:
 
 export async function measureBusiestThread(options: LargeOptions): Promise<string> {
   const costs: Cost[] = [];
-  for (const { name, flags } of setups) {
+  for (const { name, flags, bucketKind } of setups) {
     const directory = join(options.folder, 'store');
     {
       await using dev = await whenReady(launchDev(directory, [...flags, '--replicas', '3']));
-      using client = new S3Client(dev.ready);
-      await client.createBucket(bucket);
+      await createBucket(dev.ready, directory, bucketKind);
       const {
         nodes = [dev.ready],
         accessKeyId,
@@ -55,7 +64,7 @@ export async function measureBusiestThread(options: LargeOptions): Promise<strin
       const endpoints = nodes.map(({ endpoint }) => {
         return { host: loopback, port: Number(new URL(endpoint).port), accessKeyId, secretAccessKey };
       });
-      for (const workload of workloadsOf(options)) {
+      for (const workload of workloadsOf(options).filter(({ bytes }) => bucketKind === undefined || bytes > MiB)) {
         costs.push({ workload, setup: name, ...(await measure({ endpoints, pid, directory }, workload, options)) });
         options.print(`${name}: ${workload.name}`);
       }
@@ -64,6 +73,18 @@ export async function measureBusiestThread(options: LargeOptions): Promise<strin
   }
   const rows = [...Map.groupBy(costs, ({ workload }) => workload.name).values()].flat().map(rowOf);
   return markdownTable(['workload', 'setup', 'CPU of all threads', 'of the busiest', 'limit by that thread'], rows);
+}
+
+async function createBucket(target: S3Target, directory: string, kind: Setup['bucketKind']): Promise<void> {
+  if (kind === 'coded') {
+    const { code, err } = await copyset('bucket', 'create', bucket, '--erasure', '4+2', '--dir', directory);
+    if (code !== 0) throw new Error(`the coded bucket could not be created: ${err}`);
+    return;
+  }
+  using client = new S3Client(target);
+  await client.createBucket(bucket);
+  using s3 = sdkFor(target);
+  if (kind === 'encrypted') await encryptByDefault(s3, bucket);
 }
 
 type Store = { readonly endpoints: readonly HttpEndpoint[]; readonly pid: number; readonly directory: string };

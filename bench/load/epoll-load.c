@@ -3,9 +3,10 @@
  * beforehand, changes their bodies, lets the kernel discard the responses, and measures the time. plan.ts writes the file
  * with the requests, and program.ts starts this program.
  *
- *   epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut]
+ *   epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut] [tls]
  *
- * The connections go to the hosts in turn.
+ * The connections go to the hosts in turn. With `tls`, any certificate is accepted, and the first handshakes are not
+ * timed. Responses must then be decrypted, so the generator may need as much CPU time as the server.
  *
  * The requests are repeated until the time is over or LIMIT (unless 0) requests were sent. Requests in progress are then
  * completed, or with `cut` cancelled and counted. The result is one line of JSON. The latency includes only successful
@@ -16,6 +17,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -50,6 +54,7 @@ enum {
 
 struct connection {
   int fd;
+  SSL *tls; /* NULL for plain HTTP */
   struct sockaddr_in server;
   enum { idle, sending, in_head, in_sized_body, in_chunked_body } state;
   const struct request *request;
@@ -72,6 +77,7 @@ static float *took_ms;
 static uint64_t took_count, took_capacity;
 static uint64_t by_status[statuses], broken, wrong_length, cut;
 static bool cuts;
+static SSL_CTX *tls_context;
 
 static void fail(const char *what) {
   fprintf(stderr, "Error: %s: %s\n", what, strerror(errno));
@@ -98,11 +104,35 @@ static void fill_randomly(unsigned char *bytes, size_t count, uint64_t seed) {
   }
 }
 
+static void prepare_tls(void) {
+  tls_context = SSL_CTX_new(TLS_client_method());
+  if (tls_context == NULL) fail("TLS");
+  SSL_CTX_set_mode(tls_context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_read_ahead(tls_context, 1);
+  SSL_CTX_set_default_read_buffer_len(tls_context, chunk_bytes);
+  signal(SIGPIPE, SIG_IGN); /* OpenSSL does not write with MSG_NOSIGNAL. */
+}
+
+static void shake_hands(struct connection *to) {
+  to->tls = SSL_new(tls_context);
+  if (to->tls == NULL || SSL_set_fd(to->tls, to->fd) != 1 || SSL_connect(to->tls) != 1) fail("TLS handshake");
+}
+
+/* Translates the result of SSL_read or SSL_write into that of a system call. */
+static ssize_t as_system_call(struct connection *of, int result) {
+  if (result > 0) return result;
+  int error = SSL_get_error(of->tls, result);
+  ERR_clear_error();
+  errno = error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE ? EAGAIN : ECONNRESET;
+  return -1;
+}
+
 static void open_connection(struct connection *to) {
   int one = 1;
   to->fd = socket(AF_INET, SOCK_STREAM, 0);
   if (to->fd < 0 || connect(to->fd, (struct sockaddr *)&to->server, sizeof to->server) < 0) fail("connect");
   setsockopt(to->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+  if (tls_context != NULL) shake_hands(to);
   if (fcntl(to->fd, F_SETFL, O_NONBLOCK) < 0) fail("fcntl");
   struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = to};
   if (epoll_ctl(epoll, EPOLL_CTL_ADD, to->fd, &event) < 0) fail("epoll_ctl");
@@ -126,6 +156,7 @@ static void next_request(struct connection *to) {
 }
 
 static void reopen(struct connection *to) {
+  SSL_free(to->tls);
   close(to->fd);
   open_connection(to);
 }
@@ -175,6 +206,12 @@ static struct iovec body_from(struct connection *to, uint64_t at) {
   return (struct iovec){to->window + within, bytes};
 }
 
+static ssize_t send_parts(struct connection *to, struct iovec parts[2]) {
+  if (to->tls == NULL) return sendmsg(to->fd, &(struct msghdr){.msg_iov = parts, .msg_iovlen = 2}, MSG_NOSIGNAL);
+  struct iovec part = parts[0].iov_len > 0 ? parts[0] : parts[1];
+  return as_system_call(to, SSL_write(to->tls, part.iov_base, part.iov_len < chunk_bytes ? part.iov_len : chunk_bytes));
+}
+
 static void send_more(struct connection *to) {
   const struct request *request = to->request;
   uint64_t all = request->head_bytes + request->body_bytes;
@@ -187,8 +224,7 @@ static void send_more(struct connection *to) {
       body_at = to->sent_bytes - request->head_bytes;
     /* A window is changed only once, even if the first call sent only a part of the head. */
     parts[1] = body_from(to, body_at);
-    struct msghdr message = {.msg_iov = parts, .msg_iovlen = 2};
-    ssize_t sent = sendmsg(to->fd, &message, MSG_NOSIGNAL);
+    ssize_t sent = send_parts(to, parts);
     if (sent < 0 && errno == EAGAIN) return;
     if (sent < 0 && to->sent_bytes == 0) return lose(to); /* closed after the last response */
     if (sent < 0) return; /* the response may still be readable; an event reports the end */
@@ -245,7 +281,14 @@ static bool head_came(struct connection *to) {
   return to->left_bytes == 0;
 }
 
+static ssize_t decrypt(struct connection *to, char *chunk) {
+  if (to->state == in_sized_body || to->state == in_chunked_body)
+    return as_system_call(to, SSL_read(to->tls, chunk, chunk_bytes));
+  return as_system_call(to, SSL_read(to->tls, to->head + to->head_bytes, max_head_bytes - to->head_bytes));
+}
+
 static ssize_t receive(struct connection *to, char *chunk) {
+  if (to->tls != NULL) return decrypt(to, chunk);
   if (to->state == in_sized_body) return recv(to->fd, NULL, to->left_bytes, MSG_TRUNC); /* discards the bytes without copying them */
   if (to->state == in_chunked_body) return recv(to->fd, chunk, chunk_bytes, 0);
   return recv(to->fd, to->head + to->head_bytes, max_head_bytes - to->head_bytes, 0);
@@ -365,9 +408,12 @@ static void read_servers(char *text) {
 }
 
 int main(int count, char **values) {
-  cuts = count == 7 && strcmp(values[6], "cut") == 0;
-  if (count != 6 && !cuts)
-    return fprintf(stderr, "Error: use: epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut]\n"), 2;
+  for (int at = 6; at < count; at++) {
+    if (strcmp(values[at], "cut") == 0) cuts = true;
+    if (strcmp(values[at], "tls") == 0) prepare_tls();
+  }
+  if (count != 6 + cuts + (tls_context != NULL))
+    return fprintf(stderr, "Error: use: epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut] [tls]\n"), 2;
   int file = open(values[1], O_RDONLY);
   struct stat about;
   if (file < 0 || fstat(file, &about) < 0) fail(values[1]);

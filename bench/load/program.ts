@@ -1,6 +1,6 @@
 /**
  * The load generator. It is a separate process on its own core. The C version is compiled on first use, because Node is
- * slower than some of the servers. Without a compiler, the Node version is used.
+ * slower than some of the servers. Without a compiler and OpenSSL's headers, the Node version is used.
  */
 import { execFile, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -41,7 +41,6 @@ export type PlanRun = {
   readonly limit?: number;
   /** Cancels the requests in progress when the time is over. */
   readonly cuts?: boolean;
-  /** Uses the Node version, which may be slower than the server: compare only the CPU time of servers. */
   readonly isTls?: boolean | undefined;
 };
 
@@ -56,7 +55,8 @@ export function loadProgram(cacheFolder: string, { compiler = 'cc' } = {}): Load
   if (!existsSync(built)) {
     mkdirSync(cacheFolder, { recursive: true });
     const unfinished = `${built}.${process.pid}`;
-    const { error, status } = spawnSync(compiler, ['-O2', '-o', unfinished, source], { stdio: ['ignore', 2, 2] });
+    const args = ['-O2', '-o', unfinished, source, '-lssl', '-lcrypto'];
+    const { error, status } = spawnSync(compiler, args, { stdio: ['ignore', 2, 2] });
     if (error !== undefined || status !== 0) return { command: nodeProgram, isNative: false };
     renameSync(unfinished, built); // atomic, because another process may be compiling, too
   }
@@ -70,9 +70,8 @@ export async function runPlan(
   { under = [], signal }: { readonly under?: readonly string[]; readonly signal: AbortSignal },
 ): Promise<PlanOutcome> {
   const numbers = [connections, milliseconds, limit].map(String);
-  const program = isTls ? nodeProgram : command;
   const flags = [...(cuts ? ['cut'] : []), ...(isTls ? ['tls'] : [])];
-  const [file = '', ...args] = [...under, ...program, plan, `${hosts.join()}:${port}`, ...numbers, ...flags];
+  const [file = '', ...args] = [...under, ...command, plan, `${hosts.join()}:${port}`, ...numbers, ...flags];
   try {
     const { stdout } = await execute(file, args, { signal });
     return JSON.parse(stdout) as PlanOutcome;

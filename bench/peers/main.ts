@@ -1,7 +1,8 @@
 /**
  * Compares Copyset with other object stores: `npm run bench:peers -- [--quick] [--json] [--repeats N] [--seconds S]
- * [--only NAME,...] [--encrypted] [--dir PATH] [--write]`. `--encrypted` compares only large objects with SSE-S3.
- * `--write` also saves the results in docs/benchmarks-peers.json. A run needs about 40 GB in `--dir`.
+ * [--only NAME,...] [--workloads TEXT,...] [--encrypted] [--dir PATH] [--write]`. Names that end in `-tls` use TLS.
+ * `--workloads` keeps the workloads whose names contain one of the texts. `--encrypted` compares only large objects
+ * with SSE-S3. `--write` also saves the results in docs/benchmarks-peers.json. A run needs about 60 GB in `--dir`.
  */
 
 import { writeFile } from 'node:fs/promises';
@@ -10,37 +11,64 @@ import { MiB } from '../../src/base/units.ts';
 import { type CommonOptions, commonOptions, optionsOrExit, readCommon } from '../command-line.ts';
 import { writeResult } from '../results-file.ts';
 import { measured, prepareContenders } from '../run/measured.ts';
+import { overTls, type Workload } from '../run/workload.ts';
 import { peerRows, peerTable, summaryRows, summaryTable } from './report.ts';
 import { peerWorkloads } from './workloads.ts';
 
-const names = ['copyset-1', 'copyset-3', 'nginx', 'minio', 'versitygw', 'rclone', 'garage', 'seaweedfs', 'fio'];
-const defaultNames = ['copyset-1', 'fio', 'minio', 'versitygw', 'garage', 'seaweedfs'];
+/** Garage has no TLS. */
+const tlsNames = ['copyset-tls', 'nginx-tls', 'minio-tls', 'versitygw-tls', 'seaweedfs-tls'];
+const plainNames = ['copyset-1', 'copyset-3', 'nginx', 'minio', 'versitygw', 'rclone', 'garage', 'seaweedfs', 'fio'];
+const names = [...plainNames, ...tlsNames];
+const defaultNames = [...tlsNames, 'copyset-1', 'fio', 'minio', 'versitygw', 'garage', 'seaweedfs'];
 const encryptedNames = ['copyset-encrypted', 'minio-encrypted'];
 const defaults = { repeats: 3, seconds: 1.5, quickSeconds: 0.2 };
 
 const resultsJson = new URL('../../docs/benchmarks-peers.json', import.meta.url);
 
-type Options = CommonOptions & { readonly only: readonly string[] | undefined; readonly isEncrypted: boolean };
+type Options = CommonOptions & {
+  readonly only: readonly string[] | undefined;
+  readonly workloads: readonly Workload[];
+  readonly isEncrypted: boolean;
+};
 
 function readOptions(args: readonly string[]): Options {
   const { values } = parseArgs({
     args: [...args],
-    options: { ...commonOptions, only: { type: 'string' }, encrypted: { type: 'boolean' } },
+    options: {
+      ...commonOptions,
+      only: { type: 'string' },
+      workloads: { type: 'string' },
+      encrypted: { type: 'boolean' },
+    },
   });
   const only = values.only?.split(',');
   const unknown = only?.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new Error(`--only names "${unknown}"; there are: ${names.join(', ')}`);
-  return { ...readCommon(values, defaults), only, isEncrypted: values.encrypted === true };
+  const isEncrypted = values.encrypted === true;
+  const texts = values.workloads?.split(',') ?? [''];
+  const workloads = peerWorkloads(values.quick)
+    .filter(({ bytes, kind }) => !isEncrypted || (bytes === 64 * MiB && kind !== 'get-new'))
+    .filter(({ name }) => texts.some((each) => name.includes(each)));
+  if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
+  return { ...readCommon(values, defaults), only, workloads, isEncrypted };
 }
 
-async function main({ only, isEncrypted, quick, json, write, repeats, cellMs, dir }: Options): Promise<void> {
+/** Clients sign chunks only without TLS, and reads from the disk would mostly measure the cipher. */
+function isMeasured(name: string, { kind }: Workload): boolean {
+  if (name === 'fio') return kind === 'get-cold';
+  if (name === 'nginx-tls') return kind === 'get';
+  return !tlsNames.includes(name) || !['get-cold', 'get-new', 'put-signed-chunks'].includes(kind);
+}
+
+async function main({ only, workloads, isEncrypted, json, write, repeats, cellMs, dir }: Options): Promise<void> {
   const ready = await prepareContenders(isEncrypted ? encryptedNames : (only ?? defaultNames));
-  const asked = peerWorkloads(quick)
-    .filter(({ bytes, kind }) => !isEncrypted || (bytes === 64 * MiB && kind !== 'get-new'))
-    .map((workload) => ({
-      workload,
-      of: ready.names.filter((name) => name !== 'fio' || workload.kind === 'get-cold'),
-    }));
+  const ask = (workload: Workload, isTls: boolean) => ({
+    workload: isTls ? overTls(workload) : workload,
+    of: ready.names.filter((name) => tlsNames.includes(name) === isTls && isMeasured(name, workload)),
+  });
+  const asked = [true, false]
+    .flatMap((isTls) => workloads.map((workload) => ask(workload, isTls)))
+    .filter(({ of }) => of.length > 0);
   const { samples, ran, about, ...result } = await measured({
     names: ready.names,
     asked,
@@ -55,7 +83,7 @@ async function main({ only, isEncrypted, quick, json, write, repeats, cellMs, di
   );
   const summary = summaryRows(samples, rows);
   const durable = ran
-    .filter(({ contender }) => contender !== 'fio')
+    .filter(({ contender }) => contender !== 'fio' && !tlsNames.includes(contender))
     .map(({ server, durable: how }) => `${server}: ${how}`);
   const missing = Object.entries({ ...ready.missing, ...result.missing }).map(([who, why]) => `without ${who}: ${why}`);
   const notes = ['durable when it acknowledges (seen by strace):', ...durable, '', ...missing];

@@ -77,8 +77,5 @@ export function summaryTable(rows: readonly SummaryRow[]): string {
     formatFixed(ours.ofBestPeer, 2),
     limit === undefined ? '' : `${formatFixed(limit.oursOfIt, 2)} of ${limit.server}`,
   ]);
-  return markdownTable(
-    ['workload', rows[0]?.ours.server ?? 'Copyset', 'best other store', 'ratio', 'of the limit'],
-    lines,
-  );
+  return markdownTable(['workload', 'Copyset', 'best other store', 'ratio', 'of the limit'], lines);
 }

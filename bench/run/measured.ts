@@ -51,7 +51,9 @@ function aboutRun(job: MeasureJob, result: Measured, whyNoNetwork: string | unde
     `repeats: ${job.repeats}, cells of ${job.cellMs / 1000} s; ${machine()}`,
     `TCP congestion control: ${congestion ?? 'unknown'}, ${network}`,
     result.isPinned ? 'servers on core 0, load on core 1' : 'not pinned to cores: there is only one, or no taskset',
-    result.isLoadNative ? 'load in C' : 'load in Node (no C compiler), which may be slower than a server',
+    result.isLoadNative
+      ? 'load in C'
+      : 'load in Node (no C compiler or no libssl-dev), which may be slower than a server',
     `load average before ${result.loadBefore}, after ${result.loadAfter}`,
   ];
 }

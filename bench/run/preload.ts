@@ -1,10 +1,10 @@
 /** Uploads the objects that workloads read. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { S3Client } from '../../test/support/client.ts';
 import type { HttpEndpoint } from '../load/endpoint.ts';
 import { writePlan } from '../load/plan.ts';
 import { type LoadProgram, type PlanOutcome, type PlanRun, runPlan } from '../load/program.ts';
+import { clientFor } from '../targets/bucket.ts';
 import { isAble, type ParticipantServer } from './participant.ts';
 import { objectsBefore, pageTarget, putOf, type Requests } from './requests.ts';
 import { pageKeys, type Workload } from './workload.ts';
@@ -67,8 +67,7 @@ export async function putAll(
  * Some servers do not support that.
  */
 async function checkPages({ running, unable }: ParticipantServer, workload: Workload): Promise<void> {
-  const { endpoint } = running;
-  using client = new S3Client({ ...endpoint, endpoint: `http://${endpoint.host}:${endpoint.port}` });
+  using client = clientFor(running.endpoint);
   const pages = await Promise.all(
     [0, 1].map((page) => client.ask({ method: 'GET', target: pageTarget(workload, page) })),
   );

@@ -42,3 +42,8 @@ type Shape = Omit<Workload, 'name'> & { readonly what: string };
 export function named({ what, ...rest }: Shape): Workload {
   return { name: `${what} c${rest.connections}`, ...rest };
 }
+
+/** Renames a workload for servers with TLS, so that they are compared only with each other. */
+export function overTls(workload: Workload): Workload {
+  return { ...workload, name: `TLS: ${workload.name}` };
+}

@@ -3,13 +3,20 @@
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { S3Client } from '../../test/support/client.ts';
+import { testCertificate } from '../../test/support/test-certificate.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 
 const readyWithinMs = 20_000;
 const pollMs = 100;
 
+/** A server with TLS must have the certificate of write-certificate.ts. */
+export function clientFor({ isTls = false, host, port, ...keys }: HttpEndpoint): S3Client {
+  const url = `${isTls ? 'https' : 'http'}://${host}:${port}`;
+  return new S3Client({ ...keys, endpoint: url, ca: isTls ? testCertificate.cert : undefined });
+}
+
 export async function makeBucket(endpoint: HttpEndpoint): Promise<void> {
-  using client = new S3Client({ ...endpoint, endpoint: `http://${endpoint.host}:${endpoint.port}` });
+  using client = clientFor(endpoint);
   for (const startedMs = performance.now(); ; await wait(pollMs)) {
     try {
       return await client.createBucket(bucket);

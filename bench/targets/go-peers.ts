@@ -4,7 +4,7 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { copyFile, mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { freePort } from '../../tools/engines/child.ts';
@@ -12,6 +12,7 @@ import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import { makeBucket } from './bucket.ts';
 import { endServer, loopback, startServer } from './server-process.ts';
 import type { RunningTarget, Target } from './target.ts';
+import { writeCertificate } from './write-certificate.ts';
 
 const parallelWrites = 64;
 const refreshMs = 500;
@@ -21,36 +22,48 @@ type Launch = {
   readonly program: string;
   readonly args: (port: number, files: string) => readonly string[];
   readonly env?: Readonly<Record<string, string>>;
+  readonly isTls?: boolean;
 };
 
-export function minio(program: string, version: string, env: Launch['env'] = {}): Target {
+export function minio(program: string, version: string, chosen: Pick<Launch, 'env' | 'isTls'> = {}): Target {
+  const { env, isTls = false } = chosen;
   return {
-    name: `MinIO ${version}`,
+    name: `MinIO ${version}${isTls ? ', TLS' : ''}`,
     durable: 'its data is (one fdatasync, one O_DSYNC write), its directory is not',
     lists: true,
-    start: (folder) =>
-      launch(folder, {
+    start: async (folder) => {
+      if (isTls) {
+        const { cert, key } = await writeCertificate(folder);
+        await copyFile(cert, join(folder, 'public.crt'));
+        await copyFile(key, join(folder, 'private.key'));
+      }
+      return await launch(folder, {
         program,
-        args: (port, files) => ['server', '--quiet', '--address', `${loopback}:${port}`, files],
+        isTls,
+        args: (port, files) => ['server', '--quiet', '--certs-dir', folder, '--address', `${loopback}:${port}`, files],
         env: {
           MINIO_ROOT_USER: keys.accessKeyId,
           MINIO_ROOT_PASSWORD: keys.secretAccessKey,
           MINIO_UPDATE: 'off',
           ...env,
         },
-      }),
+      });
+    },
   };
 }
 
-export function versitygw(program: string, version: string): Target {
-  const access = ['--access', keys.accessKeyId, '--secret', keys.secretAccessKey];
+/** By default, versitygw closes the connection after each request, and prints a line for it. */
+export function versitygw(program: string, version: string, { isTls = false } = {}): Target {
+  const flags = ['--keep-alive', '--quiet', '--access', keys.accessKeyId, '--secret', keys.secretAccessKey];
   return {
-    name: `versitygw ${version}`,
+    name: `versitygw ${version}${isTls ? ', TLS' : ''}`,
     durable: 'no, it syncs nothing',
     lists: true,
     start: async (folder) => {
-      const args: Launch['args'] = (port, files) => [...access, '--port', `${loopback}:${port}`, 'posix', files];
-      const running = await launch(folder, { program, args });
+      const { cert, key } = await writeCertificate(folder);
+      const all = isTls ? [...flags, '--cert', cert, '--key', key] : flags;
+      const args: Launch['args'] = (port, files) => [...all, '--port', `${loopback}:${port}`, 'posix', files];
+      const running = await launch(folder, { program, args, isTls });
       return { ...running, importObjects: (names, bytes) => createFiles(folder, names, bytes) };
     },
   };
@@ -78,12 +91,12 @@ export function rclone(program: string, version: string): Target {
   };
 }
 
-async function launch(folder: string, { program, args, env = {} }: Launch): Promise<Launched> {
+async function launch(folder: string, { program, args, env = {}, isTls = false }: Launch): Promise<Launched> {
   const files = join(folder, 'files');
   await mkdir(files);
   const port = await freePort();
   const child = await startServer(program, args(port, files), { port, env });
-  const endpoint: HttpEndpoint = { host: loopback, port, ...keys };
+  const endpoint: HttpEndpoint = { host: loopback, port, isTls, ...keys };
   try {
     await makeBucket(endpoint);
   } catch (error) {

@@ -25,7 +25,7 @@ function nginxTarget(name: string, isTls: boolean): Target {
       const port = await freePort();
       await mkdir(join(folder, 'files', bucket), { recursive: true });
       const { cert, key } = await writeCertificate(folder);
-      const tls = isTls ? `ssl_certificate ${cert}; ssl_certificate_key ${key};` : '';
+      const tls = isTls ? `ssl_protocols TLSv1.3; ssl_certificate ${cert}; ssl_certificate_key ${key};` : '';
       await writeFile(join(folder, 'nginx.conf'), configuration(folder, `${port}${isTls ? ' ssl' : ''}; ${tls}`));
       const child = await startServer(nginxProgram, ['-p', folder, '-c', join(folder, 'nginx.conf')], { port });
       return {
