@@ -1,6 +1,6 @@
 /** Limits each wait for the other end of a connection. The duration of a whole transfer is never limited. */
 import { raceAbort } from '../../../base/async/abort.ts';
-import type { Clock } from '../../../base/clock.ts';
+import { afterTurn, type Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 
 export type Patience = { readonly clock: Clock; readonly ms: number; readonly signal: AbortSignal | undefined };
@@ -9,10 +9,8 @@ export type Patience = { readonly clock: Clock; readonly ms: number; readonly si
 export async function unlessStalled<T>(step: Promise<T>, { clock, ms, signal }: Patience): Promise<T> {
   const { promise, resolve, reject } = Promise.withResolvers<T>();
   const giveUp = () => reject(new CopysetError('timeout', `nothing arrived for ${ms / 1000} s`));
-  // With two timers in a row, a pause of this process cannot end the wait before the sockets were read again.
-  let cancel = clock.timer(ms / 2, () => {
-    cancel = clock.timer(ms / 2, giveUp);
-  });
+  // After a pause of this process, timers fire first. The sockets are read once more before the wait ends.
+  const cancel = clock.timer(ms, () => afterTurn(giveUp));
   step.then(resolve, reject);
   try {
     return await raceAbort(promise, signal);
