@@ -1,4 +1,5 @@
 /** Passes the pieces of a request body from the connection to the operation that reads them. */
+import { afterTurn } from '../../../../base/clock.ts';
 import type { CopysetError } from '../../../../base/errors.ts';
 import type { PooledBuffer } from '../../../../store/object/store.ts';
 
@@ -20,7 +21,7 @@ export class BodyQueue {
   #hasEnded = false;
   #isDiscarded = false;
   #failure: CopysetError | undefined;
-  #wakeUp: NodeJS.Immediate | undefined;
+  #willWake = false;
   #waiting: PromiseWithResolvers<NextPiece> | undefined;
 
   constructor(maxBytes: number) {
@@ -50,7 +51,7 @@ export class BodyQueue {
     if (this.#isDiscarded) buffer.release();
     else if (!this.#join(buffer)) this.#enqueue(buffer);
     if (this.#bytes >= gatheredBytes) this.#wake();
-    else if (this.#waiting !== undefined) this.#wakeUp ??= setImmediate(() => this.#wake());
+    else if (this.#waiting !== undefined && !this.#willWake) this.#wakeAfterTurn();
   }
 
   end(): void {
@@ -100,16 +101,22 @@ export class BodyQueue {
     const { buffer, byteOffset, byteLength } = last.bytes;
     if (next.bytes.buffer !== buffer || next.bytes.byteOffset !== byteOffset + byteLength) return false;
     const bytes = new Uint8Array(buffer, byteOffset, byteLength + next.bytes.byteLength);
-    this.#buffers[this.#buffers.length - 1] = { bytes, release: last.release };
+    this.#buffers[this.#buffers.length - 1] = { ...last, bytes };
     this.#bytes += next.bytes.byteLength;
     next.release();
     return true;
   }
 
+  #wakeAfterTurn(): void {
+    this.#willWake = true;
+    afterTurn(() => {
+      this.#willWake = false;
+      this.#wake();
+    });
+  }
+
   /** Gives a waiting reader the next part or the end, if either has arrived. */
   #wake(): void {
-    clearImmediate(this.#wakeUp);
-    this.#wakeUp = undefined;
     const next = this.#waiting && this.take();
     if (next !== undefined) this.#settle(({ resolve }) => resolve(next));
   }
