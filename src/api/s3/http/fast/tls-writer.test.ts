@@ -1,11 +1,13 @@
+import { readSync } from 'node:fs';
 import { mkdtemp, open, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { type Libc, libc, linuxErrors } from '../../../../base/libc.ts';
 import { seededRandom } from '../../../../base/random.ts';
-import { TlsFileWriter, TlsWriter } from './tls-writer.ts';
+import { maxSlices, TlsFileWriter, TlsWriter } from './tls-writer.ts';
 
 const content = Buffer.from(seededRandom(1).bytes(2 ** 20 + 12_345));
 const range = { position: 77, bytes: 700_000 };
@@ -33,21 +35,48 @@ function expected(bytes: number): Buffer {
 }
 
 describe.runIf(libc !== undefined)('a file range over TLS', () => {
-  const real = libc as Libc;
+  // Old kernels cannot tell what is cached, and some file systems cannot read without blocking.
+  const cached: Libc = {
+    ...(libc as Libc),
+    isResident: () => true,
+    readNow: (fd, position, into) => readSync(fd, into, { position }),
+  };
 
   test('two downloads at once each get the head and exactly the range', async () => {
-    for (const { sent, received } of await Promise.all([sendRange(real), sendRange(real)])) {
+    for (const { sent, received } of await Promise.all([sendRange(cached), sendRange(cached)])) {
       expect(sent).toBe(range.bytes);
       expect(received.equals(expected(range.bytes))).toBe(true);
     }
   });
 
-  test('sending stops at the first byte that is not in the page cache', async () => {
-    const cachedUntil = 300_000;
-    const readNow: Libc['readNow'] = (fd, position, into) =>
-      position < cachedUntil ? real.readNow(fd, position, into.subarray(0, cachedUntil - position)) : linuxErrors.again;
-    const { sent, received } = await sendRange({ ...real, readNow });
-    expect(sent).toBe(cachedUntil - range.position);
+  test('sending stops when a page is evicted, although the kernel would read it again without blocking', async () => {
+    let reads = 0;
+    const readNow: Libc['readNow'] = (...args) => {
+      reads += 1;
+      return cached.readNow(...args);
+    };
+    const { sent, received } = await sendRange({ ...cached, readNow, isResident: () => reads === 0 });
+    expect(sent).toBe(256 * 1024);
     expect(received.equals(expected(sent))).toBe(true);
+  });
+
+  test('sending stops if a read fails', async () => {
+    expect(await sendRange({ ...cached, readNow: () => linuxErrors.again })).toEqual({
+      sent: 0,
+      received: expected(0),
+    });
+  });
+
+  test('stalled downloads hold a limited number of slices, and free them when they fail', async () => {
+    const calls: Libc = { ...cached, readNow: (_fd, _position, into) => into.byteLength };
+    const disconnect = Promise.withResolvers<void>();
+    const stalled = new TlsWriter(new Writable({ write: () => undefined }));
+    const send = () => new TlsFileWriter(calls, stalled).send('', { fd: -1, ...range }, () => disconnect.promise);
+    const downloads = Array.from({ length: maxSlices }, send);
+    const sentByNext = await Promise.race([send(), nextTurn('stalled')]);
+    disconnect.reject(new Error('the client disconnected'));
+    await Promise.allSettled(downloads);
+    expect(sentByNext).toBe(0);
+    expect((await sendRange(cached)).sent).toBe(range.bytes);
   });
 });

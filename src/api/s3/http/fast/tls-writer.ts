@@ -16,6 +16,16 @@ const tlsSliceBytes = 256 * 1024;
 /** All connections of a thread take their slices from this pool, because new memory of that size is expensive. */
 const slices = new BufferPool({ bufferBytes: tlsSliceBytes, maxFreeBytes: 16 * tlsSliceBytes });
 
+/**
+ * Slices and their ciphertext count against no memory budget, so each thread has at most this many in use. Further
+ * downloads are read into ordinary buffers, which are counted and shared fairly.
+ */
+export const maxSlices = 64;
+let slicesInUse = 0;
+
+/** Before each slice is read, this many bytes from its start must be in the page cache. */
+const checkedBytes = 2 ** 20;
+
 /** Writes to a TLS socket. Its writes never complete immediately, so it cannot use the shared `WriteBuffer`. */
 export class TlsWriter implements ReplyWriter {
   readonly #socket: Writable;
@@ -52,18 +62,32 @@ export class TlsFileWriter implements FileWriter {
     this.#writer = writer;
   }
 
-  async send(head: string, { fd, position, bytes }: FileSpan, awaitWrite: AwaitWrite): Promise<number> {
+  async send(head: string, span: FileSpan, awaitWrite: AwaitWrite): Promise<number> {
     if (head !== '') await awaitWrite(this.#writer.write(head, nothing), head.length);
-    const slice = slices.take();
+    if (slicesInUse >= maxSlices || !this.#libc.isResident(span)) return 0;
+    slicesInUse += 1;
+    try {
+      const slice = slices.take();
+      const sent = await this.#sendThrough(slice.room, span, awaitWrite);
+      // After a failed write the slice is left to the garbage collector, because the socket may still use it.
+      slice.drop();
+      return sent;
+    } finally {
+      slicesInUse -= 1;
+    }
+  }
+
+  async #sendThrough(slice: Uint8Array, { fd, position, bytes }: FileSpan, awaitWrite: AwaitWrite): Promise<number> {
     let done = 0;
     while (done < bytes) {
-      const read = this.#libc.readNow(fd, position + done, slice.room.subarray(0, bytes - done));
-      if (read <= 0) break;
-      await awaitWrite(this.#writer.write('', slice.room.subarray(0, read)), read);
-      done += read;
+      // A read near a missing page makes the kernel load that page, and later reads would then send it unverified.
+      const ahead = { fd, position: position + done, bytes: Math.min(bytes - done, checkedBytes) };
+      if (!this.#libc.isResident(ahead)) break;
+      const piece = slice.subarray(0, ahead.bytes);
+      if (this.#libc.readNow(fd, ahead.position, piece) !== piece.byteLength) break;
+      await awaitWrite(this.#writer.write('', piece), piece.byteLength);
+      done += piece.byteLength;
     }
-    // After a failed write the slice is left to the garbage collector, because the socket may still use it.
-    slice.drop();
     return done;
   }
 }

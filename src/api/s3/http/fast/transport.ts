@@ -130,7 +130,9 @@ export class FastTransport implements Transport {
 
   receive(buffer: PooledBuffer): void {
     this.#arrivedBytes += buffer.bytes.byteLength;
-    if (this.tlsVersion !== undefined && this.pooledBodyBytes !== undefined) this.#body.gather(buffer);
+    // At the end of a grant the connection pauses, so waiting for more pieces would be useless.
+    const expectsMore = this.pooledBodyBytes !== undefined && this.#arrivedBytes < (this.#grantedBytes ?? 0);
+    if (this.tlsVersion !== undefined && expectsMore) this.#body.gather(buffer);
     else this.#body.push(buffer);
   }
 
