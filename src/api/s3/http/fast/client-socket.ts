@@ -6,8 +6,7 @@ import { freeMemory } from '../../../../base/read-buffer-pool.ts';
 import { takeHandle } from '../../../../base/socket-handle.ts';
 import { closeOnError } from '../../../../base/tls-errors.ts';
 import { tlsVersionOf } from '../../trusted-proxies.ts';
-import { TlsFileWriter, TlsWriter } from './tls-writer.ts';
-import { FileSender, type FileWriter, type ReplyWriter, type WriteBuffer, Writer } from './writer.ts';
+import { FileSender, type ReplyWriter, TlsWriter, type WriteBuffer, Writer } from './writer.ts';
 
 /** Receives the input of a socket, like the option `onread` of node:net. */
 export type Receiver = {
@@ -20,8 +19,8 @@ export type Receiver = {
 export type ClientSocket = {
   readonly socket: Socket;
   readonly writer: ReplyWriter;
-  /** Sends file ranges. It is undefined if the system calls for that are not available. */
-  readonly files: FileWriter | undefined;
+  /** Sends file ranges. It is undefined if `sendfile` is not available. */
+  readonly files: FileSender | undefined;
   readonly tlsVersion?: string | undefined;
 };
 
@@ -51,8 +50,7 @@ export function encryptedSocket(socket: TLSSocket, receiver: Receiver): ClientSo
     }
     freeRecord(chunk);
   });
-  const writer = new TlsWriter(socket);
-  return { socket, writer, files: libc && new TlsFileWriter(libc, writer), tlsVersion: tlsVersionOf(socket) };
+  return { socket, writer: new TlsWriter(socket), files: undefined, tlsVersion: tlsVersionOf(socket) };
 }
 
 /**

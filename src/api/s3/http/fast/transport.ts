@@ -11,7 +11,7 @@ import type { S3Limits } from '../../limits.ts';
 import { ClientWait, type ReplyHead, type Transport } from '../transport.ts';
 import { BodyQueue, type NextPiece } from './body-queue.ts';
 import type { ParsedHead } from './request-parser.ts';
-import { type FileWriter, formatReplyHead, type ReplyWriter } from './writer.ts';
+import { type FileSender, formatReplyHead, type ReplyWriter } from './writer.ts';
 
 /** The parts of the connection that a transport uses. */
 export type ConnectionContext = {
@@ -25,8 +25,8 @@ export type ConnectionContext = {
    */
   readonly signal: AbortSignal;
   readonly writer: ReplyWriter;
-  /** Sends file ranges. It is undefined if the system calls for that are not available. */
-  readonly files: FileWriter | undefined;
+  /** Sends file ranges. It is undefined if `sendfile` is not available. */
+  readonly files: FileSender | undefined;
   /** Called when the transport may accept more data. */
   onReadable(): void;
   cut(reason: CopysetError): void;
@@ -192,7 +192,7 @@ export class FastTransport implements Transport {
     return pending && this.#awaitWrite(pending, bytes.byteLength);
   }
 
-  #sendFile(files: FileWriter, span: FileSpan): Awaitable<number> {
+  #sendFile(files: FileSender, span: FileSpan): Awaitable<number> {
     throwIfAborted(this.signal);
     assert(!this.#isChunked, 'a file is sent only with a Content-Length');
     const head = this.#unsentHead;

@@ -131,16 +131,34 @@ export class Writer implements ReplyWriter {
   }
 }
 
-/** Waits for a pending write. `bytes` is how much the client may have to read before the write can complete. */
-export type AwaitWrite = (pending: Promise<void>, bytes: number) => Promise<void>;
+/** A large body is written in slices, because Node holds the ciphertext of a whole write in memory. */
+const tlsSliceBytes = 256 * 1024;
 
-export type FileWriter = {
-  /**
-   * Sends the head and then the file range, after all earlier writes. Returns the number of bytes sent from the file.
-   * Sending stops early at bytes that are not in the page cache, because reading them would block.
-   */
-  send(head: string, span: FileSpan, awaitWrite: AwaitWrite): Awaitable<number>;
-};
+/** Writes to a TLS socket. Its writes never complete immediately, so it cannot use the shared `WriteBuffer`. */
+export class TlsWriter implements ReplyWriter {
+  readonly #socket: Socket;
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+  }
+
+  write(head: string, body: Uint8Array): Promise<void> {
+    if (body.byteLength > smallBytes) return this.#writeSlices(head, body);
+    const joined = Buffer.allocUnsafe(head.length + body.byteLength);
+    joined.write(head, 0, 'latin1');
+    joined.set(body, head.length);
+    return writeAndWait(this.#socket, joined);
+  }
+
+  async #writeSlices(head: string, body: Uint8Array): Promise<void> {
+    if (head !== '') await this.write(head, nothing);
+    for (let at = 0; at < body.byteLength; at += tlsSliceBytes)
+      await writeAndWait(this.#socket, body.subarray(at, at + tlsSliceBytes));
+  }
+}
+
+/** Waits for a pending write. `bytes` is how much the client may have to read before the write can complete. */
+type AwaitWrite = (pending: Promise<void>, bytes: number) => Promise<void>;
 
 /** The maximum size of one `sendfile` call. Each call is preceded by a check that its range is in the page cache. */
 const callBytes = 2 ** 20;
@@ -170,14 +188,18 @@ type FileSenderParts = {
  * the socket is full, the next few bytes are sent with an ordinary write, whose callback signals that the socket has
  * space again.
  */
-export class FileSender implements FileWriter {
+export class FileSender {
   readonly #parts: FileSenderParts;
 
   constructor(parts: FileSenderParts) {
     this.#parts = parts;
   }
 
-  /** The result is not a promise if a single call sends everything. */
+  /**
+   * Sends the head and then the file range, after all earlier writes. Returns the number of bytes sent from the file.
+   * Sending stops early at bytes that are not in the page cache, because reading them would block. The result is
+   * not a promise if a single call sends everything.
+   */
   send(head: string, span: FileSpan, awaitWrite: AwaitWrite): Awaitable<number> {
     const transfer = { span, awaitWrite, isCorked: span.bytes >= corkBytes };
     if (this.#parts.socket.writableLength > 0) return this.#sendBehind(head, transfer);
