@@ -58,12 +58,12 @@ export class VerifiedPlaces {
     if (!this.isEnabled) return;
     const times = this.#places.get(place) ?? new Float64Array(of).fill(Number.NEGATIVE_INFINITY);
     times.fill(this.#clock.monotonicMs(), first, end);
-    this.#forget(place);
+    this.forget(place);
     this.#places.set(place, times);
     this.#chunks += times.length;
     for (const oldest of this.#places.keys()) {
       if (this.#chunks <= this.#maxChunks || oldest === place) break;
-      this.#forget(oldest);
+      this.forget(oldest);
     }
   }
 
@@ -77,7 +77,7 @@ export class VerifiedPlaces {
     return true;
   }
 
-  #forget(place: string): void {
+  forget(place: string): void {
     const times = this.#places.get(place);
     if (times === undefined) return;
     this.#places.delete(place);
@@ -99,6 +99,18 @@ export function placeMarker(
     if (before !== undefined && volume.pageCache?.placeOf(address) === before)
       verified.mark(volume.id + before, chunkRange(range));
   };
+}
+
+/** Reports a bad copy and forgets its verifications, because the read that found it may have cached the bad bytes. */
+export function reportBadCopy(
+  { registry, verified, onBadCopy }: ReadContext,
+  id: VolumeId,
+  address: BlockAddress,
+  error: CopysetError,
+): void {
+  const place = registry.volume(id)?.pageCache?.placeOf(address);
+  if (place !== undefined) verified.forget(id + place);
+  onBadCopy(id, address, error);
 }
 
 /**
@@ -158,11 +170,12 @@ export function verifyCopyNow(context: ReadContext, address: BlockAddress, reque
 
 /** Returns the first result of `verify` that is defined, and marks that copy as verified. Reports damaged copies. */
 function firstIntact<T>(
-  { registry, verified, onBadCopy }: ReadContext,
+  context: ReadContext,
   address: BlockAddress,
   { holders, range }: SyncReadRequest,
   verify: (volume: BlockSource) => T | undefined,
 ): T | undefined {
+  const { registry, verified } = context;
   for (const id of holders) {
     const volume = registry.volume(id);
     if (volume === undefined) continue;
@@ -174,7 +187,7 @@ function firstIntact<T>(
       return result;
     } catch (thrown) {
       const error = toCopysetError(thrown);
-      if (error.code === 'block.damaged') onBadCopy(id, address, error);
+      if (error.code === 'block.damaged') reportBadCopy(context, id, address, error);
       else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
     }
   }

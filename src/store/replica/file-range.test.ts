@@ -129,6 +129,18 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     expect(await fileRange()).toEqual(content);
   });
 
+  test('not after a read has found damage that left the file unchanged, as a failing disk causes', async () => {
+    await read();
+    const pageCache = present(volume().pageCache, 'a volume in files');
+    const [readNow, readLater] = [pageCache.readNow.bind(pageCache), volume().read.bind(volume())];
+    pageCache.readNow = () => undefined;
+    volume().read = async (...args) => (await readLater(...args)).map((byte) => byte ^ 1);
+    await expect(readAll(await storage.store.get('bucket', 'key'))).rejects.toThrow();
+    pageCache.readNow = readNow;
+    volume().read = readLater;
+    expect(await fileRange()).toBeUndefined();
+  });
+
   test('not after a write to its file, and never damaged', async () => {
     await read();
     expect(await fileRange()).toEqual(content);

@@ -12,8 +12,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import { readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
-import type { ReadContext } from './cached-copies.ts';
-import { loadCopy, placeMarker } from './cached-copies.ts';
+import { loadCopy, placeMarker, type ReadContext, reportBadCopy } from './cached-copies.ts';
 import { remoteHedgeMs } from './core/busy-links.ts';
 import {
   type Candidate,
@@ -270,7 +269,7 @@ function report(context: ReadContext, registered: RegisteredVolume, { address, e
   if (error.code === 'request.aborted') return;
   const { id } = registered.entry;
   if (error.code === 'block.damaged' || (error.code === 'block.missing' && owedOn.includes(id)))
-    context.onBadCopy(id, address, error);
+    reportBadCopy(context, id, address, error);
   else if (error.code !== 'block.missing') {
     registered.isUnreliable = true;
     context.onFailure(id, error);
