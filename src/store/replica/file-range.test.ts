@@ -133,7 +133,7 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     await read();
     const pageCache = present(volume().pageCache, 'a volume in files');
     const [readNow, readLater] = [pageCache.readNow.bind(pageCache), volume().read.bind(volume())];
-    pageCache.readNow = () => undefined;
+    pageCache.readNow = () => false;
     volume().read = async (...args) => (await readLater(...args)).map((byte) => byte ^ 1);
     await expect(readAll(await storage.store.get('bucket', 'key'))).rejects.toThrow();
     pageCache.readNow = readNow;
