@@ -1,4 +1,4 @@
-/** What the measurement and the simulation have in common: some edges load one model at the same moment. */
+/** The benchmark and the simulation share this scenario, in which several edges load one model at the same time. */
 
 export type Scenario = {
   readonly edges: number;

@@ -33,7 +33,7 @@ export function sha256(...pieces: readonly Uint8Array[]): Uint8Array {
 
 /** HMAC-SHA256 (RFC 2104). */
 export function hmacSha256(key: Uint8Array, message: Uint8Array): Uint8Array {
-  // Node.js 24 throws and catches two errors while it examines a key that is an object, which takes 40 microseconds.
+  // The key is passed as a string, because Node.js 24 needs 40 microseconds more to check a key in a buffer.
   const keyText = asBuffer(key).toString('latin1');
   return digestFromText(createHmac('sha256', keyText, { encoding: 'latin1' }).update(message).digest('binary'));
 }

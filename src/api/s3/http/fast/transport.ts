@@ -130,7 +130,7 @@ export class FastTransport implements Transport {
 
   receive(buffer: PooledBuffer): void {
     this.#arrivedBytes += buffer.bytes.byteLength;
-    // At the end of a grant the connection pauses, so waiting for more pieces would be useless.
+    // Pieces are gathered only until the granted bytes have arrived, because the connection then stops reading.
     const expectsMore = this.pooledBodyBytes !== undefined && this.#arrivedBytes < (this.#grantedBytes ?? 0);
     if (this.tlsVersion !== undefined && expectsMore) this.#body.gather(buffer);
     else this.#body.push(buffer);
