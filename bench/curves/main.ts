@@ -28,7 +28,7 @@ const shapes = [
   { what: 'LIST', kind: 'list', bytes: 16, objects: 5000 },
   { what: 'GET 1 MiB', kind: 'get', bytes: MiB, objects: 64 },
   { what: 'PUT 1 MiB', kind: 'put', bytes: MiB, objects: 512 },
-  { what: 'GET 64 MiB', kind: 'get', bytes: 64 * MiB, objects: 7 },
+  { what: 'GET 16 MiB', kind: 'get', bytes: 16 * MiB, objects: 7 },
   { what: 'PUT 64 MiB', kind: 'put', bytes: 64 * MiB, objects: 64 },
 ] as const;
 

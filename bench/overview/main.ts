@@ -8,6 +8,7 @@ import { parseHTML } from 'linkedom';
 import { markdownTable } from '../../tools/docs/table.ts';
 import type { PeerRow, SummaryRow } from '../peers/report.ts';
 import { replaceSection } from '../results-file.ts';
+import { tlsPrefix } from '../run/workload.ts';
 import { formatFixed, formatWhole } from '../statistics.ts';
 
 /** The workloads to show, by the beginning of their names. The others are variants of these. */
@@ -31,11 +32,17 @@ type Bar = { setting: string; workload: string; ratio: number; ours: PeerRow; be
 const inDocs = (name: string) => new URL(`../../docs/${name}`, import.meta.url);
 const readJson = async <T>(name: string) => JSON.parse(await readFile(inDocs(name), 'utf8')) as T;
 
-function barsOf(setting: string, summary: readonly SummaryRow[]): Bar[] {
+/** `prefix` is `tlsPrefix` for the results with TLS, and empty for the others. */
+function barsOf(setting: string, summary: readonly SummaryRow[], prefix: string): Bar[] {
   return Object.entries(workloads).flatMap(([workload, pattern]) => {
-    const { ours, best } = summary.find((row) => pattern.test(row.workload)) ?? {};
+    const isWanted = (name: string) => name.startsWith(prefix) && pattern.test(name.slice(prefix.length));
+    const { ours, best } = summary.find((row) => isWanted(row.workload)) ?? {};
     return ours?.ofBestPeer && best ? { setting, workload, ratio: ours.ofBestPeer, ours, best } : [];
   });
+}
+
+function workloadsIn(bars: readonly Bar[]): string[] {
+  return Object.keys(workloads).filter((workload) => bars.some((bar) => bar.workload === workload));
 }
 
 function nameOf({ server }: PeerRow): string {
@@ -62,7 +69,7 @@ function chartOf(bars: readonly Bar[], settings: readonly string[]): string {
     marginBottom: 56,
     style: { fontSize: '15px', background: 'white', color: '#1f2937' },
     fx: { label: null, domain: settings },
-    y: { label: null, domain: Object.keys(workloads), tickSize: 0, padding: 0.25 },
+    y: { label: null, domain: workloadsIn(bars), tickSize: 0, padding: 0.25 },
     x: {
       type: 'log',
       domain,
@@ -71,7 +78,7 @@ function chartOf(bars: readonly Bar[], settings: readonly string[]): string {
       labelArrow: 'none',
       tickFormat: String,
       ticks: [0.125, 0.25, 0.5, 1, 2, 4, 8, 16, 32].filter((tick) => tick >= domain[0] && tick <= domain[1]),
-      label: "Copyset's throughput as a multiple of the fastest other store's",
+      label: "Copyset's throughput with TLS, as a multiple of the fastest other store's",
     },
     marks: [
       Plot.barX(bars, { ...place, x1: 1, x2: 'ratio', fill: colorOf }),
@@ -98,13 +105,17 @@ const summaries = {
   'three nodes, three copies': (await readJson<{ clusters: Summarized }>('benchmarks-cluster.json')).clusters.summary,
 };
 const settings = Object.keys(summaries);
-const bars = Object.entries(summaries).flatMap(([setting, summary]) => barsOf(setting, summary));
-const rows = Object.keys(workloads).map((workload) => [
-  workload,
-  ...settings.flatMap((setting) => cellsOf(bars.find((bar) => bar.setting === setting && bar.workload === workload))),
-]);
-await writeFile(inDocs('benchmarks.svg'), chartOf(bars, settings));
-await replaceSection(
-  'overview',
-  markdownTable(['', ...settings.flatMap((each) => [each, 'best other', 'ratio'])], rows),
-);
+const allBars = (prefix: string) =>
+  Object.entries(summaries).flatMap(([setting, summary]) => barsOf(setting, summary, prefix));
+
+function tableOf(title: string, bars: readonly Bar[]): string {
+  const rows = workloadsIn(bars).map((workload) => {
+    const inRow = bars.filter((bar) => bar.workload === workload);
+    return [workload, ...settings.flatMap((setting) => cellsOf(inRow.find((bar) => bar.setting === setting)))];
+  });
+  return markdownTable([title, ...settings.flatMap((each) => [each, 'best other', 'ratio'])], rows);
+}
+
+const [withTls, withoutTls] = [allBars(tlsPrefix), allBars('')];
+await writeFile(inDocs('benchmarks.svg'), chartOf(withTls, settings));
+await replaceSection('overview', `${tableOf('with TLS', withTls)}\n\n${tableOf('without TLS', withoutTls)}`);

@@ -5,6 +5,7 @@
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
+import { MiB } from '../../src/base/units.ts';
 import { type PlanRun, runPlan } from '../load/program.ts';
 import { resetPeak, usageOf } from '../process-usage.ts';
 import type { RunningWork, WorkOutcome } from '../targets/target.ts';
@@ -83,8 +84,8 @@ async function measureServer(
   const requests = requestsOf(running.endpoint, workload);
   await using plan = await makePlan(running.endpoint, requests, options);
   const run = { ...plan, connections: workload.connections, milliseconds: options.cellMs };
-  const first = warmUp(workload, requests, options);
-  if (first !== undefined) await runPlan(options.program, { ...run, ...first }, options);
+  for (const warmUp of warmUps(workload, requests, options))
+    await runPlan(options.program, { ...run, ...warmUp }, options);
   await execute('sync'); // do not charge this contender for the writes of others
   if (workload.kind === 'get-cold') await evictFromPageCache(participant.folder);
   await resetPeak(running.pid);
@@ -95,10 +96,12 @@ async function measureServer(
 }
 
 /**
- * Objects for warm reads are read once, because direct writes leave nothing in the page cache. Writes run for a while,
- * so that the JIT compiler has finished.
+ * Objects for warm reads are read once, because direct writes leave nothing in the page cache. Writes and small reads
+ * also run for a while, so that the JIT compiler has finished.
  */
-function warmUp({ kind }: Workload, { requests }: Requests, { cellMs }: CellOptions): Partial<PlanRun> | undefined {
-  if (kind === 'get' || kind === 'get-range') return { limit: requests.length, milliseconds: noTimeLimitMs };
-  return kind === 'put' ? { milliseconds: cellMs * warmUpShare } : undefined;
+function warmUps({ kind, bytes }: Workload, { requests }: Requests, { cellMs }: CellOptions): Partial<PlanRun>[] {
+  if (kind === 'put') return [{ milliseconds: cellMs * warmUpShare }];
+  if (kind !== 'get' && kind !== 'get-range') return [];
+  const eachOnce = { limit: requests.length, milliseconds: noTimeLimitMs };
+  return bytes < MiB ? [eachOnce, { milliseconds: cellMs }] : [eachOnce];
 }

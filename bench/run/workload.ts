@@ -43,7 +43,9 @@ export function named({ what, ...rest }: Shape): Workload {
   return { name: `${what} c${rest.connections}`, ...rest };
 }
 
+export const tlsPrefix = 'TLS: ';
+
 /** Renames a workload for servers with TLS, so that they are compared only with each other. */
 export function overTls(workload: Workload): Workload {
-  return { ...workload, name: `TLS: ${workload.name}` };
+  return { ...workload, name: tlsPrefix + workload.name };
 }

@@ -49,7 +49,7 @@ export type TurnLimits = {
   readonly timeoutMs: Readonly<Record<WaitReason, number>>;
 };
 
-const noTurn: Turn = { ...noPermit, waitFor: () => undefined };
+export const noTurn: Turn = { ...noPermit, waitFor: () => undefined };
 
 /** Imposes no limit. It is meant for callers that have reserved all their memory in advance. */
 export const unlimitedTurns: Turns = { isNeededFor: () => false, take: async () => noTurn };

@@ -223,7 +223,7 @@ export type ObjectReader = {
   /** The same data as `buffers`, for callers that can send file ranges. Read only one of the two, and only once. */
   readonly pieces: AsyncIterable<Piece>;
   /**
-   * Returns the whole range in one piece, for callers that can send file ranges. If the result is undefined, read
+   * Returns the whole range in one piece, which is always a buffer below 64 KiB. If the result is undefined, read
    * `buffers` or `pieces` instead. The result is a promise only if the data must first be read from a volume.
    */
   readonly whole: () => Awaitable<Piece> | undefined;

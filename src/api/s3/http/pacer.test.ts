@@ -9,6 +9,9 @@ import { seededRandom } from '../../../base/random.ts';
 import type { TeamLimits } from '../../../base/team.ts';
 import { MiB } from '../../../base/units.ts';
 import { makeToken } from '../../../clients/hub/format/tokens.ts';
+import { HeaderFields } from '../request.ts';
+import { Pacer } from './pacer.ts';
+import type { Transport } from './transport.ts';
 
 const everything = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];
 const content = Buffer.alloc(3 * MiB, seededRandom(1).bytes(10_007));
@@ -58,6 +61,26 @@ test('child keys and the Hub use the same budget of requests', async () => {
     expect((await fetch(hub, { headers: { authorization: `Bearer ${token}` } })).status).toBe(200);
   }
   expect(time.seconds).toBeCloseTo(10, 0);
+});
+
+test('bytes that left the page cache before they were sent are paid for only once', async () => {
+  const { api, key, time } = await start({ readBytes: MiB });
+  const transport = {
+    head: { headers: new HeaderFields([]) },
+    signal: new AbortController().signal,
+    clientWait: {},
+    send: () => undefined,
+    sendFile: () => 0,
+  };
+  const member = { team: key.accessKeyId, limits: { readBytes: MiB } };
+  const { sink } = new Pacer(api.storage.store, member, transport as unknown as Transport);
+  time.flow();
+  for (let round = 0; round < 160; round++) {
+    expect(await sink.sendFile?.({ fd: -1, position: 0, bytes: MiB / 16 })).toBe(0);
+    await sink.send(content.subarray(0, MiB / 16));
+  }
+  expect(time.seconds).toBeLessThanOrEqual(10);
+  expect(time.seconds).toBeGreaterThan(7);
 });
 
 test('every 100 keys that are deleted cost another request', async () => {

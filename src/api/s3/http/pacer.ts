@@ -31,6 +31,8 @@ export class Pacer {
   readonly #bodyBytes: number | undefined;
   readonly #ended = Promise.withResolvers<void>();
   #paidBytes = 0;
+  /** Bytes of the response that were paid for, but had left the page cache before they could be sent. */
+  #unsentBytes = 0;
   #isHurried = false;
   #payment: LinkedAbort | undefined;
 
@@ -101,7 +103,7 @@ export class Pacer {
 
   async #send(bytes: Uint8Array): Promise<void> {
     for (let sent = 0; sent < bytes.byteLength; ) {
-      const paid = await this.#pay('readBytes', bytes.byteLength - sent);
+      const paid = await this.#payToSend(bytes.byteLength - sent);
       await this.#transport.send(bytes.subarray(sent, sent + paid));
       sent += paid;
     }
@@ -109,13 +111,20 @@ export class Pacer {
 
   async #sendFile(span: FileSpan, sendFile: (span: FileSpan) => Awaitable<number>): Promise<number> {
     for (let sent = 0; sent < span.bytes; ) {
-      const paid = await this.#pay('readBytes', span.bytes - sent);
+      const paid = await this.#payToSend(span.bytes - sent);
       const more = await sendFile({ ...span, position: span.position + sent, bytes: paid });
       sent += more;
+      this.#unsentBytes += paid - more;
       // The rest has left the page cache, so the caller must read it.
       if (more < paid) return sent;
     }
     return span.bytes;
+  }
+
+  async #payToSend(wantedBytes: number): Promise<number> {
+    const prepaidBytes = Math.min(wantedBytes, this.#unsentBytes);
+    this.#unsentBytes -= prepaidBytes;
+    return prepaidBytes > 0 ? prepaidBytes : await this.#pay('readBytes', wantedBytes);
   }
 
   async #pay(rate: ByteRate, wantedBytes: number): Promise<number> {

@@ -8,6 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { utf8 } from '../../../base/bytes.ts';
+import { minFileRangeBytes } from '../../../store/object/content/block-sizes.ts';
 import type { FileRange, Piece, PooledBuffer } from '../../../store/object/store.ts';
 import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
 import { declaration } from '../xml.ts';
@@ -18,7 +19,8 @@ import type { BodySink } from './transport.ts';
  * so that earlier errors can still be returned to the client. Returns undefined if everything was sent without waiting.
  */
 export function sendBuffers(transport: BodySink, body: BuffersBody, begin: () => void): Promise<void> | undefined {
-  const whole = transport.sendFile && body.reader.whole();
+  const canSendWhole = transport.sendFile !== undefined || body.bytes < minFileRangeBytes;
+  const whole = canSendWhole ? body.reader.whole() : undefined;
   if (whole === undefined) return sendAll(transport, body, begin);
   const send = (piece: Piece) =>
     sendPiece(transport, piece, () => {

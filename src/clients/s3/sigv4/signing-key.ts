@@ -3,10 +3,10 @@
  * short, so its HMAC is computed with two one-shot hashes. That is three times as fast as an `Hmac` object and creates
  * no garbage.
  */
-import { createHmac, hash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../base/bounded-map.ts';
-import { hex } from '../../../base/bytes.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { hex, utf8 } from '../../../base/bytes.ts';
+import { hmacSha256, sha256 } from '../../../base/hash.ts';
 import { type Scope, scopeText } from './canonical.ts';
 
 const blockBytes = 64;
@@ -43,12 +43,8 @@ export class SigningKey {
 }
 
 export function deriveSigningKey(secret: string, scope: Scope): SigningKey {
-  const day = hmacSha256(`AWS4${secret}`, scope.date);
-  return new SigningKey([scope.service ?? 's3', 'aws4_request'].reduce(hmacSha256, hmacSha256(day, scope.region)));
-}
-
-function hmacSha256(key: Uint8Array | string, text: string): Uint8Array {
-  return createHmac('sha256', key).update(text).digest();
+  const steps = [scope.date, scope.region, scope.service ?? 's3', 'aws4_request'];
+  return new SigningKey(steps.reduce((key, text) => hmacSha256(key, utf8(text)), utf8(`AWS4${secret}`)));
 }
 
 /**

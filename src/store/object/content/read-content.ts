@@ -4,7 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
-import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
+import { acquireMemory, noTurn, type Turn } from '../../../base/async/turns.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
 import type { Content } from '../../catalog/records/version.ts';
@@ -18,6 +18,7 @@ import { inWindow, type Releasable, type WindowPart } from './read-window.ts';
 import {
   ownedBuffer,
   type ResidentPart,
+  type RestPart,
   residentBufferBytes,
   residentBuffers,
   residentPart,
@@ -141,10 +142,10 @@ export function readWhole(
  * A part of a block that a read needs. While the first part is being fetched, the response has not begun, so the
  * request can still be rejected with `busy`. An extra part is fetched only because the download's window has grown.
  */
-type RequestedPart = BlockPart & { readonly isFirst: boolean; readonly isExtra?: boolean };
+type RequestedPart = RestPart & { readonly isFirst: boolean; readonly isExtra?: boolean };
 
 /** Wraps `fetch` for a response that has already begun, and that therefore must not be rejected with `busy`. */
-function fetchLater<T>(fetch: Fetch<T>): (part: BlockPart) => Promise<T> {
+function fetchLater<T>(fetch: Fetch<T>): (part: RestPart) => Promise<T> {
   return (part) => fetch({ ...part, isFirst: false });
 }
 
@@ -271,10 +272,11 @@ type FetchOptions = CallOptions & { readonly maxCachedBytes: number };
 
 function reserveFor(
   context: ObjectContext,
-  { block, range, isFirst, isExtra = false }: RequestedPart,
+  { block, range, isFirst, isExtra = false, isUnreserved = false }: RequestedPart,
   { signal }: CallOptions,
-): Promise<BodyPermit> {
+): Promise<Turn> {
   throwIfAborted(signal);
+  if (isUnreserved) return Promise.resolve(noTurn);
   const bytes = range.to - range.from;
   // Extra parts need a turn however small they are. Otherwise many windows together could overflow a disk's queue.
   const needsTurn = isExtra || context.turns.isNeededFor(bytes);

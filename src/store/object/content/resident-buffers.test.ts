@@ -12,7 +12,7 @@ import { seededRandom } from '../../../base/random.ts';
 import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import type { Piece, PooledBuffer } from '../store.ts';
-import { residentBufferBytes } from './resident-buffers.ts';
+import { maxUnreservedBytes, residentBufferBytes } from './resident-buffers.ts';
 
 const blockBytes = 4 * residentBufferBytes;
 const buffers = 8;
@@ -132,6 +132,21 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     expect(Buffer.compare(second.bytes, content.subarray(residentBufferBytes, 2 * residentBufferBytes))).toBe(0);
     second.release();
     await pieces.return?.();
+  });
+
+  test('is followed by reads from disk even if other downloads hold all memory', async () => {
+    await start(1);
+    const { memory } = storage.context;
+    const pieces = (await get(0, blockBytes - 1)).pieces[Symbol.asyncIterator]();
+    ((await pieces.next()).value as PooledBuffer).release();
+    for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
+    using _ = memory.tryAcquire(memory.capacity);
+    const rest = await Array.fromAsync(
+      { [Symbol.asyncIterator]: () => pieces },
+      (each) => (each as PooledBuffer).bytes,
+    );
+    expect(Math.max(...rest.map((bytes) => bytes.byteLength))).toBe(maxUnreservedBytes);
+    expect(Buffer.compare(Buffer.concat(rest), content.subarray(residentBufferBytes, blockBytes))).toBe(0);
   });
 
   test('is read as a whole if its end is not in the page cache', async ({ skip }) => {

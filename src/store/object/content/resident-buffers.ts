@@ -9,7 +9,13 @@ import type { PooledBuffer } from '../store.ts';
 /** A part of a block that is in the page cache. Call `release` only if `buffers` is never read. */
 export type ResidentPart = { readonly buffers: AsyncIterable<PooledBuffer>; release(): void };
 
-type FetchRest = (part: BlockPart) => Promise<PooledBuffer>;
+/** The unsent part of a block. If `isUnreserved` is set, it is read without a reservation of memory. */
+export type RestPart = BlockPart & { readonly isUnreserved?: boolean };
+
+type FetchRest = (part: RestPart) => Promise<PooledBuffer>;
+
+/** A download that gets no memory in the middle of a block holds at most this much outside the budget. */
+export const maxUnreservedBytes = 64 * 1024;
 
 /**
  * Reads a part synchronously from the page cache, for data that cannot be sent directly from its file. The buffers are
@@ -51,12 +57,14 @@ export async function* residentBuffers(
 }
 
 /**
- * Shortens a part to one small buffer if there is no memory for all of it. The download's later blocks may hold the
- * memory for large buffers, and they release it only after this part was sent.
+ * Shortens a part so that it can be read without waiting for memory. Such a wait might never end, because the
+ * download's later blocks may hold the memory, and they release it only after this part was sent.
  */
-function withinMemory({ memory }: ObjectContext, part: BlockPart): BlockPart {
+function withinMemory({ memory }: ObjectContext, part: BlockPart): RestPart {
   const { from, to } = part.range;
-  return fitsNow(memory, [to - from]) ? part : { ...part, range: { ...part.range, to: Math.min(to, slabEnd(from)) } };
+  const endingAt = (end: number) => ({ ...part, range: { ...part.range, to: Math.min(to, end) } });
+  const fitting = [part, endingAt(slabEnd(from))].find(({ range }) => fitsNow(memory, [range.to - from]));
+  return fitting ?? { ...endingAt(from - (from % maxUnreservedBytes) + maxUnreservedBytes), isUnreserved: true };
 }
 
 /** Returns the whole part if it fits into one buffer. */
