@@ -4,7 +4,7 @@ import { KiB, MiB } from '../../src/base/units.ts';
 import { run } from '../../test/store/cluster/machines/machine.ts';
 import type { Sample } from '../run/cells.ts';
 import { requestsOf } from '../run/requests.ts';
-import { named, type Workload } from '../run/workload.ts';
+import { named, untilCompiled, type Workload } from '../run/workload.ts';
 import { type Cluster, endpointOf, send, upload } from './cluster.ts';
 import { type CatalogWork, catalogWorkOf, catalogWorkPer, cpuSecondsOf, memoryMiBOf, resetPeaks } from './meters.ts';
 
@@ -41,7 +41,9 @@ export async function compare(
   for (const workload of workloads) {
     console.error(`Measuring ${workload.name}`);
     const all = [...clusters].filter(([, { onlyWrites }]) => onlyWrites !== true || workload.kind === 'put');
-    for (const [, cluster] of all) await warmUp(cluster, workload, cellMs);
+    const compiling = untilCompiled(workload, { cellMs, nodes: 3 });
+    for (const [contender, cluster] of all)
+      await warmUp(cluster, workload, (contender === 'copyset' && compiling) || { milliseconds: cellMs / 2 });
     for (let repeat = 0; repeat < repeats; repeat++) {
       const first = repeat % all.length;
       for (const [contender, cluster] of [...all.slice(first), ...all.slice(0, first)]) {
@@ -54,13 +56,11 @@ export async function compare(
 }
 
 /** Uploads the objects, and runs the workload once, so that caches are filled and the code is compiled. */
-async function warmUp(cluster: Cluster, workload: Workload, cellMs: number): Promise<void> {
+async function warmUp(cluster: Cluster, workload: Workload, extent: { milliseconds: number; limit?: number }) {
   await upload(cluster, workload);
   await untilQuiet(cluster);
   const { requests } = requestsOf(endpointOf(cluster), workload);
-  // Small requests need a few seconds until the JIT compiler has finished.
-  const warmUpMs = workload.bytes < MiB ? 3 * cellMs : cellMs / 2;
-  await send(cluster, requests, { connections: workload.connections, milliseconds: warmUpMs });
+  await send(cluster, requests, { connections: workload.connections, ...extent });
   await untilQuiet(cluster);
 }
 

@@ -5,7 +5,6 @@
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { MiB } from '../../src/base/units.ts';
 import { type PlanRun, runPlan } from '../load/program.ts';
 import { resetPeak, usageOf } from '../process-usage.ts';
 import type { RunningWork, WorkOutcome } from '../targets/target.ts';
@@ -13,7 +12,7 @@ import { evictFromPageCache } from './evict-from-page-cache.ts';
 import { isAble, isServer, type Participant, type ParticipantServer, type Role } from './participant.ts';
 import { type LoadOptions, makePlan, noTimeLimitMs, putAll } from './preload.ts';
 import { objectsBeforeEach, type Requests, requestsOf } from './requests.ts';
-import type { Asked, Workload } from './workload.ts';
+import { type Asked, untilCompiled, type Workload } from './workload.ts';
 
 export type Sample = WorkOutcome & {
   readonly workload: Workload;
@@ -84,8 +83,10 @@ async function measureServer(
   const requests = requestsOf(running.endpoint, workload);
   await using plan = await makePlan(running.endpoint, requests, options);
   const run = { ...plan, connections: workload.connections, milliseconds: options.cellMs };
-  for (const warmUp of warmUps(workload, requests, options))
-    await runPlan(options.program, { ...run, ...warmUp }, options);
+  const compiles = participant.name.startsWith('copyset') && !participant.warmedUp.has(workload.name);
+  participant.warmedUp.add(workload.name);
+  for (const first of [warmUp(workload, requests, options), compiles ? untilCompiled(workload, options) : undefined])
+    if (first !== undefined) await runPlan(options.program, { ...run, ...first }, options);
   await execute('sync'); // do not charge this contender for the writes of others
   if (workload.kind === 'get-cold') await evictFromPageCache(participant.folder);
   await resetPeak(running.pid);
@@ -95,13 +96,8 @@ async function measureServer(
   return { outcome, cpuSeconds: cpuSeconds - before.cpuSeconds, peakRssMiB };
 }
 
-/**
- * Objects for warm reads are read once, because direct writes leave nothing in the page cache. Writes and small reads
- * also run for a while, so that the JIT compiler has finished.
- */
-function warmUps({ kind, bytes }: Workload, { requests }: Requests, { cellMs }: CellOptions): Partial<PlanRun>[] {
-  if (kind === 'put') return [{ milliseconds: cellMs * warmUpShare }];
-  if (kind !== 'get' && kind !== 'get-range') return [];
-  const eachOnce = { limit: requests.length, milliseconds: noTimeLimitMs };
-  return bytes < MiB ? [eachOnce, { milliseconds: cellMs }] : [eachOnce];
+/** Objects for warm reads are read once, because direct writes leave nothing in the page cache. */
+function warmUp({ kind }: Workload, { requests }: Requests, { cellMs }: CellOptions): Partial<PlanRun> | undefined {
+  if (kind === 'get' || kind === 'get-range') return { limit: requests.length, milliseconds: noTimeLimitMs };
+  return kind === 'put' ? { milliseconds: cellMs * warmUpShare } : undefined;
 }

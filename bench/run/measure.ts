@@ -122,7 +122,15 @@ class Bench {
     try {
       const running = await prepared.target.start(folder, this.#job.cellMs);
       if ('missing' in running) throw new Error(running.missing);
-      const participant: Participant = { name, role, target: prepared.target, running, folder, unable: new Map() };
+      const participant: Participant = {
+        name,
+        role,
+        target: prepared.target,
+        running,
+        folder,
+        unable: new Map(),
+        warmedUp: new Set(),
+      };
       this.#participant.push(participant);
       const workloads = this.#job.asked.filter(({ of }) => of.includes(name)).map(({ workload }) => workload);
       if (isServer(participant)) await preload(participant, workloads, this.#options);

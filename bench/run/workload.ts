@@ -1,5 +1,5 @@
 /** The description of a workload. All contenders get the same one. */
-import { KiB } from '../../src/base/units.ts';
+import { KiB, MiB } from '../../src/base/units.ts';
 
 export type Workload = {
   readonly name: string;
@@ -41,6 +41,17 @@ type Shape = Omit<Workload, 'name'> & { readonly what: string };
 /** Adds the number of connections to the name: `GET 1 MiB c64`. */
 export function named({ what, ...rest }: Shape): Workload {
   return { name: `${what} c${rest.connections}`, ...rest };
+}
+
+/**
+ * The additional warm-up of Copyset, whose JIT compiler needs about 15,000 small requests on each node. Until then it
+ * is up to four times slower. The other stores are compiled ahead of time. Large objects need no such warm-up, and
+ * quick runs skip it.
+ */
+export function untilCompiled({ kind, bytes }: Workload, { cellMs, nodes = 1 }: { cellMs: number; nodes?: number }) {
+  if (cellMs < 1000 || bytes > MiB || !['get', 'put', 'list'].includes(kind)) return undefined;
+  const requests = bytes < MiB && kind !== 'list' ? 15_000 : 1_000;
+  return { limit: nodes * requests, milliseconds: 14 * cellMs };
 }
 
 export const tlsPrefix = 'TLS: ';
