@@ -16,6 +16,7 @@ export class SimTime {
   #nowMs = 0;
   #made = 0;
   readonly #timers = new TimerHeap();
+  readonly #realWork: Promise<unknown>[] = [];
 
   get nowMs(): number {
     return this.#nowMs;
@@ -38,6 +39,10 @@ export class SimTime {
     };
     promise.then(settle, settle);
     for (await nextTurn(); !settled; await nextTurn()) {
+      if (this.#realWork.length > 0) {
+        await Promise.allSettled(this.#realWork.splice(0));
+        continue;
+      }
       const timer = this.#timers.take();
       if (timer === undefined) throw new CopysetError('bug', `${what}: everybody waits and nobody sleeps`);
       if (timer.atMs > endMs) throw new CopysetError('timeout', `${what}: not done after ${maxMs} ms`);
@@ -45,6 +50,11 @@ export class SimTime {
       timer.wake();
     }
     return promise;
+  }
+
+  /** Lets time stand still until some work outside the simulation has ended, such as that of a thread. */
+  standStillFor(work: Promise<unknown>): void {
+    this.#realWork.push(work);
   }
 
   /** For `SimClock`. */

@@ -1,8 +1,10 @@
 /** What all parts of one seed share: time, randomness, the network, the counts, and the first failure. */
+import type { Worker } from 'node:worker_threads';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 import { Violation } from '../model/violation.ts';
 import { Tally } from '../tally.ts';
+import { Meter } from './meter.ts';
 import { Network } from './network.ts';
 
 export type Trace = ((line: string) => void) | undefined;
@@ -15,6 +17,7 @@ export class World {
   readonly random: Random;
   readonly network: Network;
   readonly tally = new Tally();
+  readonly meter = new Meter();
   readonly #trace: Trace;
   readonly #failed = Promise.withResolvers<never>();
 
@@ -34,8 +37,15 @@ export class World {
   }
 
   /** Runs the history until it ends, until something fails, or until `maxMs` of simulated time have passed. */
-  run(history: Promise<void>, maxMs: number): Promise<void> {
-    return this.time.run(Promise.race([history, this.#failed.promise]), maxMs, 'the simulation');
+  async run<T>(history: Promise<T>, maxMs: number): Promise<T> {
+    // Layouts of many volumes are planned in a thread, whose speed must not change the history.
+    const onThread = (thread: Worker) => this.time.standStillFor(new Promise((end) => thread.once('exit', end)));
+    process.on('worker', onThread);
+    try {
+      return await this.time.run(Promise.race([history, this.#failed.promise]), maxMs, 'the simulation');
+    } finally {
+      process.off('worker', onThread);
+    }
   }
 
   /** Ends the seed with this error. */

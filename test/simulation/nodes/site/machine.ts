@@ -7,7 +7,7 @@ import { FaultSchedule } from '../../../../src/base/fault-schedule.ts';
 import type { StoreId } from '../../../../src/base/ids.ts';
 import { withDiskFaults } from '../../../../src/store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../../../src/store/disk/memory/memory-disk.ts';
-import { writeStoreFile } from '../../../../src/store/storage/directory/store-file.ts';
+import { type KnownVolume, writeStoreFile } from '../../../../src/store/storage/directory/store-file.ts';
 import { hdfsDriver, type VolumeDriver } from '../../../../src/store/storage/volumes/volume-drivers.ts';
 import {
   createFileVolume,
@@ -23,8 +23,9 @@ import type { Catalog } from './catalog.ts';
 import type { Engine } from './engine.ts';
 import { catalogUrl, type Node, type NodeHardware, startNode } from './node.ts';
 import type { NodePorts } from './node-ports.ts';
+import type { Production } from './server-parts.ts';
 
-export type MachinePlan = { readonly name: string; readonly disks: number };
+export type MachinePlan = { readonly name: string; readonly disks: number; readonly rack?: string | undefined };
 
 /** The rest of the site, as a machine sees it. */
 export type Surroundings = {
@@ -33,6 +34,7 @@ export type Surroundings = {
   readonly ports: NodePorts;
   readonly engines: readonly Engine[];
   readonly engineVolumes: readonly string[];
+  readonly production?: Production | undefined;
   /** Called when a process has become the owner of a volume. `host` is the machine or engine that stores it. */
   readonly onOpened: (volume: IndexedVolume, host: string) => void;
 };
@@ -45,6 +47,7 @@ const restartMs = 200;
 
 export class Machine {
   readonly name: string;
+  readonly rack: string | undefined;
   readonly #diskFaults: FaultSchedule;
   readonly #site: Surroundings;
   #disks: ReadonlyMap<string, MemoryDisk>;
@@ -55,9 +58,10 @@ export class Machine {
   #restart = Promise.withResolvers<void>();
   readonly #onDeath = new Set<(error: Error) => void>();
 
-  constructor(site: Surroundings, { name, disks }: MachinePlan) {
+  constructor(site: Surroundings, { name, disks, rack }: MachinePlan) {
     this.#site = site;
     this.name = name;
+    this.rack = rack;
     const paths = [home, ...Array.from({ length: disks }, (_, at) => `/${name}/disk${at + 1}`)];
     this.#disks = new Map(paths.map((root) => [root, new MemoryDisk({ root })]));
     const seed = site.world.random.integer(2 ** 32);
@@ -92,6 +96,23 @@ export class Machine {
   install(storeId: StoreId): Promise<void> {
     const file = { storeId, initialised: false, volumes: [], catalog: catalogUrl };
     return writeStoreFile(present(this.#disks.get(home), 'the data directory'), file);
+  }
+
+  /** Leaves the disks as the first start of a node does. The caller adds the volumes to the catalog. */
+  async installWithVolumes(storeId: StoreId): Promise<KnownVolume[]> {
+    const { clock, random } = this.#site.world;
+    const volumes: KnownVolume[] = [];
+    for (const [path, disk] of this.#disks)
+      if (path !== home)
+        volumes.push({ id: (await createFileVolume({ disk, storeId, clock, random })).volumeId, path });
+    const file = { storeId, initialised: true, volumes, catalog: catalogUrl, node: this.name };
+    await writeStoreFile(present(this.#disks.get(home), 'the data directory'), file);
+    return volumes;
+  }
+
+  /** From the next start of the node on, this disk is missing. */
+  removeDisk(path: string): void {
+    this.#disks = new Map([...this.#disks].filter(([each]) => each !== path));
   }
 
   boot(): void {
@@ -159,10 +180,12 @@ export class Machine {
   }
 
   #hardware(process: Process): NodeHardware {
-    const { catalog, ports, engineVolumes } = this.#site;
+    const { catalog, ports, engineVolumes, production } = this.#site;
     const paths = [...this.#disks.keys()].filter((path) => path !== home);
     return {
       process,
+      rack: this.rack,
+      production,
       home: present(this.#disks.get(home), 'the data directory'),
       initialVolumes: [...paths, ...engineVolumes].map((path) => ({ path })),
       drivers: { '': this.#diskDriver(process), hdfs: this.#engineDriver(process) },

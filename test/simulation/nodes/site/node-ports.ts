@@ -82,7 +82,13 @@ class Connection implements RpcConnection {
     const call: PendingCall = { operation, request: concatBytes(...pieces), opensSession: !this.#hasSession, reject };
     const onAbort = () => reject(abortedError(signal as AbortSignal));
     const { process: callee } = this.#options.port;
-    const serve = () => new Promise<Uint8Array>((answer) => this.#arrive(call, answer));
+    const count = this.#world.meter.count(this.#process.host, 'node', operation);
+    count.bytes += call.request.byteLength;
+    const serve = async () => {
+      const response = await new Promise<Uint8Array>((answer) => this.#arrive(call, answer));
+      count.bytes += response.byteLength;
+      return response;
+    };
     const failure = () => this.#unreachable('the connection broke');
     this.#world.network
       .call(this.#process, { callee: callee.host, kind: operation, serve, failure })

@@ -1,6 +1,7 @@
 /**
  * One run of a node, from joining its site until it stops or is expelled. It consists of the real modules, connected as
- * in server/start.ts. Only the S3 and admin APIs are missing: clients call the object API directly.
+ * in server/start.ts. The S3 and admin APIs are missing: clients call the object API directly. The jobs in
+ * server-parts.ts run only in a node that has production settings.
  */
 import { type CallOptions, raceAbort } from '../../../../src/base/async/abort.ts';
 import { InFlight } from '../../../../src/base/async/promises.ts';
@@ -15,7 +16,7 @@ import { MemoryCache } from '../../../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../../../src/store/catalog/stamps.ts';
 import type { Cluster } from '../../../../src/store/cluster/cluster.ts';
 import { type NodeEnvironment, type NodeOptions, openNode } from '../../../../src/store/cluster/open-node.ts';
-import { startBackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
+import { type BackgroundJobs, startBackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
 import { defaultObjectLimits } from '../../../../src/store/object/context.ts';
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
 import type { ObjectStore } from '../../../../src/store/object/store.ts';
@@ -25,6 +26,7 @@ import { Notices } from '../../../../src/store/storage/notices.ts';
 import { assembleStorage, type Storage } from '../../../../src/store/storage/storage.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
+import { type Production, ServerParts } from './server-parts.ts';
 
 export const blockBytes = 256;
 export const writeQuorum = 2;
@@ -41,6 +43,8 @@ export type Node = {
   readonly store: ObjectStore;
   readonly directory: StoreDirectory;
   readonly jobs: Jobs;
+  readonly background: BackgroundJobs;
+  readonly metrics: MetricRegistry;
   readonly process: Process;
   /** Resolves when the node was expelled. */
   readonly failed: Promise<CopysetError>;
@@ -51,22 +55,30 @@ export type Node = {
 export type NodeHardware = Pick<DirectoryOptions, 'home' | 'initialVolumes' | 'drivers' | 'meter'> & {
   readonly process: Process;
   readonly environment: NodeEnvironment;
+  readonly rack?: string | undefined;
+  readonly production?: Production | undefined;
 };
 
 /** Disposing of `stack` stops the node cleanly. */
 export async function startNode(stack: AsyncDisposableStack, world: World, hardware: NodeHardware): Promise<Node> {
-  const { process, environment, ...disks } = hardware;
+  const { process, environment, rack, production, ...disks } = hardware;
   const { random } = world;
   const [clock, log, notices] = [steadyClock(process), logOf(world, process), new Notices()];
   const memory = new ReadBufferPool({ maxFreeBytes: 0 });
-  const own = { ...disks, path: disks.home.root, clock, random, log, memory };
-  const { cluster, catalog, directory } = await openNode(stack, nodeOptions(process.host, own), {}, environment);
-  // Nodes compare their clocks here, but the record of the date is left out, because nothing expires.
-  cluster.clocks.countedMs = () => clock.wallMs();
+  const metrics = new MetricRegistry();
+  const server = production && new ServerParts({ stack, process, random, log, metrics });
+  const own = { ...disks, ...(server && { meter: server.meter }), path: disks.home.root, clock, random, log, memory };
+  const options = { ...nodeOptions(process.host, own), rack, ...production };
+  const opened = await openNode(stack, options, {}, environment);
+  const { cluster, catalog, directory } = opened;
+  // Without the server's parts, nodes compare their clocks, but the record of the date is left out.
+  if (server === undefined) cluster.clocks.countedMs = () => clock.wallMs();
+  const dated = await server?.startCatalog(opened);
   const storage = assembleStorage({
-    kv: catalog.kv,
+    kv: dated?.kv ?? catalog.kv,
+    ...(server && { history: server.history }),
     clock,
-    stamps: await continueStamps(catalog.kv, process, { nodeNumber: cluster.number }),
+    stamps: await continueStamps(catalog.kv, dated?.date ?? process, { nodeNumber: cluster.number }),
     raiseBarrier: cluster.raiseBarrier,
     keepDeletedMs: 0,
     random,
@@ -82,15 +94,17 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   });
   const duties = await cluster.start(storage);
   const jobs = new Jobs(process);
-  const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics: new MetricRegistry() };
-  const background = await startBackgroundJobs({ ...parts, ...schedule, places: placesOf(own.initialVolumes) });
+  const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics, ...schedule, ...production };
+  const background = await startBackgroundJobs({ ...parts, places: placesOf(own.initialVolumes) });
   cluster.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
+  if (dated !== undefined) await server?.startJobs({ ...opened, ...dated, storage, duties, background });
   const serve = acceptRequests(stack, process);
   await cluster.beginServing(`http://${process.host}`);
   const store = createObjectStore(storage.context);
-  return { name: cluster.name, cluster, storage, store, directory, jobs, process, failed: catalog.failed, serve };
+  const { failed } = catalog;
+  return { name: cluster.name, cluster, storage, store, directory, jobs, background, metrics, process, failed, serve };
 }
 
 function nodeOptions(name: string, own: DirectoryOptions): NodeOptions {

@@ -2,14 +2,16 @@
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { newId, type StoreId } from '../../../../src/base/ids.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { writeStoreEntry } from '../../../../src/store/storage/prepare-store.ts';
+import { firstEntries, writeFirstVolumes, writeStoreEntry } from '../../../../src/store/storage/prepare-store.ts';
 import { firstCodedSeed } from '../../../support/seeds.ts';
 import { CopyLedger } from '../check/copy-ledger.ts';
+import { Process } from '../process.ts';
 import type { World } from '../world.ts';
 import { Catalog } from './catalog.ts';
 import { Engine } from './engine.ts';
 import { Machine, type Request, type Surroundings } from './machine.ts';
 import { NodePorts } from './node-ports.ts';
+import type { Production } from './server-parts.ts';
 
 export type SitePlan = {
   /** The number of disks of each node. */
@@ -20,6 +22,8 @@ export type SitePlan = {
   readonly newcomer: number;
   /** The erasure code of the buckets that otherwise have two copies. */
   readonly code?: string;
+  /** Without this, the nodes run only the jobs that move data, and far more often than a real node does. */
+  readonly production?: Production;
 };
 
 /** Every plan can keep three copies on at least two hosts, even if any one volume is drained. */
@@ -76,6 +80,7 @@ export class SimulatedSite {
       catalog: this.catalog,
       engines: this.engines,
       engineVolumes,
+      production: plan.production,
       ports: new NodePorts(world),
       onOpened: (volume, host) => this.ledger.opened(volume, host),
     };
@@ -86,6 +91,25 @@ export class SimulatedSite {
     await writeStoreEntry(this.catalog.kv, { id: this.#storeId, copies: 3, nameHash: undefined }, this.world.clock);
     for (const disks of this.plan.disks) await this.addMachine(disks);
     await this.world.until(() => this.findAbsentNode(), startTimeoutMs);
+  }
+
+  /**
+   * Creates the machines, their volumes and the layouts, as if the site had run before. No node is started. This takes
+   * one change of the layouts, whereas nodes that start for the first time need one each.
+   */
+  async install(rackOf: (at: number) => string): Promise<void> {
+    const { clock, time } = this.world;
+    const kv = this.catalog.connect(new Process(time, { name: 'installer', wallMs: () => clock.wallMs() }));
+    await writeStoreEntry(kv, { id: this.#storeId, copies: 3, nameHash: undefined }, clock);
+    const entries = [];
+    for (const [at, disks] of this.plan.disks.entries()) {
+      const [name, rack] = [`node${at + 1}`, rackOf(at)];
+      const machine = new Machine(this.#surroundings, { name, disks, rack });
+      this.machines.push(machine);
+      const own = await machine.installWithVolumes(this.#storeId);
+      entries.push(...firstEntries(own, [], clock, { node: name, labels: { rack }, own, others: [] }));
+    }
+    await writeFirstVolumes(kv, entries);
   }
 
   async addMachine(disks: number): Promise<void> {
