@@ -88,16 +88,23 @@ export class LargeSite extends SimulatedSite {
     return this.machines.filter(({ rack }) => rack === `rack${number}`);
   }
 
-  /** Waits until the site has given up these crashed machines, and has restored their copies on the others. */
-  untilReplaced(crashed: readonly Machine[]): Promise<void> {
-    const { kv } = this.catalog;
+  /** Waits until all disks of these crashed machines count as lost. */
+  untilGivenUp(crashed: readonly Machine[]): Promise<void> {
     const names = new Set(crashed.map(({ name }) => name));
     return this.world.until(async () => {
-      const volumes = await collectRecords(kv, volumeCodec, allVolumes);
+      const volumes = await collectRecords(this.catalog.kv, volumeCodec, allVolumes);
       const awaited = volumes.find(({ domain, state }) => state !== 'lost' && names.has(domain.at(-2) ?? ''));
-      if (awaited !== undefined) return `${awaited.path} is still ${awaited.state}`;
+      return awaited && `${awaited.path} is still ${awaited.state}`;
+    }, patienceMs);
+  }
+
+  /** Waits until the site has given up these crashed machines, and has restored their copies on the others. */
+  async untilReplaced(crashed: readonly Machine[]): Promise<void> {
+    await this.untilGivenUp(crashed);
+    await this.world.until(async () => {
       if (this.ledger.isMoving) return 'partitions are still moving';
-      return (await kv.range({ ...allRepairs, limit: 1 })).entries.length > 0 ? 'repairs are queued' : undefined;
+      const { entries } = await this.catalog.kv.range({ ...allRepairs, limit: 1 });
+      return entries.length > 0 ? 'repairs are queued' : undefined;
     }, patienceMs);
   }
 

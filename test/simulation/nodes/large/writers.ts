@@ -57,6 +57,16 @@ export class Writers {
     }
   }
 
+  /** Deletes this share of the acknowledged objects, the oldest first. Resolves with their number. */
+  async deleteShare(share: number): Promise<number> {
+    const keys = [...this.stored.keys()].slice(0, Math.floor(share * this.stored.size));
+    const remove = (key: string) =>
+      this.#site.request(({ store }, call) => store.delete(this.bucket, key, call), timeoutMs);
+    await Promise.all(keys.map(remove));
+    for (const key of keys) this.stored.delete(key);
+    return keys.length;
+  }
+
   /** Reads every acknowledged object through any node. */
   async verify(): Promise<void> {
     const { bucket } = this;

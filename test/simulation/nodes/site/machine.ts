@@ -49,6 +49,7 @@ export class Machine {
   readonly name: string;
   readonly rack: string | undefined;
   readonly #diskFaults: FaultSchedule;
+  readonly #brokenDisks = new Map<string, FaultSchedule>();
   readonly #site: Surroundings;
   #disks: ReadonlyMap<string, MemoryDisk>;
   #clockErrorMs: number | undefined;
@@ -110,9 +111,9 @@ export class Machine {
     return volumes;
   }
 
-  /** From the next start of the node on, this disk is missing. */
-  removeDisk(path: string): void {
-    this.#disks = new Map([...this.#disks].filter(([each]) => each !== path));
+  /** From now on, every call to this disk fails. */
+  breakDisk(path: string): void {
+    this.#brokenDisks.set(path, new FaultSchedule({ seed: 0, rates: { '*:error': 1 } }));
   }
 
   boot(): void {
@@ -208,7 +209,13 @@ export class Machine {
     const mount = (path: string) => {
       const disk = disks.get(path);
       if (disk === undefined) throw new CopysetError('disk.not_found', `${this.name} has no ${path}`);
-      return withDiskFaults(disk, { schedule: this.#diskFaults, clock });
+      const schedule = () => this.#brokenDisks.get(path) ?? this.#diskFaults;
+      return withDiskFaults(disk, {
+        clock,
+        get schedule() {
+          return schedule();
+        },
+      });
     };
     return {
       create: async (path, volume) => createFileVolume({ ...volume, disk: mount(path) }),
