@@ -19,6 +19,8 @@ export type ResultSection =
   | 'engines'
   | 'nodes'
   | 'scaling'
+  | 'scale'
+  | 'scale-real'
   | 'clusters'
   | 'site-costs'
   | 'repair'

@@ -22,6 +22,7 @@ const programs = {
   'bench:erasure': ['bench/erasure/main.ts'],
   'bench:cluster': ['bench/cluster/main.ts'],
   'bench:curves': ['bench/curves/main.ts'],
+  'bench:scale': ['bench/scale/main.ts'],
   'bench:nodes': ['bench/nodes/main.ts'],
   'bench:sites': ['bench/sites/main.ts'],
   'bench:backup': ['bench/backup/main.ts'],

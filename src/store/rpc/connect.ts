@@ -44,7 +44,7 @@ export function connectRpc(options: ConnectOptions): RpcConnection {
 
 type Failure = { readonly error: CopysetError; readonly wasTimeout: boolean; readonly retryAtMs: number };
 
-class SocketConnection implements RpcConnection {
+export class SocketConnection implements RpcConnection {
   readonly #options: Omit<ClientSessionOptions, 'onFailure'>;
   readonly #where: string;
   #session: ClientSession | undefined;
