@@ -2,6 +2,7 @@
 import type { BlockAddress } from '../../src/base/block-address.ts';
 import type { VolumeId } from '../../src/base/ids.ts';
 import { copysetOf } from '../../src/store/layout/layout.ts';
+import type { BlockLocation } from '../../src/store/replica/block-store.ts';
 import type { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { readWholeBlock } from '../../src/store/volume/read-block.ts';
 import { bodyOf } from './bodies.ts';
@@ -22,6 +23,17 @@ export async function putBlock(storage: MemoryStorage, bucket: string, key: stri
 export async function listBlocks(storage: MemoryStorage): Promise<BlockAddress[]> {
   const items = await Array.fromAsync(storage.repair.inventory.scan({ from: 0, to: 1024 }));
   return items.map(({ address }) => address);
+}
+
+/** Lists the block and takes delete tokens, as a collector does. The returned function deletes the listed copies. */
+export async function preparePurge(
+  { repair, context }: Pick<MemoryStorage, 'repair' | 'context'>,
+  { name, classId }: BlockLocation,
+): Promise<() => Promise<boolean>> {
+  const items = await Array.fromAsync(repair.inventory.scan({ from: 0, to: 1024 }));
+  const stored = items.find(({ address }) => address.name === name && address.classId === classId)?.stored ?? [];
+  const tokens = await context.blocks.deleteTokens(stored.map(({ volume }) => volume));
+  return () => context.blocks.purge({ name, classId, stored }, tokens);
 }
 
 export function volumeOf(storage: MemoryStorage, id: VolumeId): MemoryVolume {

@@ -21,7 +21,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     teams: parts.teamUsage(),
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
-    garbageObstacle: cluster?.coordinator === cluster?.name ? garbageObstacle() : undefined,
+    garbageObstacle: garbageObstacle(),
     absences: cluster?.coordinator === cluster?.name ? cluster?.absences : undefined,
     ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
     catalogAddresses: cluster?.catalogAddresses,

@@ -52,13 +52,13 @@ export async function trashBlocks(
   return (await commitEach(kv, changes, options)).length;
 }
 
-/** Reads at most `limit` entries of the trash from one snapshot, starting at the key `from`. */
+/** Reads at most `limit` entries of the trash from one snapshot, between the keys `from` and `to`. */
 export async function readTrash(
   kv: Kv,
-  { from, limit }: { readonly from: Uint8Array; readonly limit: number },
+  { from, to = allTrash.to, limit }: { readonly from: Uint8Array; readonly to?: Uint8Array; readonly limit: number },
   options: CallOptions = {},
 ): Promise<readonly TrashEntry[]> {
-  const { entries } = await kv.range({ from, to: allTrash.to, limit }, options);
+  const { entries } = await kv.range({ from, to, limit }, options);
   return entries.map(({ key, value, revision }) => {
     return { key, value, revision, record: trashCodec.decode(value), block: blockOfTrashKey(key) };
   });

@@ -3,6 +3,7 @@
  * there are no elections. Two nodes can disagree for a moment, so nothing here may be needed for safety.
  */
 import type { VolumeId } from '../../base/ids.ts';
+import { seedOf } from '../../base/rendezvous.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 
 /** Whether either of the two nodes cannot reach the other. */
@@ -48,6 +49,30 @@ export function eligibleEngineOwners(nodes: readonly NodeState[]): NodeState[] {
   const coordinator = coordinatorOf(nodes);
   if (coordinator === undefined) return [];
   return nodes.filter((node) => node.isLive && !areCutOff(node, coordinator)).toSorted(byNumber);
+}
+
+/**
+ * The names of the nodes that collect the garbage of each slice. The first slice is the coordinator's. Each other one
+ * goes to a node with the fewest slices so far, and preferably to one without volumes. Rendezvous hashing chooses among
+ * those, so a node that comes or goes moves few slices.
+ */
+export function collectorsOf(nodes: readonly NodeState[], slices: number): string[] {
+  const coordinator = coordinatorOf(nodes);
+  if (coordinator === undefined) return [];
+  const isFit = ({ isLive, heartbeat }: NodeState) =>
+    isLive && heartbeat.collectsSlices === true && heartbeat.hasWrongClock !== true;
+  const others = nodes.filter((node) => node !== coordinator && isFit(node) && !areCutOff(node, coordinator));
+  const collectors = [coordinator.name];
+  for (let free = others; collectors.length < slices; ) {
+    if (free.length === 0) free = [coordinator, ...others];
+    const withoutVolumes = free.filter(({ heartbeat }) => (heartbeat.volumes ?? []).length === 0);
+    const candidates = withoutVolumes.length > 0 ? withoutVolumes : free;
+    const scores = candidates.map(({ name }) => seedOf(`${name} ${collectors.length / slices}`));
+    const chosen = candidates[scores.indexOf(Math.max(...scores))] as NodeState;
+    collectors.push(chosen.name);
+    free = free.filter((node) => node !== chosen);
+  }
+  return collectors;
 }
 
 function byNumber(left: NodeState, right: NodeState): number {

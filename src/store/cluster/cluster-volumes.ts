@@ -21,6 +21,7 @@ import type { Duties } from '../maintenance/duties.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { byAge } from '../storage/prepare-store.ts';
 import type { Volume } from '../volume/volume.ts';
+import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { NodeParts } from './node-parts.ts';
 
@@ -74,6 +75,13 @@ export class ClusterVolumes implements Duties {
 
   isCoordinator(): boolean {
     return this.#parts.membership.coordinator === this.node;
+  }
+
+  ownSlices(count: number): readonly number[] {
+    const first = this.isCoordinator() ? [0] : [];
+    if (count === 1) return first;
+    const collectors = collectorsOf(this.#parts.membership.nodes, count);
+    return [...first, ...collectors.flatMap((name, index) => (index > 0 && name === this.node ? index : []))];
   }
 
   judges(id: VolumeId): boolean {

@@ -10,6 +10,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { trimChanges } from '../catalog/cursors.ts';
 import { LockExpiry } from '../object/app-locks.ts';
+import { AbandonedCursors } from '../object/collect/collector-cursors.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
@@ -40,6 +41,8 @@ export type BackgroundOptions = {
   readonly metrics: Metrics;
   readonly scrubPeriodMs: number;
   readonly collectPeriodMs: number;
+  /** Lets tests collect garbage in at least this many slices, however few blocks there are. */
+  readonly minSlices?: number | undefined;
   readonly lostAfterMs: number;
   /** The most bytes per second that repair writes to one volume. By default, there is no limit. */
   readonly repairRate?: number | undefined;
@@ -124,7 +127,9 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const share = { isOwn: (id: VolumeId) => duties.fills(id), bytesPerSecond: options.repairRate };
   const repairing = startJob('repair', repairPauseMs, (signal) => repairRound(storage, jobs, signal, share));
   const wakeRepair = () => repairing.wake();
-  const collection = startCoordinatorJobs(options, startJob);
+  startCoordinatorJobs(options, startJob);
+  const collection = new Collection(options);
+  startJob('collector', collection.checkMs, (signal) => collection.round(signal));
   startJob('journal monitor', journalPauseMs, (signal) => maintainJournals({ storage, catalog, log }, signal));
   const scrubbing = startScrubbing(options, startJob);
   startJob('removal of moved copies', freeSpacePauseMs, (signal) => freeSpaceRound(storage, signal));
@@ -165,7 +170,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
 }
 
 /** Starts the jobs that a site needs only once. On the other nodes, their rounds do nothing. */
-function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): Collection {
+function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): void {
   const { storage, jobs, catalog, duties } = options;
   const start: StartJob = (name, pauseMs, round) =>
     startJob(name, pauseMs, async (signal) => (duties.isCoordinator() ? round(signal) : undefined));
@@ -173,12 +178,11 @@ function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): C
   start('tensor cutter', cutPauseMs, (signal) => cutRound(options, signal));
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
   start('expiry of locks', LockExpiry.pauseMs, (signal) => locks.round({ signal }));
-  const collection = new Collection(options);
-  start('collector', collection.checkMs, (signal) => collection.round(signal));
+  const cursors = new AbandonedCursors(catalog.kv, storage.repair.clock);
+  start('expiry of cursors', AbandonedCursors.pauseMs, (signal) => cursors.round({ signal }));
   start('log trimmer', trimPauseMs, (signal) =>
     trimChanges(catalog.kv, catalog.isFull() ? retainedChangesWhenFull : retainedChanges, { signal }),
   );
-  return collection;
 }
 
 function newVolumeMonitor(

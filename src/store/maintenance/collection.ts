@@ -1,14 +1,24 @@
 /**
  * Decides when garbage is collected: rarely while there is space, and continuously while a volume is nearly full. A
  * pass reads the whole catalog, so it is followed by a pause that grows with its duration.
+ *
+ * A process collects the slices that `Duties` gives it, one at a time. A pass keeps its range and runs to its end, even
+ * if the slices are divided or assigned anew meanwhile.
  */
-import { toCopysetError } from '../../base/errors.ts';
+import { type CopysetError, toCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { raiseSliceCount, readSliceCount, type Slice, sliceOf, slicesNeeded } from '../object/collect/slices.ts';
 import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
 import type { Storage } from '../storage/storage.ts';
+import type { Duties } from './duties.ts';
 
 const minute = 60_000;
+/** The filter for this many blocks takes 3 GB. */
+const defaultMaxBlocksPerSlice = 2e9;
+/** A pass of a large site takes days. Nine times as long a pause would keep its garbage for weeks. */
+const maxPauseMs = 6 * 60 * minute;
 /** The pause after a pass is `ratio` times the duration of the pass, but at least `minMs`. */
 const pauses = {
   /** All volumes have enough free space. The option `collect-period` is the shortest pause. */
@@ -25,7 +35,8 @@ const pauses = {
  */
 export function pauseAfterPass(need: keyof typeof pauses, tookMs: number, collectPeriodMs: number): number {
   const { minMs, ratio } = pauses[need];
-  return Math.max(Math.min(minMs, collectPeriodMs), Math.min(ratio, collectPeriodMs / minute) * tookMs);
+  const growingMs = Math.min(maxPauseMs, Math.min(ratio, collectPeriodMs / minute) * tookMs);
+  return Math.max(Math.min(minMs, collectPeriodMs), growingMs);
 }
 
 export type CollectionOptions = {
@@ -34,35 +45,51 @@ export type CollectionOptions = {
   readonly log: Log;
   /** The shortest pause between two passes while all volumes have space. */
   readonly collectPeriodMs: number;
+  readonly duties: Pick<Duties, 'ownSlices'>;
+  /** Only tests set these two. `minSlices` must be a power of two. */
+  readonly minSlices?: number | undefined;
+  readonly maxBlocksPerSlice?: number | undefined;
+};
+
+type Pass = {
+  readonly endedMs: number;
+  readonly tookMs: number;
+  readonly wasUseful: boolean;
+  /** A sentence about what kept the pass from deleting garbage. */
+  readonly obstacle?: string | undefined;
 };
 
 export class Collection {
   /** How often to check whether a pass is due. */
   readonly checkMs: number;
   readonly #options: CollectionOptions;
-  #lastPass: { readonly endedMs: number; readonly tookMs: number; readonly wasUseful: boolean };
+  /** The last pass over each slice, by the slice's first partition. */
+  readonly #lastPasses = new Map<number, Pass>();
+  /** Stands in for the last pass over a slice that this process has not collected yet. */
+  readonly #noPass: Pass;
+  #recorded = { count: 1, atMs: Number.NEGATIVE_INFINITY };
+  #own: readonly Slice[] = [];
   #isRunning = false;
   #isSpaceNeeded = false;
-  #failure: string | undefined;
 
   constructor(options: CollectionOptions) {
     this.#options = options;
     this.checkMs = Math.min(5_000, options.collectPeriodMs);
     const firstMs = Math.max(0, options.collectPeriodMs - minute);
-    this.#lastPass = { endedMs: options.storage.repair.clock.monotonicMs() - firstMs, tookMs: 0, wasUseful: false };
+    this.#noPass = { endedMs: options.storage.repair.clock.monotonicMs() - firstMs, tookMs: 0, wasUseful: false };
   }
 
-  /** Whether a volume was nearly full at the last check. */
+  /** Whether a volume was nearly full at the last check. Only a process that has a slice checks that. */
   get isSpaceNeeded(): boolean {
     return this.#isSpaceNeeded;
   }
 
-  /** Why deleted data still occupies space that is needed; undefined if nothing prevents its deletion. */
+  /** Why deleted data still occupies space that is needed; undefined if nothing here prevents its deletion. */
   get obstacle(): string | undefined {
     if (!this.#isSpaceNeeded) return undefined;
-    if (this.#failure !== undefined) return `Garbage collection failed and will be repeated: ${this.#failure}`;
-    const writes = this.#options.storage.collector.waitingFor();
-    return writes === undefined ? undefined : `Garbage collection waits for ${writes}.`;
+    const earlier = this.#own.map((slice) => this.#lastPassOf(slice).obstacle).find((each) => each !== undefined);
+    const awaited = this.#options.storage.collector.waitingFor();
+    return earlier ?? (awaited === undefined ? undefined : `Garbage collection waits for ${awaited}.`);
   }
 
   /**
@@ -70,19 +97,42 @@ export class Collection {
    * hour.
    */
   async round(signal: AbortSignal): Promise<void> {
-    this.#isSpaceNeeded = await isAnyVolumeNearlyFull(this.#options.storage.repair, { signal });
-    if (this.#options.storage.history?.isOld === true) return;
-    if (!this.#isRunning && this.#isDue()) void this.#collect(signal);
+    const { storage, duties, minSlices = 1 } = this.#options;
+    const count = Math.max(minSlices, await this.#recordedSlices(signal));
+    this.#own = duties.ownSlices(count).map((index) => sliceOf(index, count));
+    this.#isSpaceNeeded = this.#own.length > 0 && (await isAnyVolumeNearlyFull(storage.repair, { signal }));
+    if (storage.history?.isOld === true || this.#isRunning) return;
+    const [next] = this.#own
+      .filter((slice) => this.#isDue(slice))
+      .toSorted((left, right) => this.#lastPassOf(left).endedMs - this.#lastPassOf(right).endedMs);
+    if (next !== undefined) void this.#collect(next, signal);
   }
 
-  async #collect(stopping: AbortSignal): Promise<void> {
+  /** Doubles the slices if the last pass has found too many blocks. Every node does this, so it reads only rarely. */
+  async #recordedSlices(signal: AbortSignal): Promise<number> {
+    const { storage, maxBlocksPerSlice = defaultMaxBlocksPerSlice } = this.#options;
+    const { kv, clock } = storage.repair;
+    const needed = slicesNeeded(storage.collector.blocks, maxBlocksPerSlice);
+    const isTooFew = needed > this.#recorded.count;
+    if (isTooFew) await raiseSliceCount(kv, needed, { signal });
+    if (isTooFew || clock.monotonicMs() - this.#recorded.atMs >= minute)
+      this.#recorded = { count: await readSliceCount(kv, { signal }), atMs: clock.monotonicMs() };
+    return this.#recorded.count;
+  }
+
+  async #collect(slice: Slice, stopping: AbortSignal): Promise<void> {
     const { storage, jobs, log } = this.#options;
     const { clock } = storage.repair;
     const beganMs = clock.monotonicMs();
     let wasUseful = false;
+    let obstacle: string | undefined;
+    const onLeftOut = (volume: VolumeId, error: CopysetError) => {
+      log.warn('Garbage collection has left out a volume that did not answer.', { volume, error });
+      obstacle = `Garbage collection has left out volume ${volume} and will be repeated: ${error.message}`;
+    };
     const work = async (job: JobControl) => {
-      const isSpaceNeeded = () => this.#isSpaceNeeded;
-      const { trashed, purged } = await storage.collector.collect({ signal: job.signal, isSpaceNeeded });
+      const pass = { signal: job.signal, slice, isSpaceNeeded: () => this.#isSpaceNeeded, onLeftOut };
+      const { trashed, purged } = await storage.collector.collect(pass);
       job.advance(purged);
       if (purged > 0) log.info('Garbage was collected.', { deletedBlocks: purged });
       wasUseful = trashed + purged > 0;
@@ -90,18 +140,21 @@ export class Collection {
     this.#isRunning = true;
     try {
       await jobs.finished(jobs.start({ kind: 'collect', unit: 'blocks' }, work));
-      this.#failure = undefined;
     } catch (error) {
-      this.#failure = toCopysetError(error).message;
+      obstacle = `Garbage collection failed and will be repeated: ${toCopysetError(error).message}`;
       if (!stopping.aborted) log.warn('Garbage collection failed and will be repeated.', { error });
     }
     const endedMs = clock.monotonicMs();
-    this.#lastPass = { endedMs, tookMs: endedMs - beganMs, wasUseful };
+    this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle });
     this.#isRunning = false;
   }
 
-  #isDue(): boolean {
-    const { endedMs, tookMs, wasUseful } = this.#lastPass;
+  #lastPassOf({ from }: Slice): Pass {
+    return this.#lastPasses.get(from) ?? this.#noPass;
+  }
+
+  #isDue(slice: Slice): boolean {
+    const { endedMs, tookMs, wasUseful } = this.#lastPassOf(slice);
     const need = this.#isSpaceNeeded ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
     const { storage, collectPeriodMs } = this.#options;
     return storage.repair.clock.monotonicMs() - endedMs >= pauseAfterPass(need, tookMs, collectPeriodMs);

@@ -8,6 +8,8 @@ export type Duties = {
   readonly node?: string | undefined;
   /** Whether this process runs the jobs that a site needs only once. They are safe to run twice. */
   isCoordinator(): boolean;
+  /** Of `count` slices, the numbers of those whose garbage this process collects. The coordinator has the first. */
+  ownSlices(count: number): readonly number[];
   /** Whether this process decides when the volume counts as lost. */
   judges(id: VolumeId): boolean;
   /** Whether this process restores the copies that the volume lacks. */
@@ -20,6 +22,7 @@ export type Duties = {
 
 export const allDuties: Duties = {
   isCoordinator: () => true,
+  ownSlices: (count) => Array.from({ length: count }, (_, index) => index),
   judges: () => true,
   fills: () => true,
   mayOpen: () => true,

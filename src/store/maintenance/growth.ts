@@ -37,7 +37,8 @@ export class GrowthRecorder {
     else if (measured !== undefined && measured !== seen) {
       // The measurement lacks the blocks whose copies are all offline.
       if (registry.holding().some(({ volume, isOffline }) => volume === undefined || isOffline)) return;
-      const baseline = this.#baseline ?? measured;
+      // Sizes that were extrapolated from different slices differ even without growth.
+      const baseline = this.#baseline?.share === measured.share ? this.#baseline : measured;
       const isDue = measured.atMs - baseline.atMs >= minIntervalMs;
       // The baseline moves on before the commit, because a commit that fails may still have taken effect.
       this.#baseline = isDue ? measured : baseline;

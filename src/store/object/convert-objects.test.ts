@@ -3,6 +3,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { forgeFirstFragment } from '../../../test/support/forged-object.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { preparePurge } from '../../../test/support/replicated-blocks.ts';
 import { safetensorsOf } from '../../../test/support/safetensors.ts';
 import { parseCode } from '../../base/erasure-code.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -76,7 +77,7 @@ test('an encrypted download goes on after the old blocks were deleted', async ()
     await place(threeCopies);
     expect(await move()).toEqual([threeCopies]);
     for await (const { ref } of walkContent(context.blocks, record))
-      await context.blocks.purge({ name: ref.name, classId: coded }, await context.blocks.deleteTokens());
+      await preparePurge(storage, { name: ref.name, classId: coded }).then((purge) => purge());
   }
   expect(Buffer.concat(pieces).equals(secret)).toBe(true);
 });

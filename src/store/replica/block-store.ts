@@ -22,7 +22,9 @@ import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
-import type { PutOptions, Volume } from '../volume/volume.ts';
+import type { PutOptions } from '../volume/volume.ts';
+import type { StoredAt } from './core/listed-block.ts';
+import type { TolerantOptions } from './volume-registry.ts';
 
 export type WrittenBlock = {
   readonly ref: BlockRef;
@@ -50,7 +52,10 @@ export type BlockLocation = {
   readonly bytes?: number | undefined;
 };
 
-export type DeleteTokens = ReadonlyMap<Volume, DeleteToken>;
+export type DeleteTokens = ReadonlyMap<VolumeId, DeleteToken>;
+
+/** A block, with the copies or fragments that a listing has found. */
+export type FoundBlock = BlockLocation & { readonly stored: readonly StoredAt[] };
 
 /** Set `isOutdated` after a commit with the previous guard has failed, so that the layout is read again. */
 export type GuardOptions = CallOptions & { readonly isOutdated?: boolean };
@@ -117,13 +122,14 @@ export type BlockStore = {
   /** Whether the block's copyset is still the one that it was written to. */
   isPlaced(block: WrittenBlock): boolean;
   /**
-   * Gets a token for `purge` from every volume that answers. Get the tokens before checking that the blocks are unused.
+   * Gets a token for `purge` from each of these volumes that answers. Get the tokens before checking that the blocks
+   * are unused.
    */
-  deleteTokens(options?: CallOptions): Promise<DeleteTokens>;
+  deleteTokens(volumes: Iterable<VolumeId>, options?: TolerantOptions): Promise<DeleteTokens>;
   /**
-   * Deletes the block from the cache tiers and from the volumes in `tokens`. A volume keeps its copy if the block was
-   * put again after the token was issued. Returns false if a cache tier may still have the block. The caller must then
-   * try again later, because pinned data never expires.
+   * Deletes the block from the cache tiers, and its copies from the volumes in `tokens`. A volume keeps its copy if the
+   * block was put again after the token was issued. Returns false if a cache tier may still have the block. The caller
+   * must then try again later, because pinned data never expires.
    */
-  purge(block: BlockLocation, tokens: DeleteTokens, options?: CallOptions): Promise<boolean>;
+  purge(block: FoundBlock, tokens: DeleteTokens, options?: TolerantOptions): Promise<boolean>;
 };

@@ -3,14 +3,14 @@
  * collector, repair and the count of under-replicated blocks use it.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { addressBefore, type BlockAddress, compareAddresses, compareBlocks } from '../../base/block-address.ts';
+import { addressBefore, type BlockAddress, compareBlocks } from '../../base/block-address.ts';
 import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
 import type { StoredAt } from './core/listed-block.ts';
-import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
+import { type TolerantOptions, tryVolume, type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type InventoryItem = {
   /** The address of the whole block, also in a coded class. */
@@ -30,6 +30,8 @@ export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[]
 const pageSize = 1000;
 /** A sample of this many blocks has an error of about 2 %. */
 const sampleBlocks = 3_000;
+/** Up to this many copies, an estimate of the blocks is not worth a listing. */
+const fewCopies = 100_000;
 
 export class BlockInventory {
   readonly #registry: VolumeRegistry;
@@ -43,9 +45,23 @@ export class BlockInventory {
   /** Number of copies on the volumes that answer. */
   async countCopies(options: CallOptions = {}): Promise<number> {
     const usages = await Promise.all(
-      this.#registry.answering().map((volume) => withVolumeTimeout(this.#clock, options, (call) => volume.usage(call))),
+      this.#registry
+        .answering()
+        .map((volume) => tryVolume(this.#clock, volume.id, options, (call) => volume.usage(call))),
     );
-    return usages.reduce((sum, { blocks }) => sum + blocks, 0);
+    return usages.reduce((sum, usage) => sum + (usage?.blocks ?? 0), 0);
+  }
+
+  /**
+   * Roughly how many blocks the partitions have. Volumes count copies and fragments, so one page is listed to learn how
+   * many of those a block has. If there are few, each of them counts as a block.
+   */
+  async estimateBlocks(partitions: PartitionRange, options: CallOptions = {}): Promise<number> {
+    const copies = ((await this.countCopies(options)) * (partitions.to - partitions.from)) / partitionCount;
+    if (copies <= fewCopies) return copies;
+    for await (const items of this.scanPages(partitions, { ...options, onFailure: () => undefined }))
+      return (copies * items.length) / items.reduce((sum, { stored }) => sum + stored.length, 0);
+    return copies;
   }
 
   /**
@@ -99,20 +115,28 @@ export class BlockInventory {
     return new Set(wanted.slice(0, done));
   }
 
-  /** Works like `scan`, but yields a page of blocks at a time, which is faster for large listings. */
-  scanPages(partitions: PartitionRange, options: CallOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
+  /**
+   * Works like `scan`, but yields a page of blocks at a time, which is faster for large listings. With `onFailure`, the
+   * listing goes on without a volume that fails.
+   */
+  scanPages(partitions: PartitionRange, options: TolerantOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
     return this.#pages(this.#registry.answering(), partitions, options);
   }
 
   async *#pages(
     volumes: readonly Volume[],
     partitions: PartitionRange,
-    options: CallOptions,
+    options: TolerantOptions,
   ): AsyncGenerator<readonly InventoryItem[]> {
     const lists = volumes.map((volume) => new VolumeList(volume, partitions));
+    const fill = async (list: VolumeList) => {
+      if (options.onFailure === undefined) return withVolumeTimeout(this.#clock, options, (call) => list.fill(call));
+      const isFilled = await tryVolume(this.#clock, list.id, options, (call) => list.fill(call).then(() => true));
+      if (isFilled !== true) list.isLast = true;
+    };
     for (;;) {
       throwIfAborted(options.signal);
-      await Promise.all(lists.map((list) => withVolumeTimeout(this.#clock, options, (call) => list.fill(call))));
+      await Promise.all(lists.filter((list) => list.needsPage).map(fill));
       const items = mergeLists(lists);
       const last = items.at(-1);
       if (last === undefined) return;
@@ -141,10 +165,13 @@ class VolumeList implements ListedPage {
     return this.#volume.id;
   }
 
-  /** Loads the next page if the current one has no block left that it lists completely. */
-  async fill(options: CallOptions): Promise<void> {
+  /** Whether there is another page, and the current one has no block left that it lists completely. */
+  get needsPage(): boolean {
     const [first] = this.stats;
-    if (this.isLast || (first !== undefined && listsAllOf(this, first.address))) return;
+    return !this.isLast && (first === undefined || !listsAllOf(this, first.address));
+  }
+
+  async fill(options: CallOptions): Promise<void> {
     const { from, to } = this.#partitions;
     const only = to - from === 1 ? { partition: from } : {};
     const page = await this.#volume.list({ after: this.#after, limit: pageSize, ...only }, options);
@@ -156,7 +183,7 @@ class VolumeList implements ListedPage {
 
   dropUpTo(last: BlockAddress): void {
     const left = this.stats.findIndex(({ address }) => compareBlocks(address, last) > 0);
-    this.stats = left < 0 ? [] : this.stats.slice(left);
+    if (left !== 0) this.stats = left < 0 ? [] : this.stats.slice(left);
   }
 }
 
@@ -169,29 +196,28 @@ export type ListedPage = {
 
 /**
  * Merges the volumes' pages into one item per block, in address order. It stops at the first block for which a later
- * page could list another copy or fragment.
+ * page could list another copy or fragment. In a large site, most lists begin after that block, and cost nothing more.
  */
 export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
-  const isComplete = (address: BlockAddress) => lists.every((list) => listsAllOf(list, address));
-  const cursors = lists.map(({ id, stats }) => ({ id, stats, at: 0 }));
+  const shortest = findShortest(lists);
+  const copies: { readonly volume: VolumeId; readonly stat: BlockStat }[] = [];
+  for (const { id, stats } of lists) {
+    for (const stat of stats) {
+      if (shortest !== undefined && !listsAllOf(shortest, stat.address)) break;
+      copies.push({ volume: id, stat });
+    }
+  }
+  // The sort is stable, and merges runs that are already sorted.
+  copies.sort((left, right) => compareBlocks(left.stat.address, right.stat.address));
   const items: InventoryItem[] = [];
-  for (
-    let first = findLowestAddress(cursors);
-    first !== undefined && isComplete(first.address);
-    first = findLowestAddress(cursors)
-  ) {
-    const address = { ...first.address, fragment: 0 };
+  for (let at = 0, copy = copies[0]; copy !== undefined; ) {
+    const address = { ...copy.stat.address, fragment: 0 };
     const stored: StoredAt[] = [];
     let [newestWriteMs, totalBytes] = [0, 0];
-    for (const cursor of cursors) {
-      let stat = cursor.stats[cursor.at];
-      while (stat !== undefined && compareBlocks(stat.address, address) === 0) {
-        stored.push({ volume: cursor.id, address: stat.address });
-        newestWriteMs = Math.max(newestWriteMs, stat.writtenAtMs);
-        totalBytes += stat.storedBytes;
-        cursor.at += 1;
-        stat = cursor.stats[cursor.at];
-      }
+    for (; copy !== undefined && compareBlocks(copy.stat.address, address) === 0; copy = copies[++at]) {
+      stored.push({ volume: copy.volume, address: copy.stat.address });
+      newestWriteMs = Math.max(newestWriteMs, copy.stat.writtenAtMs);
+      totalBytes += copy.stat.storedBytes;
     }
     items.push({ address, stored, storedBytes: Math.ceil(totalBytes / stored.length), newestWriteMs });
   }
@@ -206,11 +232,14 @@ function listsAllOf({ stats, isLast }: ListedPage, block: BlockAddress): boolean
   return order < 0 || (order === 0 && !isCodedClass(block.classId));
 }
 
-function findLowestAddress(cursors: readonly { readonly stats: readonly BlockStat[]; readonly at: number }[]) {
-  let first: BlockStat | undefined;
-  for (const { stats, at } of cursors) {
-    const stat = stats[at];
-    if (stat !== undefined && (first === undefined || compareAddresses(stat.address, first.address) < 0)) first = stat;
+/** Of the pages that are followed by another one, the one that ends first. */
+function findShortest(lists: readonly ListedPage[]): ListedPage | undefined {
+  let shortest: { readonly list: ListedPage; readonly end: BlockAddress } | undefined;
+  for (const list of lists) {
+    if (list.isLast) continue;
+    const end = list.stats.at(-1)?.address;
+    if (end === undefined) return list;
+    if (shortest === undefined || compareBlocks(end, shortest.end) < 0) shortest = { list, end };
   }
-  return first;
+  return shortest?.list;
 }

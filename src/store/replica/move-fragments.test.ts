@@ -1,7 +1,7 @@
 /** Moves of fragments, and the deletes that follow them or race with them. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
-import { damage } from '../../../test/support/replicated-blocks.ts';
+import { damage, preparePurge } from '../../../test/support/replicated-blocks.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { planMoves } from './core/move-plan.ts';
 import { compareWithLayout, removeMovedCopies } from './scrub.ts';
@@ -128,16 +128,15 @@ describe('old fragments', () => {
 
   test('are purged with their block', async () => {
     await site.store('h3');
-    const { blocks } = site.storage.context;
-    await blocks.purge(block, await blocks.deleteTokens());
+    const purge = await preparePurge(site.storage, block);
+    await purge();
     expect(await site.places()).toBe('');
   });
 
   test('are all that a late purge deletes of a block that was written again', async () => {
-    const { blocks } = site.storage.context;
-    const tokens = await blocks.deleteTokens();
+    const purge = await preparePurge(site.storage, block);
     await site.putObject();
-    await blocks.purge(block, tokens);
+    await purge();
     expect(await site.places()).toBe('a1 b0 c2 d3 e4 f5');
   });
 });

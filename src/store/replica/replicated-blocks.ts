@@ -16,18 +16,18 @@ import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersO
 import type { DeleteToken } from '../volume/delete-fence.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
-import type { PutOptions, Volume } from '../volume/volume.ts';
+import type { PutOptions } from '../volume/volume.ts';
 import type {
   BlockLocation,
   BlockStore,
   ConfirmOptions,
   DeleteTokens,
+  FoundBlock,
   GuardOptions,
   WrittenBlock,
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { fileRangeOfCopy, readCopyNow, verifyCopyNow } from './cached-copies.ts';
-import { findFragments } from './coded/find-fragments.ts';
 import { codeOf, cutAtFragments, parityBytes } from './coded/fragments.ts';
 import { needsNoDecoding, placeInFragment, readByName, readCoded } from './coded/read-coded.ts';
 import { slowSlots } from './coded/slot-health.ts';
@@ -35,7 +35,7 @@ import { writeCoded } from './coded/write-coded.ts';
 import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
-import { withVolumeTimeout } from './volume-registry.ts';
+import { type TolerantOptions, tryVolume } from './volume-registry.ts';
 import { type WriteContext, writeCopies } from './write-copies.ts';
 
 export type ReplicatedBlocksOptions = {
@@ -245,40 +245,29 @@ export class ReplicatedBlocks implements BlockStore {
     return now === block.copyset || (now !== undefined && sameVolumes(now, block.copyset));
   }
 
-  async deleteTokens(options: CallOptions = {}): Promise<DeleteTokens> {
+  async deleteTokens(volumes: Iterable<VolumeId>, options: TolerantOptions = {}): Promise<DeleteTokens> {
     const { registry, clock } = this.#write;
-    const tokens = new Map<Volume, DeleteToken>();
-    await tryOnEachVolume(registry.answering(), options, async (volume) => {
-      tokens.set(volume, await withVolumeTimeout(clock, options, (call) => volume.deleteToken(call)));
-    });
+    const tokens = new Map<VolumeId, DeleteToken>();
+    const ask = async (id: VolumeId) => {
+      const token = await tryVolume(clock, id, options, async (call) => registry.volume(id)?.deleteToken(call));
+      if (token !== undefined) tokens.set(id, token);
+    };
+    await Promise.all([...volumes].filter((id) => registry.isAvailable(id)).map(ask));
     return tokens;
   }
 
-  async purge(block: BlockLocation, tokens: DeleteTokens, options: CallOptions = {}): Promise<boolean> {
-    const { clock } = this.#write;
-    await tryOnEachVolume([...tokens], options, async ([volume, token]) => {
-      for (const address of await this.#addressesOn(volume, block, options))
-        await withVolumeTimeout(clock, options, (call) => volume.delete(address, { ...call, token }));
-    });
+  /** Failures are ignored, because a later garbage collection finds the remaining copies again. */
+  async purge({ stored }: FoundBlock, tokens: DeleteTokens, options: TolerantOptions = {}): Promise<boolean> {
+    const { registry, clock } = this.#write;
+    await Promise.all(
+      stored.map(async ({ volume: id, address }) => {
+        const [volume, token] = [registry.volume(id), tokens.get(id)];
+        if (volume !== undefined && token !== undefined)
+          await tryVolume(clock, id, options, (call) => volume.delete(address, { ...call, token }));
+      }),
+    );
     return true;
   }
-
-  /** The addresses of the block that the volume may have. After moves, those can be any of its fragments. */
-  async #addressesOn(volume: Volume, block: BlockLocation, { signal }: CallOptions): Promise<BlockAddress[]> {
-    if (!isCodedClass(block.classId)) return [addressOf(block)];
-    const { found } = await findFragments(this.#read, block, { signal, volumes: [volume] });
-    return found.map(({ address }) => address);
-  }
-}
-
-/** Runs `work` for every volume and ignores failures. The next garbage collection finds the skipped copies again. */
-async function tryOnEachVolume<T>(
-  volumes: readonly T[],
-  { signal }: CallOptions,
-  work: (volume: T) => Promise<unknown>,
-): Promise<void> {
-  await Promise.allSettled(volumes.map(work));
-  throwIfAborted(signal);
 }
 
 function addressOf(block: BlockLocation): BlockAddress {

@@ -2,8 +2,9 @@
  * Tracks the volumes that this process knows. For each volume, the registry has the catalog entry, the observed health
  * and, if the volume is open, the `Volume` object. A volume stays registered while it is not open.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate, memoize } from '../../base/memoize.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
@@ -157,4 +158,26 @@ export async function withVolumeTimeout<T>(
 ): Promise<T> {
   using limit = deadline(clock, volumeTimeoutMs, 'a call of a volume', options);
   return await call(limit);
+}
+
+/** For work that goes on without the volumes that fail. */
+export type TolerantOptions = CallOptions & {
+  readonly onFailure?: ((id: VolumeId, error: CopysetError) => void) | undefined;
+};
+
+/** Works like `withVolumeTimeout`, but resolves with undefined if the volume fails or does not answer. */
+export async function tryVolume<T>(
+  clock: Clock,
+  id: VolumeId,
+  { signal, onFailure }: TolerantOptions,
+  call: (options: CallOptions) => Promise<T>,
+): Promise<T | undefined> {
+  try {
+    return await withVolumeTimeout(clock, { signal }, call);
+  } catch (error) {
+    throwIfAborted(signal);
+    throwIfBug(error);
+    onFailure?.(id, toCopysetError(error));
+    return undefined;
+  }
 }

@@ -5,6 +5,7 @@
  * Replay a seed with a trace: `node test/simulation/nodes/run-seed.ts SEED`
  */
 
+import { pick, seededRandom } from '../../../src/base/random.ts';
 import { firstCodedSeed } from '../../support/seeds.ts';
 import type { Simulation } from '../seed-workers.ts';
 import type { Tally } from '../tally.ts';
@@ -33,6 +34,7 @@ export const codedNodes: Simulation = { ...severalNodes, firstSeed: firstCodedSe
 /** Throws if something went wrong. Returns counts of what happened. */
 export async function runSeed({ seed, trace }: { readonly seed: number; readonly trace?: Trace }): Promise<Tally> {
   const world = new World(seed, trace);
+  world.slices = pick(seededRandom(seed), [1, 1, 2, 4]);
   await world.run(history(new SimulatedSite(world, planOf(seed))), maxMs);
   return world.tally;
 }
@@ -40,7 +42,7 @@ export async function runSeed({ seed, trace }: { readonly seed: number; readonly
 async function history(site: SimulatedSite): Promise<void> {
   const { world } = site;
   const [clients, operator] = [new ObjectClients(site), new Operator(site)];
-  world.note(`the site: ${JSON.stringify(site.plan)}`);
+  world.note(`the site: ${JSON.stringify(site.plan)}, with ${world.slices} slices`);
   await site.start();
   await untilAllServe(site);
   await clients.prepare();

@@ -11,6 +11,8 @@ export class World {
   readonly time = new SimTime();
   /** The clock of clients, faults and checks. It is always right and never stops. */
   readonly clock: SimClock = this.time.clock();
+  /** The number of slices in which the nodes collect garbage. Set it before they start. */
+  slices = 1;
   readonly seed: number;
   readonly random: Random;
   readonly network: Network;

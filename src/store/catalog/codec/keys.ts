@@ -36,6 +36,7 @@ export const keyPrefixes = {
   catalogCopy: 'c',
   usedKeys: 'm',
   date: 'n',
+  slices: 'o',
   event: 'e',
   eventQueue: 'f',
   edge: 'g',

@@ -66,6 +66,8 @@ const heartbeatFields = {
   backendWeight: optional(16, uintField),
   /** The name under which schedulers know the node's machine. */
   machine: optional(17, textField),
+  /** Whether the node collects the garbage of the slices that are assigned to it. */
+  collectsSlices: optional(24, flagField),
   /** The time on the sender's system clock. */
   wallMs: optional(30, uintField),
   /** Whether the node has found its clock far from those of the others. */

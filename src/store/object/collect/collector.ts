@@ -7,32 +7,33 @@
  * 2. The collector waits for all writes that were running when the record was added, and then scans again. If the
  *    record still exists and the block still has no reference, its copies are deleted.
  *
- * See docs/decisions/garbage-collection.md for the proof and the alternatives.
+ * A pass covers one slice of the blocks (slices.ts). It reads all references (mark.ts), and then lists the slice and
+ * takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
  */
 
-import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { partitionCount } from '../../../base/block-name.ts';
-import { successor } from '../../../base/bytes.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
-import { isCopysetError } from '../../../base/errors.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import type { CopysetError } from '../../../base/errors.ts';
+import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
-import type { RepairRecord } from '../../catalog/records/repair-entry.ts';
-import { allTrash } from '../../catalog/records/trash.ts';
+import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
-import { dequeueRepair, scanRepairQueue } from '../../catalog/repair-queue.ts';
+import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { Stamps } from '../../catalog/stamps.ts';
 import { type Stored, scanRecords } from '../../catalog/stored.ts';
-import { forgetBlocks, readTrash, restoreBlocks, type TrashEntry, trashBlocks } from '../../catalog/trash.ts';
+import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
-import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
+import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
-import { type BucketUsage, Marks, markReferences } from './mark.ts';
+import { type BucketUsage, Marking } from './mark.ts';
+import { Marks } from './marks.ts';
+import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
+import { Sweep } from './sweep.ts';
 
 /** Keeps a catalog that was restored from an old copy from deleting the blocks of newer objects. */
 export type HistoryGuard = {
@@ -40,12 +41,6 @@ export type HistoryGuard = {
   readonly isOld: boolean;
   /** Rejects if the catalog is old. The returned function rejects if it has been old at any time since. */
   guardPass(options: CallOptions): Promise<(options: CallOptions) => Promise<void>>;
-};
-
-type PurgeRule = {
-  readonly upTo: Revision;
-  readonly deletedBeforeMs: number;
-  readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
 };
 
 type CollectorOptions = {
@@ -61,34 +56,42 @@ type CollectorOptions = {
   readonly graceMs: number;
 };
 
-type CollectOptions = CallOptions & { readonly isSpaceNeeded?: () => boolean };
+type CollectOptions = CallOptions & {
+  /** By default, the pass covers all blocks. */
+  readonly slice?: Slice;
+  readonly isSpaceNeeded?: () => boolean;
+  /** Called at the end of the pass for each volume that stopped answering, and so may have kept its garbage. */
+  readonly onLeftOut?: (id: VolumeId, error: CopysetError) => void;
+};
 
 export type CollectionReport = { readonly trashed: number; readonly purged: number; readonly rescued: number };
 
 /** The size of one copy of all referenced blocks in each placement class, at a time of the monotonic clock. */
-export type ReferencedBytes = { readonly byClass: ReadonlyMap<number, number>; readonly atMs: number };
+export type ReferencedBytes = {
+  readonly byClass: ReadonlyMap<number, number>;
+  readonly atMs: number;
+  /** The part of the blocks that was measured. The sizes are extrapolated from it. */
+  readonly share: number;
+};
 
 /** How long a finished upload is remembered, so that a repeated completion request gets the same answer. */
 const finishedUploadsMs = 24 * 60 * 60 * 1000;
 /** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
 const earlyPartsMs = 24 * 60 * 60 * 1000;
-/** How long a block stays in the trash at most while an unresponsive cache tier may still have it. */
-const tierTimeoutMs = 24 * 60 * 60 * 1000;
-/** Pages are small, so that few puts happen between taking a page's delete tokens and deleting its blocks. */
-const trashPage = 100;
-const candidatesAtOnce = 1000;
 
 export class Collector {
   readonly #options: CollectorOptions;
   #passes = 0;
   /**
    * Blocks that were in the trash at this barrier may be purged once it is passed, if a later scan finds no reference.
+   * That holds in any slice.
    */
   #barrier: WriteBarrier | undefined;
-  #waitsFor: WriteBarrier | undefined;
+  #waitsFor: Pick<WriteBarrier, 'waitingFor'> | undefined;
 
   #usage: ReadonlyMap<BucketId, BucketUsage> | undefined;
   #referenced: ReferencedBytes | undefined;
+  #blocks = 0;
 
   constructor(options: CollectorOptions) {
     this.#options = options;
@@ -99,12 +102,17 @@ export class Collector {
     return this.#usage?.get(bucket);
   }
 
-  /** What the last complete pass found. Undefined before the first one. */
+  /** What the last complete pass over the first slice found. Undefined before the first one. */
   get referenced(): ReferencedBytes | undefined {
     return this.#referenced;
   }
 
-  /** While a pass is waiting, describes the running writes that must end before the trash can be emptied. */
+  /** Roughly how many blocks all slices had when the last pass began; 0 before the first one. */
+  get blocks(): number {
+    return this.#blocks;
+  }
+
+  /** While a pass is waiting, describes the running writes that must end, or the manifest that it cannot read. */
   waitingFor(): string | undefined {
     return this.#waitsFor?.waitingFor();
   }
@@ -113,34 +121,45 @@ export class Collector {
    * Runs one pass. If `isSpaceNeeded` returns true, the grace period is skipped: blocks are deleted as soon as that is
    * safe for writes, even if a running download then fails.
    */
-  async collect({ signal, isSpaceNeeded = () => false }: CollectOptions = {}): Promise<CollectionReport> {
+  async collect(options: CollectOptions = {}): Promise<CollectionReport> {
+    const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut } = options;
     const call = { signal };
-    const { kv, blocks, inventory, clock } = this.#options;
+    const { kv, inventory, clock, writes } = this.#options;
     const confirmCatalog = await this.#options.history?.guardPass(call);
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
-    const hasOldRepairs = (await this.#oldRepairs(barrier.revision, call).next()).done !== true;
-    const hasTrash = (await readTrash(kv, { from: allTrash.from, limit: 1 }, call)).length > 0;
-    if (hasTrash || hasOldRepairs) await this.#waitFor(barrier, call);
-    await removeOrphanUploads(kv, call);
-    await abortStrandedUploads(kv, new Stamps(clock), call);
-    await this.#removeOrphanParts(isSpaceNeeded(), call);
-    await expireFinishedUploads(kv, clock.wallMs() - finishedUploadsMs, call);
+    const upTo = barrier.revision;
+    const hasOldRepairs = (await this.#oldRepairs(slice, upTo, call).next()).done !== true;
+    const hasTrash = (await readTrash(kv, { ...keysOf('trash', slice), limit: 1 }, call)).length > 0;
+    if (hasTrash || hasOldRepairs) await this.#waitFor(barrier, barrier.passed(call));
+    if (slice.from === 0) await this.#cleanUpUploads(isSpaceNeeded, call);
     const beganMs = clock.wallMs();
-    const marks = new Marks({ copies: await inventory.countCopies(call), pass: this.#passes++ });
-    this.#usage = await markReferences(kv, blocks, marks, call);
+    const blocks = await inventory.estimateBlocks(slice, call);
+    this.#blocks = blocks / shareOf(slice);
+    const marks = new Marks({ slice, blocks, pass: this.#passes++ });
+    const marking = new Marking(this.#options, marks, call);
+    this.#usage = await this.#waitFor(marking, marking.run());
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
-    const emptied = await this.#emptyTrash(marks, { upTo: barrier.revision, deletedBeforeMs, confirmCatalog }, call);
-    const trashed = await this.#fillTrash(marks, { beganMs, markedMs }, call);
-    if (hasOldRepairs) await this.#dropStaleRepairs(marks, barrier.revision, call);
+    const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
+    const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
+    const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
+    const sweep = new Sweep(this.#options, { marks, isDue, writtenBeforeMs, confirmCatalog }, call);
+    await sweep.run();
+    for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
+    if (slice.from === 0 && sweep.leftOut.size === 0) {
+      const share = shareOf(slice);
+      const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
+      this.#referenced = { byClass, atMs: markedMs, share };
+    }
+    if (hasOldRepairs) await this.#dropStaleRepairs(marks, upTo, call);
     this.#barrier = await this.#newBarrier(call);
-    return { trashed, ...emptied };
+    return sweep.counts;
   }
 
-  async #waitFor(barrier: WriteBarrier, call: CallOptions): Promise<void> {
-    this.#waitsFor = barrier;
+  async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {
+    this.#waitsFor = obstacle;
     try {
-      await barrier.passed(call);
+      return await work;
     } finally {
       this.#waitsFor = undefined;
     }
@@ -151,84 +170,25 @@ export class Collector {
     return raiseBarrier?.(call) ?? writes.raiseBarrier(kv, call);
   }
 
-  async #emptyTrash(
-    marks: Marks,
-    { upTo, deletedBeforeMs, confirmCatalog }: PurgeRule,
-    call: CallOptions,
-  ): Promise<{ purged: number; rescued: number }> {
-    const { kv, blocks, clock } = this.#options;
-    const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
-    const isPurged = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
-    let purged = 0;
-    let rescued = 0;
-    for (let from = allTrash.from; ; ) {
-      throwIfAborted(call.signal);
-      // The tokens are taken before the page is read. If a write claims a block after the page was read, its put is
-      // newer than the tokens, and the volumes refuse the delete.
-      const tokens = await blocks.deleteTokens(call);
-      const page = await readTrash(kv, { from, limit: trashPage }, call);
-      const last = page.at(-1);
-      if (last === undefined) return { purged, rescued };
-      await confirmCatalog?.(call);
-      from = successor(last.key);
-      const [referenced, garbage] = partition(page, ({ block }) => marks.has(block));
-      rescued += await restoreBlocks(kv, referenced, call);
-      const expired = garbage.filter(isPurged);
-      const isGone = await Promise.all(expired.map(({ block }) => blocks.purge(block, tokens, call)));
-      const givenUpMs = clock.wallMs() - tierTimeoutMs;
-      const done = expired.filter(({ record }, at) => isGone[at] || record.sinceMs < givenUpMs);
-      purged += await forgetBlocks(kv, done, call);
-    }
-  }
-
-  /**
-   * Adds unreferenced blocks to the trash, except those that a running write may have written. This exception is only
-   * an optimization, because the second pass would restore such blocks anyway. The referenced blocks are
-   * measured on the way.
-   */
-  async #fillTrash(
-    marks: Marks,
-    { beganMs, markedMs }: { readonly beganMs: number; readonly markedMs: number },
-    call: CallOptions,
-  ): Promise<number> {
-    const { kv, inventory, clock, writes } = this.#options;
-    const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
-    let trashed = 0;
-    let candidates: BlockLocation[] = [];
-    const byClass = new Map<number, number>();
-    const add = async () => {
-      trashed += await trashBlocks(kv, candidates, clock.wallMs(), call);
-      candidates = [];
-    };
-    try {
-      for await (const items of inventory.scanPages({ from: 0, to: partitionCount }, call)) {
-        for (const { address, newestWriteMs, storedBytes } of items) {
-          if (marks.has(address)) byClass.set(address.classId, (byClass.get(address.classId) ?? 0) + storedBytes);
-          else if (newestWriteMs < writtenBeforeMs || isMisdated(newestWriteMs, clock)) candidates.push(address);
-        }
-        if (candidates.length >= candidatesAtOnce) await add();
-      }
-      this.#referenced = { byClass, atMs: markedMs };
-      await add();
-      return trashed;
-    } catch (error) {
-      if (!isCopysetError(error, 'disk.full')) throw error;
-      // The reserved disk space is enough for a few trash records. Deleting their blocks makes room for the rest.
-      const few = candidates.slice(0, candidatesAtOnce);
-      return trashed + (await trashBlocks(kv, few, clock.wallMs(), { ...call, isEssential: true }));
-    }
+  /** Uploads belong to no slice, so only the collector of the first one does this. */
+  async #cleanUpUploads(isSpaceNeeded: () => boolean, call: CallOptions): Promise<void> {
+    const { kv, clock } = this.#options;
+    await removeOrphanUploads(kv, call);
+    await abortStrandedUploads(kv, new Stamps(clock), call);
+    await this.#removeOrphanParts(isSpaceNeeded(), call);
+    await expireFinishedUploads(kv, clock.wallMs() - finishedUploadsMs, call);
   }
 
   /** Removes unreferenced blocks from the repair queue. Their write failed, or their object was deleted. */
   async #dropStaleRepairs(marks: Marks, upTo: Revision, call: CallOptions): Promise<void> {
-    for await (const repair of this.#oldRepairs(upTo, call)) {
+    for await (const repair of this.#oldRepairs(marks.slice, upTo, call)) {
       if (!marks.has(repair.record)) await dequeueRepair(this.#options.kv, repair, call);
     }
   }
 
   /** An entry that is newer than the barrier may belong to a write that has not committed yet. */
-  async *#oldRepairs(upTo: Revision, call: CallOptions): AsyncGenerator<Stored<RepairRecord>> {
-    for await (const repair of scanRepairQueue(this.#options.kv, call)) {
+  async *#oldRepairs(slice: Slice, upTo: Revision, call: CallOptions): AsyncGenerator<Stored<RepairRecord>> {
+    for await (const repair of scanRecords(this.#options.kv, repairCodec, keysOf('repair', slice), call)) {
       if (repair.revision <= upTo && this.#isPastGrace(repair.record.sinceMs)) yield repair;
     }
   }
@@ -264,8 +224,4 @@ async function removeOrphanUploads(kv: Kv, call: CallOptions): Promise<void> {
     if (!known.has(record.bucketId)) await removeUploadsOf(kv, record.bucketId, call);
     known.add(record.bucketId);
   }
-}
-
-function partition<T>(items: readonly T[], isFirst: (item: T) => boolean): [T[], T[]] {
-  return [items.filter(isFirst), items.filter((item) => !isFirst(item))];
 }

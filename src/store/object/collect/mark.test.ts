@@ -5,14 +5,15 @@ import { listBlocks, noHeaders } from '../../../../test/support/replicated-block
 import { nameBlock } from '../../../base/block-name.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { allVersions } from '../../catalog/records/version.ts';
-import { Marks, markReferences } from './mark.ts';
+import { Marking } from './mark.ts';
+import { Marks } from './marks.ts';
 
 const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf8(`${at}`)], 'blake3'), classId: 3 }));
 const marked = blocks.slice(0, 20_000);
 const unmarked = blocks.slice(20_000);
 
 function mark(pass: number): Marks {
-  const marks = new Marks({ copies: 3 * marked.length, pass });
+  const marks = new Marks({ blocks: marked.length, pass });
   for (const block of marked) marks.add(block);
   return marks;
 }
@@ -45,8 +46,8 @@ test('marks a block whose only reference moves during the scan, to a record that
     }
     return range(query, options);
   };
-  const marks = new Marks({ copies: 100, pass: 1 });
-  await markReferences(kv, context.blocks, marks);
+  const marks = new Marks({ blocks: 100, pass: 1 });
+  await new Marking(context, marks).run();
   const blocks = await listBlocks(storage);
   expect(blocks.length).toBeGreaterThan(0);
   expect(blocks.filter((block) => !marks.has(block))).toEqual([]);

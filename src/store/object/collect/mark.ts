@@ -1,14 +1,26 @@
 /**
  * The mark phase of garbage collection. It finds every referenced block by reading all versions and parts, because
  * reference counts would drift. During the scan, a reference can move from a record that has not been read yet to one
- * that has already been read. The changes made since the start of the scan are therefore read too.
+ * that has already been read. The changes made since the start of the scan are therefore read too:
+ *
+ * 1. Open a cursor in the change log.
+ * 2. Scan the records. Every few seconds, read the new changes and move the cursor. Otherwise the log would grow for
+ *    days, and the collector of another slice could delete a manifest that one of those changes names.
+ * 3. After the scan, read the catalog's revision, and the changes up to it.
+ *
+ * A manifest that cannot be read is never skipped, because its volume may return. It fails the pass.
  *
  * A replica may still need the blocks of a version that was deleted. They stay referenced while the version is in a
  * bucket log, or in the changes that have not been logged yet. A replica keeps deleted versions for an undo.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { eachBounded } from '../../../base/async/promises.ts';
 import type { BlockName } from '../../../base/block-name.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';
 import { allLogBatches, logBatchCodec, logCursorCodec, logCursorKey } from '../../catalog/records/bucket-log.ts';
@@ -22,90 +34,166 @@ import {
   contentDecoder,
   versionCodec,
 } from '../../catalog/records/version.ts';
-import { readRecord, scanRecords } from '../../catalog/stored.ts';
-import type { Change, Kv } from '../../kv/kv.ts';
-import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
+import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
+import type { Change, Kv, Put, Revision } from '../../kv/kv.ts';
+import type { BlockStore } from '../../replica/block-store.ts';
 import { walkContent } from '../content/manifest.ts';
+import { cursorNameOf } from './collector-cursors.ts';
+import type { Marks } from './marks.ts';
 
-const cursorName = 'collector';
 const changesPageSize = 500;
+/** The scan runs for this long. Then the change log is read, for at most as long. */
+const turnMs = 10_000;
+const manifestsAtOnce = 64;
+const maxQueuedManifests = 1_000;
+/** An unreadable manifest is tried again for as long as the scan has already taken, within these limits. */
+const retries = { pauseMs: 5_000, maxMs: 3_600_000 };
 /** Decodes only the fields that the scan needs, which is faster. */
 const scannedVersion = versionCodec.only('classId', 'blocks', 'manifest', 'bytes', 'isDeleteMarker');
 
-/** With three copies, the filter has 12 bits per block and a false positive rate of about 1 in 200. */
-const bitsPerCopy = 4;
-const probes = 5;
-
-/**
- * The set of marked blocks, as a Bloom filter. It takes 75 MB for 50 million blocks with three copies each. A marked
- * block is never missed. A false positive survives only until a later pass, because each pass uses a different filter
- * size.
- */
-export class Marks {
-  readonly #bits: number;
-  readonly #words: Uint32Array;
-
-  constructor({ copies, pass }: { readonly copies: number; readonly pass: number }) {
-    this.#bits = bitsPerCopy * copies + 2 ** 16 + (pass % 1000);
-    this.#words = new Uint32Array(Math.ceil(this.#bits / 32));
-  }
-
-  add(block: BlockLocation): void {
-    const { first, step } = hashesOf(block);
-    for (let probe = 0; probe < probes; probe++) {
-      const bit = (first + probe * step) % this.#bits;
-      const word = Math.floor(bit / 32);
-      this.#words[word] = (this.#words[word] as number) | (1 << (bit % 32));
-    }
-  }
-
-  has(block: BlockLocation): boolean {
-    const { first, step } = hashesOf(block);
-    for (let probe = 0; probe < probes; probe++) {
-      const bit = (first + probe * step) % this.#bits;
-      if (((this.#words[Math.floor(bit / 32)] as number) & (1 << (bit % 32))) === 0) return false;
-    }
-    return true;
-  }
-}
-
-/**
- * Derives the filter's hash values from the block's name, which is already a hash. The class is mixed in because blocks
- * with the same name in different placement classes are different blocks.
- */
-function hashesOf({ name, classId }: BlockLocation): { readonly first: number; readonly step: number } {
-  return { first: Number.parseInt(name.slice(0, 12), 16) + classId, step: Number.parseInt(name.slice(12, 24), 16) };
-}
-
 export type BucketUsage = { objects: number; bytes: number };
 
-/**
- * Marks every block that is referenced when the scan ends. Resolves with the size of each bucket that has versions,
- * which the scan computes as a by-product.
- */
-export async function markReferences(
-  kv: Kv,
-  blocks: BlockStore,
-  marks: Marks,
-  options: CallOptions = {},
-): Promise<ReadonlyMap<BucketId, BucketUsage>> {
-  const logged = await readRecord(kv, logCursorCodec, logCursorKey, options);
-  const begin = await openCursor(kv, cursorName, { ...options, from: logged?.record.revision });
-  for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, options)) marks.add(record);
-  for await (const { record } of scanRecords(kv, logBatchCodec, allLogBatches, options)) {
-    for (const { version } of record.changes)
-      if (version !== undefined) await markContent(blocks, marks, version, options);
+/** An entry of the catalog, and block references that it contains. Some of the records also name their object. */
+type Reference = Stored<Content & { readonly key?: string; readonly bucketId?: BucketId }>;
+
+type MarkParts = { readonly kv: Kv; readonly blocks: BlockStore; readonly clock: Clock };
+
+/** One run of the mark phase. */
+export class Marking {
+  readonly #parts: MarkParts;
+  readonly #marks: Marks;
+  readonly #call: CallOptions;
+  readonly #beganMs: number;
+  /** The references whose manifests have yet to be read. */
+  readonly #queued: Reference[] = [];
+  /** The objects whose manifests are being tried again. */
+  readonly #awaited = new Map<Reference, string>();
+  /** The changes up to this revision are marked or queued. */
+  #followed: Revision = 0;
+  #followAtMs: number;
+
+  constructor(parts: MarkParts, marks: Marks, call: CallOptions = {}) {
+    this.#parts = parts;
+    this.#marks = marks;
+    this.#call = call;
+    this.#beganMs = parts.clock.monotonicMs();
+    this.#followAtMs = this.#beganMs + turnMs;
   }
-  const usage = await markRecords(kv, blocks, marks, options);
-  // Stop at a fixed revision, because a busy store never runs out of changes.
-  const { revision: end } = await kv.status(options);
-  for (let after = begin; after < end; ) {
-    const changes = await kv.changes(after, changesPageSize, options);
-    for (const content of changes.flatMap(contentsOf)) await markContent(blocks, marks, content, options);
-    after = changes.at(-1)?.revision ?? end;
+
+  /** Describes a manifest that keeps the run from ending; undefined if there is none. */
+  waitingFor(): string | undefined {
+    const [object] = this.#awaited.values();
+    return object && `the manifest of ${object}, which cannot be read`;
   }
-  await removeCursor(kv, cursorName, options);
-  return usage;
+
+  /**
+   * Marks every block that is referenced when the scan ends. Resolves with the size of each bucket that has versions,
+   * which the scan computes as a by-product.
+   */
+  async run(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
+    const [{ kv }, call] = [this.#parts, this.#call];
+    const cursor = cursorNameOf(this.#marks.slice);
+    const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
+    try {
+      this.#followed = await openCursor(kv, cursor, { ...call, from: logged?.record.revision });
+      const usage = await this.#scan();
+      // Stop at a fixed revision, because a busy store never runs out of changes.
+      const { revision: end } = await kv.status(call);
+      while (this.#followed < end) await this.#follow(end);
+      await this.#readManifests();
+      await removeCursor(kv, cursor, call);
+      return usage;
+    } catch (error) {
+      await removeCursor(kv, cursor, call).catch(throwIfBug);
+      throw error;
+    }
+  }
+
+  async #scan(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
+    const [{ kv }, call] = [this.#parts, this.#call];
+    for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, call)) this.#marks.add(record);
+    for await (const batch of scanRecords(kv, logBatchCodec, allLogBatches, call)) {
+      for (const { version } of batch.record.changes)
+        if (version !== undefined) await this.#visit({ ...batch, record: version });
+    }
+    return visitRecords(kv, (reference) => this.#visit(reference), call);
+  }
+
+  /** Returns a promise only if there is something to wait for, because most records need no I/O. */
+  #visit(reference: Reference): Promise<void> | undefined {
+    const isFull = this.#take(reference);
+    if (this.#parts.clock.monotonicMs() >= this.#followAtMs) return this.#catchUp();
+    return isFull ? this.#readManifests() : undefined;
+  }
+
+  /** Marks the blocks, or queues the manifest. Returns whether the queue is full. */
+  #take(reference: Reference): boolean {
+    const { classId, blocks, manifest } = reference.record;
+    if (manifest === undefined) for (const { name } of blocks) this.#marks.add({ name, classId });
+    else this.#queued.push(reference);
+    return this.#queued.length >= maxQueuedManifests;
+  }
+
+  async #catchUp(): Promise<void> {
+    const { kv, clock } = this.#parts;
+    await this.#follow((await kv.status(this.#call)).revision);
+    await this.#readManifests();
+    this.#followAtMs = clock.monotonicMs() + turnMs;
+  }
+
+  /** Reads the changes up to `end`, or as many as it can in one turn. Then it moves the cursor. */
+  async #follow(end: Revision): Promise<void> {
+    const { kv, clock } = this.#parts;
+    for (const untilMs = clock.monotonicMs() + turnMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
+      const changes = await kv.changes(this.#followed, changesPageSize, this.#call);
+      for (const reference of changes.flatMap(({ puts }) => puts.flatMap(referencesOf)))
+        if (this.#take(reference)) await this.#readManifests();
+      this.#followed = changes.at(-1)?.revision ?? end;
+    }
+    if (clock.monotonicMs() < this.#followAtMs) return;
+    await openCursor(kv, cursorNameOf(this.#marks.slice), { ...this.#call, from: this.#followed });
+  }
+
+  #readManifests(): Promise<void> {
+    const bounds = { atOnce: manifestsAtOnce, maxBytes: manifestsAtOnce, bytesOf: () => 1 };
+    return eachBounded(this.#queued.splice(0), bounds, (reference) => this.#readManifest(reference), this.#call);
+  }
+
+  async #readManifest(reference: Reference): Promise<void> {
+    const [{ kv, blocks, clock }, call] = [this.#parts, this.#call];
+    const startMs = clock.monotonicMs();
+    const lastMs = startMs + Math.min(retries.maxMs, startMs - this.#beganMs) - retries.pauseMs;
+    try {
+      for (;;) {
+        const error = await markContent(blocks, this.#marks, reference.record, call).catch(toCopysetError);
+        if (error === undefined) return;
+        throwIfBug(error);
+        throwIfAborted(call.signal);
+        const object = this.#awaited.get(reference) ?? (await describeObject(kv, reference, call));
+        // If the record is gone, another collector may have deleted the manifest. The next pass will not need it.
+        if (clock.monotonicMs() > lastMs || !(await isCurrent(kv, reference, call)))
+          throw new CopysetError(error.code, `the manifest of ${object} cannot be read: ${error.message}`, {
+            cause: error,
+          });
+        this.#awaited.set(reference, object);
+        await clock.sleep(retries.pauseMs, call);
+      }
+    } finally {
+      this.#awaited.delete(reference);
+    }
+  }
+}
+
+async function isCurrent(kv: Kv, { key, value }: Reference, call: CallOptions): Promise<boolean> {
+  const entry = await kv.get(key, call);
+  return entry !== undefined && equalBytes(entry.value, value);
+}
+
+/** Returns `BUCKET/KEY`. The keys of versions and of log batches begin with the bucket's id. */
+async function describeObject(kv: Kv, { key, value, record }: Reference, call: CallOptions): Promise<string> {
+  const bucketId = record.bucketId ?? bucketOfVersion(isKeptKey(key) ? key.subarray(1) : key);
+  const bucket = (await listBuckets(kv, call)).find(({ id }) => id === bucketId);
+  return `${bucket?.name ?? bucketId}/${record.key ?? versionCodec.decode(value).key}`;
 }
 
 /** Marks the blocks of all parts and versions. Changes that are made during the scan may be missed. */
@@ -114,22 +202,28 @@ export async function markRecords(
   blocks: BlockStore,
   marks: Pick<Marks, 'add'>,
   options: CallOptions = {},
+): Promise<void> {
+  await visitRecords(kv, ({ record }) => markContent(blocks, marks, record, options), options);
+}
+
+async function visitRecords(
+  kv: Kv,
+  visit: (reference: Reference) => Promise<void> | undefined,
+  options: CallOptions,
 ): Promise<ReadonlyMap<BucketId, BucketUsage>> {
   const usage = new Map<BucketId, BucketUsage>();
-  for await (const { record } of scanRecords(kv, partCodec, allParts, options))
-    await markContent(blocks, marks, record, options);
-  for await (const { key, record } of scanRecords(kv, scannedVersion, allVersions, options)) {
+  for await (const part of scanRecords(kv, partCodec, allParts, options)) await visit(part);
+  for await (const version of scanRecords(kv, scannedVersion, allVersions, options)) {
+    const { key, record } = version;
     const bucket = bucketOfVersion(key);
     const { objects, bytes } = usage.get(bucket) ?? { objects: 0, bytes: 0 };
     usage.set(bucket, { objects: objects + (record.isDeleteMarker ? 0 : 1), bytes: bytes + record.bytes });
-    const { classId, manifest } = record;
-    if (manifest === undefined) for (const { name } of record.blocks) marks.add({ name, classId });
-    else await markContent(blocks, marks, record, options);
+    const visiting = visit(version);
+    if (visiting !== undefined) await visiting;
   }
   // An unreadable manifest ends the pass here, too, because its volume may return. Kept versions expire, and are given
   // up when space is needed, so they cannot stop garbage collection for good.
-  for await (const { record } of scanRecords(kv, contentDecoder, allKept, options))
-    await markContent(blocks, marks, record, options);
+  for await (const kept of scanRecords(kv, contentDecoder, allKept, options)) await visit(kept);
   return usage;
 }
 
@@ -138,7 +232,7 @@ async function markContent(
   marks: Pick<Marks, 'add'>,
   content: Content,
   options: CallOptions,
-): Promise<void> {
+): Promise<undefined> {
   const { classId } = content;
   const onManifest = ({ name }: { name: BlockName }) => marks.add({ name, classId });
   for await (const { ref } of walkContent(blocks, content, { ...options, onManifest }))
@@ -147,15 +241,17 @@ async function markContent(
 
 /** Returns the block references of all versions, parts and staged blocks that a commit wrote. */
 export function contentsOf(change: Change): Content[] {
-  return change.puts.flatMap(({ key, value }): Content[] => {
-    const kind = String.fromCharCode(key[0] ?? 0);
-    if (kind === keyPrefixes.part) return [partCodec.decode(value)];
-    if (kind === keyPrefixes.staged) {
-      const { name, classId } = stagedBlockCodec.decode(value);
-      return [{ classId, blocks: [{ name, bytes: 0 }] }];
-    }
-    if (kind !== keyPrefixes.object && !isKeptKey(key)) return [];
-    const content = contentDecoder.decode(value);
-    return content.blocks.length === 0 && content.manifest === undefined ? [] : [content];
-  });
+  return change.puts.flatMap(referencesOf).map(({ record }) => record);
+}
+
+function referencesOf({ key, value }: Put): Reference[] {
+  const kind = String.fromCharCode(key[0] ?? 0);
+  if (kind === keyPrefixes.part) return [{ key, value, record: partCodec.decode(value) }];
+  if (kind === keyPrefixes.staged) {
+    const { name, classId } = stagedBlockCodec.decode(value);
+    return [{ key, value, record: { classId, blocks: [{ name, bytes: 0 }] } }];
+  }
+  if (kind !== keyPrefixes.object && !isKeptKey(key)) return [];
+  const record = contentDecoder.decode(value);
+  return record.blocks.length === 0 && record.manifest === undefined ? [] : [{ key, value, record }];
 }

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from 'vitest';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import { listBlocks } from '../../../../test/support/replicated-blocks.ts';
+import { listBlocks, preparePurge } from '../../../../test/support/replicated-blocks.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
 import { forgetBlocks, readTrash, trashBlocks } from '../../catalog/trash.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
@@ -27,11 +27,11 @@ beforeEach(async () => {
 
 /** A collector that stops after it has decided to delete the block; the result lets it go on. */
 async function pauseCollector(): Promise<() => Promise<void>> {
-  const tokens = await storage.context.blocks.deleteTokens();
+  const purge = await preparePurge(storage, block);
   const trash = await readTrash(storage.kv, { from: allTrash.from, limit: 10 });
   expect(trash).toHaveLength(1);
   return async () => {
-    await storage.context.blocks.purge(block, tokens);
+    await purge();
     await forgetBlocks(storage.kv, trash);
   };
 }
@@ -41,7 +41,7 @@ const read = () => storage.context.blocks.read(block);
 
 test('a crash in the middle of a purge, then a write while the purge is finished', async () => {
   const crash = await pauseCollector();
-  await storage.context.blocks.purge(block, await storage.context.blocks.deleteTokens()); // the trash record is left
+  await preparePurge(storage, block).then((purge) => purge()); // the trash record is left
   const { missing } = await write();
   await crash();
   expect(missing()).toEqual([]);

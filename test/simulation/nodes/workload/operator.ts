@@ -8,6 +8,7 @@ import { allVolumes, volumeCodec, volumeKey } from '../../../../src/store/catalo
 import { collectRecords, readRecord } from '../../../../src/store/catalog/stored.ts';
 import { scrub } from '../../../../src/store/maintenance/scrubber.ts';
 import { asLost } from '../../../../src/store/maintenance/volume-monitor.ts';
+import { sliceOf } from '../../../../src/store/object/collect/slices.ts';
 import { changeVolumes, setVolumeState, type VolumeChange } from '../../../../src/store/replica/change-volumes.ts';
 import type { Storage } from '../../../../src/store/storage/storage.ts';
 import type { Machine, Request } from '../site/machine.ts';
@@ -26,13 +27,20 @@ export class Operator {
     this.#site = site;
   }
 
-  /** Runs one pass after the other, each on any node. Two nodes therefore often collect at the same time. */
+  /**
+   * Runs one pass after the other, each on any node. Two nodes therefore often collect at the same time. In a site with
+   * slices, the passes have ranges of different sizes, as they do after the slices were divided.
+   */
   async keepCollecting(isOver: () => boolean): Promise<void> {
-    const { clock, tally } = this.#site.world;
+    const { clock, tally, random, slices } = this.#site.world;
+    const anySlice = () => {
+      const count = 2 ** random.integer(Math.log2(slices) + 1);
+      return sliceOf(random.integer(count), count);
+    };
     const collect: (storage: Storage) => JobWork =
       ({ collector }) =>
       async ({ signal }) =>
-        tally.collected(await collector.collect({ signal, isSpaceNeeded: () => true }));
+        tally.collected(await collector.collect({ signal, slice: anySlice(), isSpaceNeeded: () => true }));
     while (!isOver()) {
       await this.#runJob(this.#site.anyMachine(), 'collect', collect, 1_000);
       await clock.sleep(this.#site.world.duration(50, 1_000));
