@@ -29,6 +29,7 @@ export const faultLists = [
   'journal',
   'bases',
   'checkpoint-rules',
+  'collection',
   'conversion',
   'nodes',
   'members',

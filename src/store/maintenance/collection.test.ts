@@ -1,5 +1,14 @@
 import { expect, test } from 'vitest';
-import { pauseAfterPass } from './collection.ts';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { listBlocks } from '../../../test/support/replicated-blocks.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
+import { partitionOf } from '../../base/block-name.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { readSliceCount } from '../object/collect/slices.ts';
+import { Collection, type CollectionOptions, pauseAfterPass } from './collection.ts';
+import { allDuties } from './duties.ts';
 
 const minute = 60_000;
 
@@ -16,4 +25,39 @@ test('a long pass is followed by a pause of six hours, unless the period is long
 
 test('a short period applies even after a pass that has waited for a paused node', () => {
   expect(pauseAfterPass('normal', 5_000, 100)).toBe(100);
+});
+
+/** Leaves 100 unreferenced blocks, lets ten periods pass, and returns what is left. */
+function collectFor(options: Pick<CollectionOptions, 'duties' | 'minSlices' | 'maxBlocksPerSlice'>) {
+  const time = new SimTime();
+  const clock = time.clock();
+  const history = async () => {
+    const storage = await startMemoryStorage({ volumes: 3, clock, graceMs: 0 });
+    const { blocks } = storage.context;
+    const garbage = Array.from({ length: 100 }, (_, at) => blocks.seal([utf8(`${at}`)], 3));
+    for (const block of garbage) await storage.registry.answering()[0]?.put(block);
+    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...parts, collectPeriodMs: minute, ...options });
+    for (; time.nowMs < 10 * minute; await clock.sleep(collection.checkMs))
+      await collection.round(new AbortController().signal);
+    const quarters = new Set((await listBlocks(storage)).map(({ name }) => partitionOf(name) >> 8));
+    return { slices: await readSliceCount(storage.kv), quartersWithGarbage: [...quarters] };
+  };
+  return time.run(history(), 20 * minute, 'collections');
+}
+
+test('a small store has one slice', async () => {
+  expect(await collectFor({ duties: allDuties })).toEqual({ slices: 1, quartersWithGarbage: [] });
+});
+
+test('the slices double until none has too many blocks, and stay when the blocks are gone', async () => {
+  expect(await collectFor({ duties: allDuties, maxBlocksPerSlice: 30 })).toEqual({
+    slices: 4,
+    quartersWithGarbage: [],
+  });
+});
+
+test('a node collects only its own slices', async () => {
+  const { quartersWithGarbage } = await collectFor({ duties: { ownSlices: () => [1, 3] }, minSlices: 4 });
+  expect(quartersWithGarbage).toEqual([0, 2]);
 });

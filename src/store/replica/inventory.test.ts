@@ -8,6 +8,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { type SealedBlock, sealBlock } from '../volume/stored-form.ts';
+import { wrapVolume } from '../volume/wrap-volume.ts';
 import { encodeBlock } from './coded/codec.ts';
 import { BlockInventory, type InventoryItem, mergeLists } from './inventory.ts';
 import { VolumeRegistry } from './volume-registry.ts';
@@ -129,4 +130,13 @@ test('a scan yields all fragments of a block together, even if a page ends betwe
   expect(items.map(({ stored }) => stored.map(({ address }) => address.fragment).join())).toEqual(
     Array(340).fill('1,3,4,2'),
   );
+});
+
+test('an estimate counts a block once, however many volumes have a copy or a fragment of it', async () => {
+  const registry = await registryWith(Array(4).fill([...blocks.keys()]));
+  for (const volume of registry.answering()) {
+    const usage = async () => ({ ...(await volume.usage()), blocks: 1_000_000 });
+    registry.set(entryOf(volume.id), wrapVolume(volume, { usage }));
+  }
+  expect(await new BlockInventory(registry, systemClock).estimateBlocks({ from: 0, to: 512 })).toBe(500_000);
 });

@@ -1,0 +1,271 @@
+/** What garbage collection needs in a large site: slices, long scans, and volumes that do not answer. */
+import { beforeEach, describe, expect, test } from 'vitest';
+import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { listBlocks, noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { SimTime } from '../../../../test/support/sim-clock.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { compareBlocks } from '../../../base/block-address.ts';
+import { partitionOf } from '../../../base/block-name.ts';
+import { equalBytes, utf8 } from '../../../base/bytes.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { openCursor, trimChanges } from '../../catalog/cursors.ts';
+import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
+import { allTrash } from '../../catalog/records/trash.ts';
+import { allVersions } from '../../catalog/records/version.ts';
+import { enqueueRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';
+import { collectRecords } from '../../catalog/stored.ts';
+import { readTrash, trashBlocks } from '../../catalog/trash.ts';
+import { volumeTimeoutMs } from '../../replica/volume-registry.ts';
+import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
+import type { Volume } from '../../volume/volume.ts';
+import { wrapVolume } from '../../volume/wrap-volume.ts';
+import { AbandonedCursors, cursorNameOf } from './collector-cursors.ts';
+import { allBlocks, sliceOf } from './slices.ts';
+
+const hourMs = 3_600_000;
+const blockBytes = 1024;
+/** An object of this size has a manifest. */
+const largeBytes = 20 * blockBytes;
+
+type Call = 'read' | 'list' | 'usage' | 'deleteToken' | 'delete';
+
+let time: SimTime;
+let storage: MemoryStorage;
+let volumes: Volume[];
+/** Runs before these calls of every volume. */
+let before: (call: Call, volume: number, options?: CallOptions) => Promise<unknown> | undefined;
+
+function live(work: () => Promise<void>): Promise<void> {
+  return time.run(work(), 24 * hourMs, 'a test of collection');
+}
+
+beforeEach(() => {
+  time = new SimTime();
+  const clock = time.clock();
+  volumes = [];
+  before = () => undefined;
+  const openVolume = async (id: VolumeId, index: number) => {
+    const volume = new MemoryVolume({ id, clock });
+    volumes.push(volume);
+    const after = async <T>(call: Call, options: CallOptions | undefined, work: () => Promise<T>) => {
+      await before(call, index, options);
+      return work();
+    };
+    return wrapVolume(volume, {
+      read: (address, range, options) => after('read', options, () => volume.read(address, range)),
+      list: (query, options) => after('list', options, () => volume.list(query)),
+      usage: (options) => after('usage', options, () => volume.usage()),
+      deleteToken: (options) => after('deleteToken', options, () => volume.deleteToken()),
+      delete: (address, options) => after('delete', options, () => volume.delete(address, options)),
+    });
+  };
+  return live(async () => {
+    storage = await startMemoryStorage({ volumes: 3, clock, graceMs: 0, bucketDefaults: { blockBytes }, openVolume });
+    await storage.store.createBucket('models');
+  });
+});
+
+const sleep = (ms: number, options?: CallOptions) => storage.context.clock.sleep(ms, options);
+const content = (number: number, bytes = 100) => seededRandom(number).bytes(bytes);
+const put = (key: string, bytes: Uint8Array) =>
+  storage.store.put('models', key, { body: bodyOf(bytes), headers: noHeaders });
+const has = async (key: string, bytes: Uint8Array) =>
+  equalBytes(await readAll(await storage.store.get('models', key)), bytes);
+const collect = (slice = allBlocks) => sleep(1).then(() => storage.collector.collect({ slice }));
+const trash = async () => (await readTrash(storage.kv, { from: allTrash.from, limit: 1000 })).map(({ block }) => block);
+const cursors = () => collectRecords(storage.kv, cursorCodec, allCursors);
+const sealed = (text: string) => storage.context.blocks.seal([utf8(text)], 3);
+
+/** Stores blocks that nothing refers to. */
+async function leaveGarbage(count: number, on = volumes) {
+  const blocks = Array.from({ length: count }, (_, at) => sealed(`garbage ${at}`));
+  for (const volume of on) await Promise.all(blocks.map((block) => volume.put(block)));
+  return blocks.map(({ address }) => address).toSorted(compareBlocks);
+}
+
+/** The next scan of the versions waits for `work` before it begins. */
+function delayScan(work: () => Promise<unknown>): void {
+  const { kv } = storage;
+  const range = kv.range.bind(kv);
+  kv.range = async (query, options) => {
+    if (equalBytes(query.from, allVersions.from)) {
+      kv.range = range;
+      await work();
+    }
+    return range(query, options);
+  };
+}
+
+describe('the collector of a slice', () => {
+  test.each([0, 1, 3])('judges only the blocks, the trash and the repairs of slice %i', (index) =>
+    live(async () => {
+      await put('large', content(1, largeBytes));
+      const used = await listBlocks(storage);
+      const garbage = await leaveGarbage(20);
+      const all = await listBlocks(storage);
+      await trashBlocks(storage.kv, all, 0);
+      await enqueueRepairs(
+        storage.kv,
+        all.map((block) => ({ ...block, volumes: [] })),
+        0,
+      );
+      const isOutside = ({ name }: (typeof all)[number]) => partitionOf(name) >> 8 !== index;
+      const namesOf = (blocks: readonly { name: string }[]) => blocks.map(({ name }) => name).toSorted();
+
+      const { purged, rescued } = await collect(sliceOf(index, 4));
+      expect(Math.min(purged, rescued)).toBeGreaterThan(0);
+      const left = namesOf([...used, ...garbage.filter(isOutside)]);
+      expect(namesOf(await listBlocks(storage))).toEqual(left);
+      expect(namesOf(await trash())).toEqual(namesOf(all.filter(isOutside)));
+      expect(namesOf((await Array.fromAsync(scanRepairQueue(storage.kv))).map(({ record }) => record))).toEqual(left);
+
+      for (const other of [0, 1, 2, 3]) await collect(sliceOf(other, 4));
+      expect(await listBlocks(storage)).toEqual(used);
+      expect(await trash()).toEqual([]);
+      expect(await has('large', content(1, largeBytes))).toBe(true);
+    }),
+  );
+
+  test('empties its whole trash, also between the pages of the listing and where no volume has a copy', () =>
+    live(async () => {
+      const garbage = await leaveGarbage(1_100, volumes.slice(0, 1));
+      // The first page of the listing ends with block 999. These entries follow a block directly.
+      const withoutCopies = garbage.filter((_, at) => at % 100 === 99).map((block) => ({ ...block, classId: 4 }));
+      await trashBlocks(storage.kv, [...garbage, ...withoutCopies].toSorted(compareBlocks), 0);
+      expect(await collect()).toEqual({ trashed: 0, purged: 1_111, rescued: 0 });
+      expect(await listBlocks(storage)).toEqual([]);
+    }));
+
+  test('keeps a block that is written again just before the tokens are issued', () =>
+    live(async () => {
+      await put('old', content(1));
+      await storage.store.delete('models', 'old');
+      expect((await collect()).trashed).toBe(1);
+      let writing: Promise<unknown> | undefined;
+      before = (call) => {
+        if (call === 'deleteToken') writing ??= put('new', content(1));
+        return writing;
+      };
+      await collect();
+      expect(await has('new', content(1))).toBe(true);
+    }));
+
+  test('extrapolates the size of the data from the first slice', () =>
+    live(async () => {
+      await put('large', content(1, 200 * blockBytes));
+      const measure = (slice = allBlocks) =>
+        collect(slice).then(() => storage.collector.referenced?.byClass.get(3) ?? 0);
+      expect((await measure(sliceOf(0, 2))) / (await measure())).toBeCloseTo(1, 0.4);
+    }));
+});
+
+test.each(['usage', 'list', 'deleteToken', 'delete'] as const)(
+  'a volume that hangs in %s delays a pass only once, and the others get their space back',
+  (hanging) =>
+    live(async () => {
+      await leaveGarbage(250);
+      await collect();
+      before = (call, volume, options) => (call === hanging && volume === 0 ? sleep(hourMs, options) : undefined);
+      const [startMs, leftOut] = [time.nowMs, [] as VolumeId[]];
+      await storage.collector.collect({ onLeftOut: (id) => leftOut.push(id) });
+      expect(time.nowMs - startMs).toBeLessThan(2 * volumeTimeoutMs);
+      expect(volumes.map(({ blocks }) => blocks)).toEqual([hanging === 'usage' ? 0 : 250, 0, 0]);
+      expect(leftOut).toEqual(hanging === 'usage' ? [] : [volumes[0]?.id]);
+
+      before = () => undefined;
+      await collect();
+      await collect();
+      expect(await listBlocks(storage)).toEqual([]);
+    }),
+);
+
+describe('a manifest that cannot be read', () => {
+  const large = content(1, largeBytes);
+
+  beforeEach(() =>
+    live(async () => {
+      await put('large', large);
+      before = (call) => (call === 'read' ? Promise.reject(new CopysetError('disk.io', 'no answer')) : undefined);
+    }),
+  );
+
+  test('is never skipped: the pass fails, names the object and removes its cursor', () =>
+    live(async () => {
+      const outcomes = [await collect().catch(String), await collect().catch(String)];
+      before = () => undefined;
+      expect(await has('large', large)).toBe(true);
+      expect(outcomes).toEqual(Array(2).fill(expect.stringContaining('the manifest of models/large cannot be read')));
+      expect(await cursors()).toEqual([]);
+    }));
+
+  test('does not end a long pass if it returns soon', () =>
+    live(async () => {
+      delayScan(() => sleep(hourMs));
+      const collecting = collect();
+      await sleep(1.5 * hourMs);
+      expect(storage.collector.waitingFor()).toBe('the manifest of models/large, which cannot be read');
+      before = () => undefined;
+      expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
+    }));
+
+  test('ends a long pass after an hour', () =>
+    live(async () => {
+      delayScan(() => sleep(5 * hourMs));
+      await expect(collect()).rejects.toThrow('models/large');
+      expect(time.nowMs / hourMs).toBeCloseTo(6, 1);
+    }));
+
+  test('ends a long pass as soon as its object is deleted', () =>
+    live(async () => {
+      delayScan(() => sleep(hourMs));
+      const collecting = collect().catch(String);
+      await sleep(1.1 * hourMs);
+      await storage.store.delete('models', 'large');
+      expect(await collecting).toContain('models/large');
+      expect(time.nowMs / hourMs).toBeCloseTo(1.1, 1);
+    }));
+});
+
+describe('the change log', () => {
+  test('is read and released during a long scan', () =>
+    live(async () => {
+      await put('large', content(1, largeBytes));
+      let written = 0;
+      delayScan(async () => {
+        // The parts have been read, so only the log has this one.
+        const id = await storage.store.createUpload('models', 'open', { headers: noHeaders });
+        await storage.store.putPart({ bucket: 'models', key: 'open', id }, 1, bodyOf(content(2)));
+        written = (await storage.kv.status()).revision;
+        await sleep(60_000);
+      });
+      const read = Promise.withResolvers<void>();
+      before = (call) => (call === 'read' ? trimChanges(storage.kv, 0).then(read.resolve) : undefined);
+      const collecting = collect();
+      await read.promise;
+      expect((await storage.kv.status()).trimmedTo).toBeGreaterThanOrEqual(written);
+      await collecting;
+      const sizes = (await Array.fromAsync(storage.repair.inventory.scan(allBlocks))).map((item) => item.storedBytes);
+      expect(storage.collector.referenced?.byClass.get(3)).toBe(sizes.reduce((sum, bytes) => sum + bytes));
+    }));
+
+  test('is not kept for a collector that has crashed', () =>
+    live(async () => {
+      const { kv, clock } = storage.repair;
+      const [crashed, running] = [cursorNameOf(sliceOf(1, 4)), cursorNameOf(sliceOf(0, 4))];
+      const expiry = new AbandonedCursors(kv, clock);
+      await openCursor(kv, crashed);
+      await openCursor(kv, 'backup');
+      const counts: number[] = [];
+      for (let hour = 0; hour < 5; hour++) {
+        await openCursor(kv, running, { from: 1 });
+        await expiry.round();
+        counts.push((await cursors()).length);
+        await sleep(hourMs + 1);
+      }
+      expect(counts).toEqual([3, 3, 3, 2, 2]);
+      expect(await kv.get(cursorKey(crashed))).toBeUndefined();
+    }));
+});
