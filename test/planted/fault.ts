@@ -47,6 +47,7 @@ export const faultLists = [
   'coded-blocks',
   'coded-repair',
   'coded-layout',
+  'comparison',
   'recovery',
   'chaos',
 ] as const;

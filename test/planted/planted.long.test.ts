@@ -31,6 +31,7 @@ else {
   await describePlantedUnits('coded-blocks');
   await describePlantedUnits('coded-repair');
   await describePlantedUnits('nodes');
+  await describePlantedUnits('comparison');
   await describePlantedUnits('recovery');
   await describePlantedUnits('peers');
   await describePlantedUnits('members');

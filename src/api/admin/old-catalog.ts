@@ -8,7 +8,7 @@ import { issue, withIssues } from '../../clients/admin/issues.ts';
 import type { OldCatalogService } from '../../clients/admin/old-catalog.ts';
 import { readNewestMark } from '../../store/catalog/history.ts';
 import { raiseTokens } from '../../store/catalog/lock-tokens.ts';
-import { enqueueLost } from '../../store/maintenance/scrubber.ts';
+import { enqueueLost } from '../../store/maintenance/missing-copies.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { refuseWithheld, takeVolumes } from './withheld-volumes.ts';
 

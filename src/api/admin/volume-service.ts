@@ -73,7 +73,7 @@ export function findRegistered(storage: Storage, id: string): RegisteredVolume {
 async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOptions): Promise<AddedVolume> {
   const added = await parts.adopt(input, options);
   const registered = await register(parts, added, options);
-  if (added.volume.blocks > 0) await parts.compareVolumes(options);
+  if (added.volume.blocks > 0) await parts.compareVolumes([added.entry.id], options);
   const { storage, volumeMonitor } = parts;
   const neighbors = storage.registry.all().filter((other) => other !== registered && !other.isOnOtherNode);
   const others = neighbors.flatMap(({ entry }) => (entry.state === 'active' ? entry.path : []));

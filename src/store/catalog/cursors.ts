@@ -26,11 +26,21 @@ export async function removeCursor(kv: Kv, reader: string, options: CallOptions 
   await kv.commit({ delete: [cursorKey(reader)] }, options);
 }
 
-/** Trims the change log to the newest `keep` revisions, or to the oldest cursor if that keeps more. */
-export async function trimChanges(kv: Kv, keep: number, options: CallOptions = {}): Promise<void> {
+/**
+ * Trims the change log to the newest `keep` revisions. It keeps more if the oldest cursor or `keepAfter` is before
+ * them.
+ */
+export async function trimChanges(
+  kv: Kv,
+  keep: number,
+  {
+    keepAfter = Number.POSITIVE_INFINITY,
+    ...options
+  }: CallOptions & { readonly keepAfter?: Revision | undefined } = {},
+): Promise<void> {
   // The revision is read before the cursors, so that a cursor that is opened during the scan is not older than it.
   const { revision } = await kv.status(options);
-  let upTo = revision - keep;
+  let upTo = Math.min(revision - keep, keepAfter);
   for await (const { record } of scanRecords(kv, cursorCodec, allCursors, options))
     upTo = Math.min(upTo, record.revision);
   if (upTo > 0) await kv.trim(upTo, options);

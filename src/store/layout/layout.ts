@@ -85,7 +85,10 @@ export function copysetOfPartition(layout: ClassLayout, partition: number): Copy
 
 /** Volumes that may have a copy: the current copyset and, while the partition is moved, the previous one. */
 export function holdersOf(layout: ClassLayout, name: BlockName): Copyset {
-  const partition = partitionOf(name);
+  return holdersOfPartition(layout, partitionOf(name));
+}
+
+export function holdersOfPartition(layout: ClassLayout, partition: number): Copyset {
   const current = copysetOfPartition(layout, partition);
   const previous = layout.moving.get(partition);
   return previous === undefined ? current : [...current, ...previous.filter((id) => !current.includes(id))];

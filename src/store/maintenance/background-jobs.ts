@@ -8,9 +8,9 @@ import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
-import { trimChanges } from '../catalog/cursors.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
+import type { Comparison } from '../replica/compare-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
 import type { StoreDirectory } from '../storage/directory/store-directory.ts';
@@ -20,12 +20,13 @@ import { type AdoptedVolume, adoptVolume, removeVolume, reopenVolumes } from './
 import { Collection } from './collection.ts';
 import { cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';
-import { freeSpaceRound } from './free-space.ts';
+import { FormerHolders, freeSpaceRound } from './free-space.ts';
 import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
+import { LogTrimmer } from './log-trimmer.ts';
 import { moveRound } from './move-buckets.ts';
 import { repairRound } from './repair.ts';
-import { scrub, suggestsDamage } from './scrubber.ts';
+import { continueComparison, scrub, suggestsDamage } from './scrubber.ts';
 import { TakeBack } from './take-back.ts';
 import { VolumeMonitor } from './volume-monitor.ts';
 import { recordLast, VolumePositions } from './volume-positions.ts';
@@ -53,8 +54,8 @@ export type BackgroundJobs = {
   readonly collection: Collection;
   readonly positions: VolumePositions;
   readonly adopt: (volume: AdoptedVolume, options: CallOptions) => Promise<OpenVolume>;
-  /** Schedules a search for missing copies on all volumes. Call this after adding a volume that already has blocks. */
-  readonly compareVolumes: (options: CallOptions) => Promise<void>;
+  /** Schedules a comparison of the partitions of these volumes. Call this after adding a volume that has blocks. */
+  readonly compareVolumes: VolumePositions['compare'];
   readonly remove: (volume: RegisteredVolume, options: CallOptions) => Promise<void>;
   wakeRepair(): void;
   /** Checks the volumes now, and opens those that this process should have open. */
@@ -77,7 +78,6 @@ const repairPauseMs = 2_000;
 const movePauseMs = 2_000;
 const cutPauseMs = 2_000;
 const journalPauseMs = 2_000;
-const trimPauseMs = 60_000;
 /**
  * How often volume positions are recorded. After a crash, the next start checks the writes since the last recording.
  */
@@ -87,9 +87,8 @@ const diskSpacePauseMs = 1_000;
 /** How often to check whether a scrub is due. */
 const scrubPauseMs = 1_000;
 const freeSpacePauseMs = 5_000;
-/** The change log retains this many revisions, plus any older ones that a reader still needs. */
-const retainedChanges = 100_000;
-const retainedChangesWhenFull = 1_000;
+/** How often to check whether the silent holders of a scrub's partitions are back. */
+const compareAgainMs = 10_000;
 /**
  * A scheduled scrub uses a tenth of the time, or a third when there are no requests. A scrub that an operator started
  * does not pause.
@@ -127,7 +126,6 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const collection = startCoordinatorJobs(options, startJob);
   startJob('journal monitor', journalPauseMs, (signal) => maintainJournals({ storage, catalog, log }, signal));
   const scrubbing = startScrubbing(options, startJob);
-  startJob('removal of moved copies', freeSpacePauseMs, (signal) => freeSpaceRound(storage, signal));
   const { metrics, scrubPeriodMs: periodMs } = options;
   const journalScrubber = new JournalScrubber({ catalog, jobs, clock, log, metrics, periodMs });
   startJob('journal scrubber', scrubPauseMs, (signal) => journalScrubber.round(signal));
@@ -148,8 +146,8 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     collection,
     positions,
     adopt: (volume, call) => adoptVolume({ storage, directory, positions, places, node: duties.node }, volume, call),
-    compareVolumes: async (call) => {
-      await positions.compareAll(call);
+    compareVolumes: async (volumes, call) => {
+      await positions.compare(volumes, call);
       recording.wake();
     },
     remove: (volume, call) => removeVolume({ storage, directory, positions, catalog }, volume, call),
@@ -175,9 +173,9 @@ function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): C
   start('expiry of locks', LockExpiry.pauseMs, (signal) => locks.round({ signal }));
   const collection = new Collection(options);
   start('collector', collection.checkMs, (signal) => collection.round(signal));
-  start('log trimmer', trimPauseMs, (signal) =>
-    trimChanges(catalog.kv, catalog.isFull() ? retainedChangesWhenFull : retainedChanges, { signal }),
-  );
+  // The other nodes only note the revisions, in case they become the coordinator.
+  const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });
+  startJob('log trimmer', LogTrimmer.pauseMs, (signal) => trimmer.round(signal));
   return collection;
 }
 
@@ -224,7 +222,7 @@ type StartJob = (name: string, pauseMs: number, round: (signal: AbortSignal) => 
 
 /**
  * Starts a scrub once per period, also across restarts, or soon after a corrupt copy was found. Each node scrubs the
- * volumes that it has open.
+ * volumes that it has open, and removes their extra copies after moves.
  */
 function startScrubbing(options: BackgroundOptions, startJob: StartJob): { soon(): void } {
   const { storage, jobs, scrubPeriodMs, duties } = options;
@@ -233,7 +231,16 @@ function startScrubbing(options: BackgroundOptions, startJob: StartJob): { soon(
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
   const scrubbedMs = own.map(({ entry }) => entry.scrubbedAtMs ?? entry.addedAtMs);
   let dueMs = clock.monotonicMs() + Math.max(0, Math.min(nowMs, ...scrubbedMs) + scrubPeriodMs - nowMs);
-  const work = (job: JobControl) => scrub(storage, scrubPace, { ...job, duties });
+  let comparison: Comparison | undefined;
+  const work = async (job: JobControl) => {
+    comparison = await scrub(storage, scrubPace, { ...job, duties });
+  };
+  startJob('comparison of silent holders', compareAgainMs, async (signal) => {
+    if (comparison?.isDone === false) await continueComparison(storage, comparison, { signal });
+  });
+  const formerHolders = new FormerHolders(storage);
+  startJob('removal of extra copies', freeSpacePauseMs, (signal) => formerHolders.round(signal));
+  startJob('removal of moved copies', freeSpacePauseMs, (signal) => freeSpaceRound(storage, signal));
   startJob('scrubber', scrubPauseMs, async (signal) => {
     if (clock.monotonicMs() < dueMs) return;
     dueMs = clock.monotonicMs() + scrubPeriodMs;

@@ -1,5 +1,6 @@
 /** The background jobs with a coded block: the repair queue, scrubs, comparisons and the search for lost objects. */
 import { beforeEach, describe, expect, test } from 'vitest';
+import { findMissing } from '../../../test/support/compare-copies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
 import { damage, putBlock, volumeOf } from '../../../test/support/replicated-blocks.ts';
@@ -13,7 +14,7 @@ import { isOnlyOn, seemsIntact } from '../replica/readability.ts';
 import { scrubsPerFullCheck } from '../replica/scrub-fragments.ts';
 import { sealBlock } from '../volume/stored-form.ts';
 import { countLost } from './loss-search.ts';
-import { findMissing, findMissingSince } from './missing-copies.ts';
+import { findMissingSince } from './missing-copies.ts';
 import { startMove } from './move-buckets.ts';
 import { countUnderReplicated, repairAll } from './repair.ts';
 import { scrub } from './scrubber.ts';
@@ -135,8 +136,8 @@ describe('an object', () => {
     await site.erase('a0');
     await site.store('a1');
     const [volumes, missing] = [new Set(idsOf('ab')), [{ ...block, volumes: idsOf('a') }]];
-    expect(await Array.fromAsync(findMissing(site.storage, volumes, {}))).toEqual(missing);
-    expect(await findMissingSince(site.storage, { volumes, after }, {})).toEqual(missing);
+    expect(await findMissing(site.storage.repair)).toEqual(missing);
+    expect(await findMissingSince(site.storage, { volumes, after, moving: [] }, {})).toMatchObject({ missing });
   });
 
   test('gets its damaged and missing fragments back after a scrub', async () => {
@@ -203,6 +204,6 @@ test('scrubs and comparisons skip a class that the catalog does not know', async
   await site.volume('a').put(stray);
   damage(site.storage, site.volume('a').id, stray.address);
   await scrub(site.storage, atOnce, job);
-  expect(await Array.fromAsync(findMissing(site.storage, new Set(idsOf('ab')), {}))).toEqual([]);
+  expect(await findMissing(site.storage.repair)).toEqual([]);
   expect(await Array.fromAsync(scanRepairQueue(site.storage.kv))).toEqual([]);
 });

@@ -1,14 +1,19 @@
-/** Frees space on volumes that are nearly full, by deleting the copies that have moved to other volumes. */
+/**
+ * Deletes the copies that have moved to other volumes: after the grace period, or at once if a volume is nearly full.
+ * Each node does this for the volumes that it has open. A scrub finds the copies that are left over.
+ */
+import { partitionCount } from '../../base/block-name.ts';
 import { throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
 import { isNearlyFull } from '../replica/nearly-full.ts';
-import { removeMovedCopies } from '../replica/scrub.ts';
+import { removeExtraCopies, removeMovedCopies } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
 
 /** Listing a large volume takes long, so a round is followed by a pause of this many times its duration. */
 const rest = { factor: 9, maxMs: 60_000 };
 
-/** Each node does this for the volumes that it has open. */
 export async function freeSpaceRound({ registry, repair, history }: Storage, signal: AbortSignal): Promise<void> {
   if (history?.isOld === true) return;
   const { clock } = repair;
@@ -20,4 +25,48 @@ export async function freeSpaceRound({ registry, repair, history }: Storage, sig
     if (usage !== undefined && isNearlyFull(usage)) await removeMovedCopies(repair, volume, { signal });
   }
   await clock.sleep(Math.min(rest.maxMs, rest.factor * (clock.monotonicMs() - startedMs)), { signal });
+}
+
+/** Watches the layouts, and lists a volume when the grace period after its last move has passed. */
+export class FormerHolders {
+  readonly #storage: Storage;
+  readonly #seen = new Map<number, ClassLayout>();
+  /** When each volume is due, on the monotonic clock. */
+  readonly #dueAtMs = new Map<VolumeId, number>();
+
+  constructor(storage: Storage) {
+    this.#storage = storage;
+  }
+
+  async round(signal: AbortSignal): Promise<void> {
+    const { registry, layouts, repair, history } = this.#storage;
+    for (const layout of layouts.allCached()) {
+      const before = this.#seen.get(layout.classId) ?? layout;
+      this.#seen.set(layout.classId, layout);
+      for (const id of before === layout ? [] : holdersOfEndedMoves(before, layout))
+        if (registry.get(id)?.isOnOtherNode === false)
+          this.#dueAtMs.set(id, repair.clock.monotonicMs() + repair.graceMs);
+    }
+    if (history?.isOld === true) return;
+    for (const [id, dueAtMs] of this.#dueAtMs) {
+      if (repair.clock.monotonicMs() < dueAtMs) continue;
+      const volume = registry.isOffline(id) ? undefined : registry.volume(id);
+      if (volume !== undefined) await removeExtraCopies(repair, volume, { signal });
+      this.#dueAtMs.delete(id);
+    }
+  }
+}
+
+/** The earlier holders of the partitions whose move has ended. A short move may also have begun after `before`. */
+function holdersOfEndedMoves(before: ClassLayout, now: ClassLayout): Set<VolumeId> {
+  const found = new Set<VolumeId>();
+  for (let partition = 0; partition < partitionCount; partition++) {
+    if (now.moving.has(partition)) continue;
+    const [earlier, current] = [holdersOfPartition(before, partition), holdersOfPartition(now, partition)];
+    // A volume that only changes its slot in a coded class is left with extra fragments too.
+    const mayHaveSwapped =
+      now.coded !== undefined && (before.moving.has(partition) || earlier.join() !== current.join());
+    for (const id of earlier) if (mayHaveSwapped || !current.includes(id)) found.add(id);
+  }
+  return found;
 }

@@ -1,29 +1,36 @@
 /**
- * Finds copies that are missing from volumes, either among the blocks written since a catalog revision or among all
- * blocks. Also finds blocks that no volume has, which can happen after several volumes were restored from backups.
+ * Finds what only the catalog can reveal: the copies that volumes lack among the blocks written since a revision, and
+ * the blocks that no volume has, which can happen after several volumes were restored from backups.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { partitionOf } from '../../base/block-name.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
+import { layoutCodec } from '../catalog/records/layout-entry.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { blockOfRepairKey } from '../catalog/records/repair-entry.ts';
 import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';
-import type { RepairEntry } from '../catalog/repair-queue.ts';
+import { allVolumePositions, volumePositionCodec } from '../catalog/records/volume-position.ts';
+import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
+import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Change, Revision } from '../kv/kv.ts';
-import { copysetOf } from '../layout/layout.ts';
+import { type ClassLayout, copysetOf, copysetOfPartition, holdersOfSlot } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark.ts';
 import { walkContent } from '../object/content/manifest.ts';
-import { areEnough, lackingVolumes } from '../replica/core/listed-block.ts';
-import { slotsNeeded } from '../replica/core/spare.ts';
+import type { ComparisonScope } from '../replica/compare-partitions.ts';
+import { slotsNeeded, spare } from '../replica/core/spare.ts';
 import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
 import { hasCopy, isStored } from '../replica/readability.ts';
+import { isVolumeUnavailable } from '../replica/scrub.ts';
+import { completeRows, type Row } from '../replica/stored-slots.ts';
 import type { Storage } from '../storage/storage.ts';
 
 const changesPerPage = 500;
+const lostPerBatch = 1_000;
 
 /**
  * Whether the commit may depend on new copies. Only its keys are examined, because it may contain records that only a
@@ -34,22 +41,43 @@ export function addsCopies(change: Change): boolean {
   return movesPartitions(change) || hasContent || repairedBlocks(change).length > 0;
 }
 
+export type RecentWrites = {
+  readonly volumes: ReadonlySet<VolumeId>;
+  readonly after: Revision;
+  /** The result of `partitionsMovingTo` at that revision, or undefined if it is not known. */
+  readonly moving: readonly number[] | undefined;
+};
+
+export type RecentFindings = {
+  readonly missing: readonly RepairEntry[];
+  /**
+   * The partitions that moves may have written to the volumes. The log does not name their blocks, so they must be
+   * compared. Undefined stands for all partitions of the volumes.
+   */
+  readonly moved: ReadonlySet<number> | undefined;
+};
+
 /**
  * Finds the copies that are missing from `volumes`, among the blocks referenced by commits later than revision `after`.
- * Returns undefined if all blocks must be compared instead. That is the case if the layout has changed, because whole
- * partitions may have moved, or if some block is on no volume, because it may have been either deleted or lost. Throws
+ * Returns undefined if some block is on no volume, because it may have been either deleted or lost. Throws
  * `kv.compacted` if the change log does not go back far enough.
  */
 export async function findMissingSince(
   storage: Storage,
-  { volumes, after }: { readonly volumes: ReadonlySet<VolumeId>; readonly after: Revision },
+  { volumes, after, moving }: RecentWrites,
   options: CallOptions,
-): Promise<RepairEntry[] | undefined> {
+): Promise<RecentFindings | undefined> {
   const missing = new Map<string, RepairEntry>();
+  let moved: Set<number> | undefined;
   for (let from = after; ; ) {
     const changes = await storage.repair.kv.changes(from, changesPerPage, options);
-    if (changes.some(movesPartitions)) return undefined;
+    if (changes.some(movesPartitions)) await storage.layouts.refreshAll(options);
     for (const change of changes) {
+      if (movesPartitions(change)) {
+        // A commit that ends a move no longer names the partition, so the moves that were running count too.
+        moved ??= new Set(moving);
+        for (const partition of partitionsMovingTo(layoutsOf(change), volumes)) moved.add(partition);
+      }
       for await (const address of blocksOf(storage, change, options)) {
         const lacking = await volumesWithout(storage, volumes, address, options);
         if (lacking === undefined) return undefined;
@@ -57,52 +85,88 @@ export async function findMissingSince(
       }
     }
     const last = changes.at(-1);
-    if (last === undefined) return [...missing.values()];
+    if (last === undefined) break;
     from = last.revision;
   }
+  return { missing: [...missing.values()], moved: moved === undefined ? new Set() : moving && moved };
+}
+
+/** The moving partitions that have one of the volumes in their copyset, in any of these layouts. */
+export function partitionsMovingTo(layouts: readonly ClassLayout[], volumes: ReadonlySet<VolumeId>): number[] {
+  const ofClass = (layout: ClassLayout) =>
+    [...layout.moving.keys()].filter((partition) =>
+      copysetOfPartition(layout, partition).some((id) => volumes.has(id)),
+    );
+  return [...new Set(layouts.flatMap(ofClass))];
 }
 
 /**
- * Finds the copies that are missing from `volumes`, among all blocks on any volume, and then the blocks that no volume
- * has. Moving partitions of copies are skipped, because the repair job handles them. Those of a code are not, because
- * `status` counts each of their fragments unless the queue says that it is missing.
+ * Whether some block of `volumes` may be gone without a trace in the lists of its holders. That takes so many holders
+ * that are behind or given up that the others could not restore the block.
+ *
+ * Call this after the holders were listed. They mark themselves as behind before they answer, and stay marked until
+ * their own search has ended. So the first of them to get here sees all the marks.
  */
-export async function* findMissing(
-  storage: Storage,
+export async function mayHaveLostBlocks(
+  { repair: { kv, layouts, registry } }: Storage,
   volumes: ReadonlySet<VolumeId>,
   options: CallOptions,
-): AsyncGenerator<RepairEntry> {
-  const { inventory, layouts, registry } = storage.repair;
-  // A slot that is being rebuilt does not count in `status` anyway, and all its blocks would flood the queue.
-  const isCompared = ({ holders, earlier }: WantedSlot) =>
-    holders.some((id) => volumes.has(id)) && earlier.every((id) => id !== undefined && registry.isAvailable(id));
-  for await (const { address, stored } of inventory.scan({ from: 0, to: partitionCount }, options)) {
-    const layout = await layouts.find(address.classId, options);
-    if (layout === undefined || (layout.coded === undefined && layout.moving.has(partitionOf(address.name)))) continue;
-    const isEmpty = (slot: WantedSlot) =>
-      !stored.some((each) => each.address.fragment === slot.address.fragment && slot.holders.includes(each.volume));
-    const empty = wanted(layout, address.name).filter((slot) => isCompared(slot) && isEmpty(slot));
-    const lacking = lackingVolumes(empty, stored);
-    // A block with too few fragments is garbage, unless `findLost` finds a reference to it.
-    if (lacking.length > 0 && areEnough(stored)) yield { ...address, volumes: lacking };
+): Promise<boolean> {
+  const trusted = new Set(registry.holding().map(({ entry }) => entry.id)).difference(volumes);
+  for await (const { record } of scanRecords(kv, volumePositionCodec, allVolumePositions, options))
+    if (record.isBehind === true) trusted.delete(record.volume);
+  for (const classId of (await bucketsByClass(kv, await listBuckets(kv, options), options)).keys()) {
+    const question = { needed: slotsNeeded(classId), counts: (id: VolumeId) => trusted.has(id) };
+    const isOwn = (row: Row) => row.flatMap(holdersOfSlot).some((id) => volumes.has(id));
+    const rows = completeRows(await layouts.current(classId, options));
+    if (rows.some((row) => isOwn(row) && spare(row, question) < 0)) return true;
   }
-  yield* findLost(storage, options);
+  return false;
 }
 
-/**
- * Finds the blocks that objects and parts refer to and that have no copy or too few fragments. Reads the whole catalog.
- */
-export async function* findLost(storage: Storage, options: CallOptions): AsyncGenerator<RepairEntry> {
+export type LostOptions = CallOptions & {
+  /** Whether the blocks of this partition are looked for. By default, all are. */
+  readonly includes?: ComparisonScope['includes'];
+};
+
+/** Queues the blocks in use that have no copy, or too few fragments. Reads the whole catalog. */
+export async function enqueueLost(storage: Storage, options: LostOptions): Promise<void> {
+  const { kv, clock } = storage.repair;
+  const call = { signal: options.signal };
+  const batch: RepairEntry[] = [];
+  for await (const entry of findLost(storage, options.includes, call)) {
+    batch.push(entry);
+    if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), call);
+  }
+  await enqueueRepairs(kv, batch, clock.wallMs(), call);
+}
+
+async function* findLost(
+  storage: Storage,
+  includes: LostOptions['includes'],
+  options: CallOptions,
+): AsyncGenerator<RepairEntry> {
   const { kv, layouts } = storage.repair;
+  // A volume that stops answering must not end the search. Repair finds out whether the block is really lost.
+  const asMissing = (error: unknown) => {
+    throwIfAborted(options.signal);
+    if (!isVolumeUnavailable(error)) throw error;
+    return false;
+  };
   const lostOf = async function* (content: Content): AsyncGenerator<RepairEntry> {
     for await (const address of blocksIn(storage, content, options)) {
       const layout = await layouts.current(address.classId, options);
-      if (!(await isStored(storage, layout, address, options)))
+      if (includes?.(layout, partitionOf(address.name)) === false) continue;
+      if (!(await isStored(storage, layout, address, options).catch(asMissing)))
         yield { ...address, volumes: copysetOf(layout, address.name) };
     }
   };
   for await (const { record } of scanRecords(kv, partCodec, allParts, options)) yield* lostOf(record);
   for await (const { record } of scanRecords(kv, versionCodec, allVersions, options)) yield* lostOf(record);
+}
+
+function layoutsOf({ puts }: Change): ClassLayout[] {
+  return puts.filter(({ key }) => isOf('layout', key)).map(({ value }) => layoutCodec.decode(value));
 }
 
 function movesPartitions({ puts }: Change): boolean {
@@ -147,13 +211,14 @@ export async function* blocksIn(
   yield* manifests;
 }
 
-/** Returns those of `volumes` that should have the block but do not, or undefined if its copyset cannot restore it. */
+/** Returns those of `volumes` that should have the block but do not, or undefined if no volume can restore it. */
 async function volumesWithout(
-  { repair: { layouts, registry } }: Storage,
+  storage: Storage,
   volumes: ReadonlySet<VolumeId>,
   address: BlockAddress,
   options: CallOptions,
 ): Promise<VolumeId[] | undefined> {
+  const { layouts, registry } = storage.repair;
   const layout = await layouts.current(address.classId, options);
   const slots = wanted(layout, address.name);
   const isFilled = async ({ volume: id, address: own }: WantedSlot) => {
@@ -166,6 +231,8 @@ async function volumesWithout(
   const lacking = checked.filter((_, at) => isThere[at] === false);
   if (lacking.length === 0) return [];
   const isElsewhere = await Promise.all(slots.filter((slot) => !lacking.includes(slot)).map(isFilled));
-  if (isElsewhere.filter((there) => there !== false).length < slotsNeeded(address.classId)) return undefined;
+  const isInCopyset = isElsewhere.filter((there) => there !== false).length >= slotsNeeded(address.classId);
+  // After a change of the layout, the block may still be on its earlier volumes.
+  if (!isInCopyset && !(await isStored(storage, layout, address, options))) return undefined;
   return lacking.flatMap(({ volume }) => volume ?? []);
 }

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import { findMissing } from '../../../test/support/compare-copies.ts';
 import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { findIncomplete } from '../replica/stored-slots.ts';
 import { survivalOf } from '../replica/survival.ts';
-import { findMissing } from './missing-copies.ts';
 
 test.each([
   ['b1 c2 d3 e4 f5', 1],
@@ -14,8 +14,7 @@ test.each([
   const { storage } = site;
   await site.store(places);
   await site.plan('gbcdef');
-  const restored = new Set(['a', 'b', 'g'].map((letter) => site.volume(letter).id));
-  await enqueueRepairs(storage.kv, await Array.fromAsync(findMissing(storage, restored, {})), 0);
+  await enqueueRepairs(storage.kv, await findMissing(storage.repair), 0);
   const question = { classes: [block], serving: [], incomplete: await findIncomplete(storage, {}) };
   expect((await survivalOf(storage, question, {})).volumes).toBe(spare);
 });

@@ -35,8 +35,9 @@ beforeEach(async () => {
 
 async function scrubNow() {
   const jobs = new Jobs(systemClock);
-  const id = jobs.start({ kind: 'scrub', unit: 'bytes' }, (job) =>
-    scrub({ ...storage, layouts: storage.repair.layouts }, pace, job),
+  const id = jobs.start(
+    { kind: 'scrub', unit: 'bytes' },
+    async (job) => void (await scrub({ ...storage, layouts: storage.repair.layouts }, pace, job)),
   );
   const findings = (await Array.fromAsync(jobs.follow(id))).flatMap((progress) => progress.findings ?? []);
   const queued = await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record.name);

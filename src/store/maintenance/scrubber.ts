@@ -1,4 +1,7 @@
-/** Reads and verifies every copy once per period. */
+/**
+ * Reads and verifies every copy once per period. In a site, each node verifies its own volumes, compares the partitions
+ * whose first volume it has, and removes its own extra copies.
+ */
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
@@ -8,15 +11,18 @@ import type { Finding } from '../../clients/admin/contract.ts';
 import { volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
+import { copysetOfPartition, holdersOfPartition } from '../layout/layout.ts';
 import { markRecords } from '../object/collect/mark.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
+import { replicaClasses } from '../replica/change-volumes.ts';
+import { Comparison, type ComparisonScope } from '../replica/compare-partitions.ts';
 import { type PaceRule, Pacer } from '../replica/core/pacing.ts';
-import { compareWithLayout, type ScrubFinding, scrubVolume } from '../replica/scrub.ts';
+import { removeExtraCopies, type ScrubFinding, scrubVolume } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import { type Storage, usersAreServed } from '../storage/storage.ts';
 import type { Volume, VolumeUsage } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
-import { findLost } from './missing-copies.ts';
+import { enqueueLost } from './missing-copies.ts';
 
 type ScrubScope = {
   /** The only volume to verify. */
@@ -24,7 +30,7 @@ type ScrubScope = {
   /** Gives every coded block the full check, instead of a share of them. */
   readonly deep?: boolean | undefined;
   /** Limits the scrub to this node's share of the work. */
-  readonly duties?: Pick<Duties, 'isCoordinator'>;
+  readonly duties?: Pick<Duties, 'node' | 'isCoordinator'>;
 };
 
 /**
@@ -35,8 +41,11 @@ export function suggestsDamage(error: CopysetError, { node }: Pick<Duties, 'node
   return error.code !== 'block.missing' || node === undefined;
 }
 
-/** Verifies the volumes. Then compares the lists of blocks with the layout. */
-export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & ScrubScope): Promise<void> {
+/**
+ * Verifies the volumes, compares their partitions with the layout, and removes their extra copies. The comparison that
+ * it returns is not done if a holder was silent.
+ */
+export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & ScrubScope): Promise<Comparison> {
   const { only, duties } = job;
   const wanted = storage.registry
     .holding()
@@ -46,6 +55,7 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
   const targets = wanted.flatMap(({ volume, isOffline }) => (volume === undefined || isOffline ? [] : volume));
   const usages = await Promise.all(targets.map((volume) => usageOf(storage, volume, job)));
   job.expect(usages.reduce((sum, { liveBytes }) => sum + liveBytes, 0));
+  let isVerified = targets.length === wanted.length;
   await Promise.all(
     targets.map(async (volume) => {
       const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
@@ -54,25 +64,77 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
       for (const finding of findings) job.find(toFinding(finding));
       if (cutShort === undefined) await recordScrub(storage, volume.id, job);
       else job.find(unverified(volume.id, cutShort));
+      isVerified &&= cutShort === undefined;
     }),
   );
-  if (duties?.isCoordinator() === false) return;
-  await repairMissing(storage, await compareWithLayout(storage.repair, job), job);
-  const allAnswer = storage.registry.holding().every(({ volume, isOffline }) => volume !== undefined && !isOffline);
-  if (only === undefined && allAnswer) await enqueueLost(storage, job);
+  const comparison = await compareOwnShare(storage, job);
+  if (isVerified && !comparison.isDone)
+    job.find({ where: 'some partitions', problem: 'could not be compared completely: a volume does not respond' });
+  for (const volume of ownVolumes(storage, job)) await removeExtraCopies(storage.repair, volume, job);
+  if (only === undefined && duties?.isCoordinator() !== false) await searchCatalog(storage, job);
+  return comparison;
 }
 
-const lostPerBatch = 1_000;
+/** Includes retired volumes, because they may still have extra copies. */
+function ownVolumes({ registry }: Storage, { only, duties }: ScrubScope): Volume[] {
+  return registry
+    .answering()
+    .filter(({ id }) => only === undefined || id === only)
+    .filter(({ id }) => duties === undefined || registry.get(id)?.isOnOtherNode === false);
+}
 
-/** Queues the blocks in use that have no copy, or too few fragments. Only the catalog can reveal them. */
-export async function enqueueLost(storage: Storage, options: CallOptions): Promise<void> {
-  const { kv, clock } = storage.repair;
-  const batch: RepairEntry[] = [];
-  for await (const entry of findLost(storage, options)) {
-    batch.push(entry);
-    if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), options);
+async function compareOwnShare(storage: Storage, job: JobControl & ScrubScope): Promise<Comparison> {
+  const { only, duties } = job;
+  const includes: ComparisonScope['includes'] = (layout, partition) => {
+    if (only !== undefined) return holdersOfPartition(layout, partition).includes(only);
+    return duties === undefined || isOwnPartition(storage, partition);
+  };
+  const comparison = new Comparison(storage.repair, {
+    includes,
+    sources: ownVolumes(storage, job).map(({ id }) => id),
+  });
+  // All nodes run scheduled scrubs, so they must not read the catalog only to leave garbage out of their findings.
+  if (duties?.node !== undefined) await continueComparison(storage, comparison, job);
+  else {
+    const missing: RepairEntry[] = [];
+    await comparison.run(async (batch) => void missing.push(...batch), job);
+    await repairMissing(storage, missing, job);
   }
-  await enqueueRepairs(kv, batch, clock.wallMs(), options);
+  return comparison;
+}
+
+/**
+ * Whether the partition's first volume is on this node. Volumes of other nodes count only if they are available. One
+ * class decides for all, because a volume lists a partition's blocks of all classes together.
+ */
+function isOwnPartition({ registry, layouts }: Storage, partition: number): boolean {
+  const layout = layouts.known(Math.max(...replicaClasses));
+  const copyset = layout === undefined ? [] : copysetOfPartition(layout, partition);
+  // In a small site all partitions have the same copyset, so its order is rotated.
+  const start = partition % copyset.length;
+  const isOwn = (id: VolumeId) => registry.get(id)?.isOnOtherNode === false;
+  const first = [...copyset.slice(start), ...copyset].find((id) => isOwn(id) || registry.isAvailable(id));
+  return first === undefined || isOwn(first);
+}
+
+/** Compares the partitions that are left, and queues all missing copies. */
+export function continueComparison({ repair }: Storage, comparison: Comparison, call: CallOptions): Promise<void> {
+  return comparison.run((missing) => enqueueRepairs(repair.kv, missing, repair.clock.wallMs(), call), call);
+}
+
+/** With more copies than this, which is two billion blocks, each scrub looks for another share of the lost blocks. */
+const maxCopiesPerSearch = 6e9;
+const sharesOfSearch = 64;
+
+/** Queues the blocks in use that no volume has, except in partitions with a silent holder. */
+async function searchCatalog(storage: Storage, job: JobControl): Promise<void> {
+  const { registry } = storage;
+  const usages = await Promise.all(registry.answering().map((volume) => usageOf(storage, volume, job)));
+  const shares = usages.reduce((sum, { blocks }) => sum + blocks, 0) > maxCopiesPerSearch ? sharesOfSearch : 1;
+  const turn = Math.max(0, ...registry.holding().map(({ entry }) => entry.scrubs ?? 0)) % shares;
+  const includes: ComparisonScope['includes'] = (layout, partition) =>
+    partition % shares === turn && !holdersOfPartition(layout, partition).some((id) => registry.isSilent(id));
+  await enqueueLost(storage, { signal: job.signal, includes });
 }
 
 /**
@@ -131,10 +193,14 @@ async function recordScrub({ registry, repair: { kv, clock } }: Storage, id: Vol
   await kv.commit({ expect: [unchanged(stored)], put: [{ key: stored.key, value }] }, job);
 }
 
-/** Returns the live bytes of a volume, or 0 after an error. The number is used only to show progress. */
-async function usageOf(storage: Storage, volume: Volume, job: JobControl): Promise<Pick<VolumeUsage, 'liveBytes'>> {
+/** Returns how much a volume has, or nothing after an error. The numbers are used only as estimates. */
+async function usageOf(
+  storage: Storage,
+  volume: Volume,
+  job: JobControl,
+): Promise<Pick<VolumeUsage, 'liveBytes' | 'blocks'>> {
   const asked = withVolumeTimeout(storage.repair.clock, job, (call) => volume.usage(call));
-  return asked.catch(() => ({ liveBytes: 0 }));
+  return asked.catch(() => ({ liveBytes: 0, blocks: 0 }));
 }
 
 /** Returns a callback that counts scrubbed bytes and pauses in proportion to the time since its last call. */

@@ -21,10 +21,10 @@ import type { VolumePositions } from './volume-positions.ts';
 export type TakeBackOptions = {
   readonly storage: Storage;
   readonly directory: StoreDirectory;
-  readonly positions: Pick<VolumePositions, 'forget' | 'compareAll'>;
+  readonly positions: Pick<VolumePositions, 'forget' | 'compare'>;
   readonly duties: Pick<Duties, 'mayOpen'>;
   readonly log: Log;
-  /** Called after a volume has returned. The layout has then changed, and the volumes must be compared. */
+  /** Called after a volume has returned. The layout has then changed, and the volume must be compared. */
   readonly onReturn: () => void;
 };
 
@@ -38,7 +38,7 @@ type Returned = { readonly registered: RegisteredVolume; readonly lost: VolumeEn
 export class TakeBack {
   readonly #options: TakeBackOptions;
   readonly #retryAtMs = new Map<VolumeId, number>();
-  #mustCompare = false;
+  readonly #mustCompare = new Set<VolumeId>();
 
   constructor(options: TakeBackOptions) {
     this.#options = options;
@@ -64,11 +64,11 @@ export class TakeBack {
     });
     const returned = (await Promise.all(attempts)).filter((each) => each !== undefined);
     await this.#register(returned.slice(0, volumesPerChange), signal);
-    if (!this.#mustCompare) return;
+    if (this.#mustCompare.size === 0) return;
     for (const { classId } of storage.layouts.allCached()) await storage.layouts.refresh(classId, { signal });
     // A volume that has returned may have blocks that no other volume has.
-    await positions.compareAll({ signal });
-    this.#mustCompare = false;
+    await positions.compare([...this.#mustCompare], { signal });
+    this.#mustCompare.clear();
     onReturn();
   }
 
@@ -105,8 +105,8 @@ export class TakeBack {
     });
     if (members.length === 0) return;
     for (const { entry } of members) await positions.forget(entry.id, { signal });
-    // Set the flag first, because the commit may take effect even if it reports a failure.
-    this.#mustCompare = true;
+    // Note the volumes first, because the commit may take effect even if it reports a failure.
+    for (const { entry } of members) this.#mustCompare.add(entry.id);
     try {
       await registerVolumes(storage.repair, members, { signal });
     } catch (error) {

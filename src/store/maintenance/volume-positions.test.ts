@@ -1,11 +1,17 @@
-import { beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
+import { present } from '../../base/assert.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import { allVersions } from '../catalog/records/version.ts';
+import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
 import { countQueuedRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
+import { readRecord } from '../catalog/stored.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../volume/volume.ts';
+import { partitionsMovingTo } from './missing-copies.ts';
 import { VolumePositions } from './volume-positions.ts';
 
 const { signal } = new AbortController();
@@ -71,7 +77,7 @@ test('a block that no volume has is reported, as after all its volumes were rest
   const [{ address }] = (await (volumes[0] as MemoryVolume).list({ limit: 1 })) as [BlockStat];
   for (const volume of volumes) await deleteBlock(volume, address);
   const positions = startPositions();
-  await positions.compareAll();
+  await positions.compare(volumes.map(({ id }) => id));
   await positions.round(signal);
   const queued = await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record);
   expect(queued).toMatchObject([{ name: address.name }]);
@@ -84,4 +90,103 @@ test('the same holds if the block was written after the last checkpoint', async 
   for (const volume of volumes) await deleteBlock(volume, address);
   await restart();
   expect(await countQueuedRepairs(storage.kv)).toBe(1);
+});
+
+describe('among many volumes', () => {
+  let site: SpreadBlocks;
+
+  beforeEach(async () => {
+    site = await SpreadBlocks.start();
+    storage = site.storage;
+    // Only the first volume restarts.
+    volumes = site.volumes.slice(0, 1) as MemoryVolume[];
+  });
+
+  async function changeRecord(index: number, change: Partial<VolumePosition>): Promise<void> {
+    const key = volumePositionKey(site.id(index));
+    const { record } = present(await readRecord(storage.kv, volumePositionCodec, key), 'a position');
+    await storage.kv.commit({ put: [{ key, value: volumePositionCodec.encode({ ...record, ...change }) }] });
+  }
+
+  /** The volume loses all its blocks, and is behind its recorded position. */
+  async function restoreFirst(): Promise<void> {
+    await startPositions().record();
+    await site.erase(0, site.blocksOn(0));
+    await changeRecord(0, { position: 1e6 });
+  }
+
+  test('a restored one compares only its own partitions, and does not read the objects', async () => {
+    await restoreFirst();
+    const ranges = vi.spyOn(storage.kv, 'range');
+    expect(await site.listedDuring(restart)).toEqual(partitionsOf(site.blocksOn(0)));
+    expect(ranges.mock.calls.map(([{ from }]) => from)).not.toContainEqual(allVersions.from);
+    expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
+  });
+
+  test('it reads them if other nodes have restored all other holders of a block', async () => {
+    await restoreFirst();
+    for (let at = 1; at < site.volumes.length; at++) {
+      await site.erase(at, site.blocks);
+      await changeRecord(at, { isBehind: true });
+    }
+    await restart();
+    expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
+  });
+
+  test.each(['later', 'after a restart'])('partitions with a silent holder are compared %s', async (when) => {
+    await restoreFirst();
+    const shared = site.blocksOn(0).filter((block) => site.blocksOn(1).includes(block));
+    for (let at = 2; at < site.volumes.length; at++) await site.erase(at, shared);
+    site.registered(1).isOffline = true;
+    let positions = await restart();
+    expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)).difference(namesOf(shared)));
+    expect(await site.listedDuring(() => positions.round(signal))).toEqual(new Set());
+    expect(positions.restored).toEqual([site.id(0)]);
+    site.registered(1).isOffline = false;
+    if (when === 'later') await positions.round(signal);
+    else positions = await restart();
+    expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
+    expect([positions.restored, positions.missing]).toEqual([[], 0]);
+  });
+
+  test.each([
+    ['on a disk', 'has ended'],
+    ['on a disk', 'is running'],
+    ['without a position', 'has ended'],
+  ])('one %s that returns offers the blocks that only it has, if their move %s', async (kind, move) => {
+    const own = site.blocksOn(0);
+    await site.drain(0);
+    await site.finishMoves();
+    if (move === 'is running') await site.drain(1);
+    for (let at = 1; at < site.volumes.length; at++) await site.erase(at, own);
+    if (kind !== 'on a disk') Object.defineProperty(volumes[0], 'position', { value: undefined });
+    await startPositions().compare([site.id(0)]);
+    await restart();
+    expect(await site.queued()).toEqual(namesOf(own));
+    expect(await site.listedDuring(restart)).toEqual(new Set());
+  });
+
+  test.each(['before', 'during'])('a restart compares only what has moved, with a position from %s', async (when) => {
+    const before = site.blocksOn(0);
+    if (when === 'before') await startPositions().record();
+    await site.drain(1);
+    if (when === 'during') await startPositions().record();
+    const moving = new Set(partitionsMovingTo(storage.repair.layouts.allCached(), new Set([site.id(0)])));
+    await site.finishMoves();
+    const received = site.blocksOn(0).filter((block) => !before.includes(block));
+    await site.erase(0, received);
+    const listed = await site.listedDuring(restart);
+    expect(received).not.toEqual([]);
+    expect(await site.queued()).toEqual(namesOf(received));
+    expect(listed).toEqual(partitionsOf(site.blocksOn(0)).intersection(moving));
+    expect(listed.size).toBeLessThan(partitionsOf(site.blocksOn(0)).size);
+  });
+
+  test('it compares all its partitions if an earlier release did not record the moves', async () => {
+    await site.drain(1);
+    await startPositions().record();
+    await changeRecord(0, { moving: undefined });
+    await site.finishMoves();
+    expect(await site.listedDuring(restart)).toEqual(partitionsOf(site.blocksOn(0)));
+  });
 });

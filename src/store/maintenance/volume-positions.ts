@@ -2,12 +2,14 @@
  * Detects volumes that were restored from an old copy, and therefore lack blocks that the catalog relies on.
  *
  * 1. The catalog regularly records how far each volume has been written (catalog/records/volume-position.ts).
- * 2. A volume that is opened with a lower position is compared with the other volumes, and its missing copies go to the
- *    repair queue.
- * 3. On the other volumes, only the blocks written since the last recorded position are checked, one by one. An
- *    up-to-date volume therefore does not have to be listed.
+ * 2. If a volume is opened with a lower position, its own partitions are compared (replica/compare-partitions.ts), and
+ *    the missing copies go to the repair queue. The same is done for a volume that returns after it was given up.
+ * 3. On the other volumes, only the blocks written since the last recorded position are checked, one by one, and only
+ *    the partitions that have moved since then are compared.
  * 4. In a site, another node may have stored a block before the volume was restored, and commit it after the check. So
  *    step 3 is repeated when the writes that were running on other nodes have ended.
+ *
+ * A volume's position is not recorded while its check is unfinished, so a restart repeats the check.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
@@ -17,11 +19,20 @@ import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { KvStatus, Revision } from '../kv/kv.ts';
+import { holdersOfPartition } from '../layout/layout.ts';
+import { Comparison, type ComparisonScope } from '../replica/compare-partitions.ts';
 import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
-import { addsCopies, findMissing, findMissingSince } from './missing-copies.ts';
+import {
+  addsCopies,
+  enqueueLost,
+  findMissingSince,
+  mayHaveLostBlocks,
+  partitionsMovingTo,
+  type RecentWrites,
+} from './missing-copies.ts';
 
 export type VolumePositionsOptions = {
   readonly storage: Storage;
@@ -32,25 +43,42 @@ export type VolumePositionsOptions = {
   readonly onMissing: () => void;
 };
 
-/** The pending check of a volume that may lack copies that the catalog relies on. */
-type PendingCheck = {
-  /** Only the blocks of commits after this revision need to be checked. If undefined, all blocks must be checked. */
-  readonly after: Revision | undefined;
+/** The pending check of the commits after a revision, for step 3. */
+type RecentCheck = Omit<RecentWrites, 'volumes'> & {
   /** A lower bound for the number of missing copies. */
   readonly missing: number;
-  readonly isRestored: boolean;
+};
+
+/** The pending comparison of a volume's partitions. */
+type PendingComparison = {
+  /** Undefined stands for all partitions of the volume. */
+  readonly partitions?: ReadonlySet<number> | undefined;
+  /** A lower bound for the number of missing copies. */
+  readonly missing: number;
+  readonly isRestored?: boolean;
+  /** Step 3 has met a block that no volume has. */
+  readonly hasUnfoundBlock?: boolean;
+  /** The volume has no position, so its record only says that it must be compared. */
+  readonly isOnlyMarked?: boolean;
+};
+
+/** Volumes that become due together share a comparison, because they often share partitions. */
+type Group = {
+  readonly members: ReadonlyMap<VolumeId, PendingComparison>;
+  readonly comparison: Comparison;
 };
 
 /** The number of changes that are checked before a volume is used. After a clean shutdown there are only a few. */
 const maxChangesAtOpen = 100;
-const repairsPerBatch = 1_000;
 const recordsPerCommit = 50;
 
 export class VolumePositions {
   readonly #options: VolumePositionsOptions;
-  readonly #unchecked = new Map<VolumeId, PendingCheck>();
-  /** The volumes that step 4 must check, each with the revision at which it was opened. */
-  readonly #openedAt = new Map<VolumeId, Revision>();
+  readonly #recent = new Map<VolumeId, RecentCheck>();
+  readonly #uncompared = new Map<VolumeId, PendingComparison>();
+  #groups: Group[] = [];
+  /** The volumes that step 4 must check, each with the state of the catalog when it was opened. */
+  readonly #openedAt = new Map<VolumeId, RecentCheck>();
   /** The revision at which positions were last recorded. Until there is a later commit, there is nothing to record. */
   #recordedAt: Revision = 0;
   /** Whether the journals were compared with their recorded revisions. That happens only at startup. */
@@ -62,59 +90,68 @@ export class VolumePositions {
 
   /** Call this after volumes were opened, before anything is written to them. */
   async opened(volumes: readonly Volume[], options: CallOptions = {}): Promise<void> {
-    const { kv } = this.#options.storage.repair;
+    const { storage, duties } = this.#options;
+    const { kv } = storage.repair;
     const status = await kv.status(options);
+    const layouts = duties?.waitForOtherWriters && (await storage.layouts.refreshAll(options));
     const upToDate: VolumePosition[] = [];
     for (const volume of volumes) {
       const volumePosition = (await readRecord(kv, volumePositionCodec, volumePositionKey(volume.id), options))?.record;
-      if (volumePosition === undefined || volume.position === undefined) continue;
-      if (this.#options.duties?.waitForOtherWriters !== undefined) this.#openedAt.set(volume.id, status.revision);
+      if (volumePosition === undefined) continue;
+      if (volume.position === undefined) {
+        if (volumePosition.isBehind === true) this.#schedule(volume.id, { missing: 1, isOnlyMarked: true });
+        continue;
+      }
+      const moving = layouts && partitionsMovingTo(layouts, new Set([volume.id]));
+      if (moving !== undefined) this.#openedAt.set(volume.id, { after: status.revision, moving, missing: 0 });
       if (!this.#areJournalsChecked) this.#checkJournal(volumePosition);
       if (isBehind(volumePosition, volume.position, status)) await this.#markBehind(volume, volumePosition, options);
       else upToDate.push(volumePosition);
     }
     this.#areJournalsChecked = true;
     if (upToDate.length === 0 || !(await this.#hasCopiesAfter(firstRevision(upToDate), options))) return;
-    for (const { volume, revision } of upToDate)
-      this.#unchecked.set(volume, { after: revision, missing: 1, isRestored: false });
+    for (const { volume, revision, moving } of upToDate)
+      this.#recent.set(volume, { after: revision, moving, missing: 1 });
   }
 
   /**
-   * Schedules a full comparison of all volumes. Call this when a lost or removed volume has returned, because it may
-   * have blocks that any of the other volumes lack.
+   * Schedules a comparison of all partitions that these volumes hold or have copies of. Call this when a lost or
+   * removed volume has returned, because it may have blocks that the holders lack.
    */
-  async compareAll(options: CallOptions = {}): Promise<void> {
-    const { storage } = this.#options;
-    const status = await storage.repair.kv.status(options);
-    const volumes = storage.registry.holding().flatMap(({ volume }) => volume ?? []);
-    for (const { id } of volumes) this.#unchecked.set(id, { after: undefined, missing: 1, isRestored: false });
-    const positions = volumes.flatMap((volume) => positionOf(volume, status, undefined) ?? []);
+  async compare(ids: readonly VolumeId[], options: CallOptions = {}): Promise<void> {
+    const { repair, registry } = this.#options.storage;
+    const status = await repair.kv.status(options);
+    const volumes = registry.local().filter(({ id }) => ids.includes(id));
+    for (const { id, position } of volumes) this.#schedule(id, { missing: 1, isOnlyMarked: position === undefined });
     await this.#write(
-      positions.map((volumePosition) => ({ ...volumePosition, isBehind: true })),
+      volumes.map((volume) => ({ ...positionOf(volume, status), isBehind: true })),
       options,
     );
   }
 
   /** Deletes the recorded position of a volume that is removed, or that is added as if it were new. */
   async forget(volume: VolumeId, options: CallOptions = {}): Promise<void> {
-    this.#unchecked.delete(volume);
+    this.#recent.delete(volume);
+    this.#uncompared.delete(volume);
     await this.#options.storage.repair.kv.commit({ delete: [volumePositionKey(volume)] }, options);
   }
 
   /** A lower bound for the copies that are missing on volumes that were not compared yet. */
   get missing(): number {
-    return [...this.#unchecked.values()].reduce((sum, { missing }) => sum + missing, 0);
+    const ofVolume = new Map([...this.#recent, ...this.#uncompared].map(([id, { missing }]) => [id, missing]));
+    return ofVolume.values().reduce((sum, missing) => sum + missing, 0);
   }
 
   /** Volumes that were restored from an old copy and whose missing blocks are not in the repair queue yet. */
   get restored(): readonly VolumeId[] {
-    return [...this.#unchecked].filter(([, { isRestored }]) => isRestored).map(([id]) => id);
+    return [...this.#uncompared].filter(([, { isRestored }]) => isRestored).map(([id]) => id);
   }
 
   /** Compares unchecked volumes, then records the volume positions. */
   async round(signal: AbortSignal): Promise<void> {
     const holding = new Set(this.#options.storage.registry.holding().map(({ entry }) => entry.id));
-    for (const id of this.#unchecked.keys()) if (!holding.has(id)) this.#unchecked.delete(id);
+    for (const pending of [this.#recent, this.#uncompared])
+      for (const id of pending.keys()) if (!holding.has(id)) pending.delete(id);
     await this.#checkRecent({ signal });
     await this.#compare({ signal });
     await this.record({ signal });
@@ -125,25 +162,30 @@ export class VolumePositions {
     const waiting = [...this.#openedAt];
     if (waiting.length === 0) return;
     await this.#options.duties?.waitForOtherWriters?.({ signal });
-    for (const [id, revision] of waiting) {
-      const pending = this.#unchecked.get(id) ?? { after: revision, missing: 0, isRestored: false };
+    for (const [id, check] of waiting) {
       // The copy is a new object, so a check that is running now does not count for it.
-      this.#unchecked.set(id, { ...pending });
-      if (this.#openedAt.get(id) === revision) this.#openedAt.delete(id);
+      this.#recent.set(id, { ...(this.#recent.get(id) ?? check) });
+      if (this.#openedAt.get(id) === check) this.#openedAt.delete(id);
     }
   }
 
   /** Records the volume positions. Does nothing if there was no commit since they were last recorded. */
   async record(options: CallOptions = {}): Promise<void> {
     const { storage, catalog } = this.#options;
-    // Read the revision first, so that the positions include everything up to this revision.
+    // The positions are read last, so that they include everything up to this revision, and all moves that have ended.
     const status = await storage.repair.kv.status(options);
     if (status.revision === this.#recordedAt) return;
+    const layouts = await storage.layouts.refreshAll(options);
     const journals = new Map(catalog.journals().map(({ id, syncedRevision }) => [id, syncedRevision]));
+    const isChecked = (id: VolumeId) => !this.#recent.has(id) && !this.#uncompared.has(id) && !this.#openedAt.has(id);
     const positions = storage.registry
       .local()
-      .filter(({ id }) => !this.#unchecked.has(id) && !this.#openedAt.has(id))
-      .flatMap((volume) => positionOf(volume, status, journals.get(volume.id)) ?? []);
+      .filter(({ id, position }) => position !== undefined && isChecked(id))
+      .map((volume) => ({
+        ...positionOf(volume, status),
+        journalRevision: journals.get(volume.id),
+        moving: partitionsMovingTo(layouts, new Set([volume.id])),
+      }));
     await this.#write(positions, options);
   }
 
@@ -170,7 +212,7 @@ export class VolumePositions {
     const { storage, log } = this.#options;
     const missing = Math.max(1, volumePosition.blocks - volume.blocks);
     const isRestored = (volume.position ?? 0) < volumePosition.position;
-    this.#unchecked.set(volume.id, { after: undefined, missing, isRestored });
+    this.#schedule(volume.id, { missing, isRestored });
     await this.#write([{ ...volumePosition, isBehind: true }], options);
     const path = storage.registry.get(volume.id)?.entry.path;
     if (isRestored)
@@ -210,59 +252,73 @@ export class VolumePositions {
     }
   }
 
+  /** Step 3. A volume that got a new pending check in the meantime remains unchecked. */
   async #checkRecent(options: CallOptions): Promise<void> {
-    const recent = new Map([...this.#unchecked].filter(([, { after }]) => after !== undefined));
+    const recent = new Map(this.#recent);
     if (recent.size === 0) return;
-    const after = Math.min(...[...recent.values()].map((each) => each.after ?? 0));
-    const missing = await this.#missingSince(new Set(recent.keys()), after, options);
-    if (missing !== undefined) return this.#finishCheck(recent, missing, options);
-    for (const id of recent.keys()) this.#unchecked.set(id, { after: undefined, missing: 1, isRestored: false });
-  }
-
-  async #missingSince(
-    volumes: ReadonlySet<VolumeId>,
-    after: Revision,
-    options: CallOptions,
-  ): Promise<readonly RepairEntry[] | undefined> {
-    try {
-      return await findMissingSince(this.#options.storage, { volumes, after }, options);
-    } catch (error) {
-      if (isCopysetError(error, 'kv.compacted')) return undefined;
-      throw error;
+    const checks = [...recent.values()];
+    const after = Math.min(...checks.map((check) => check.after));
+    const moving = checks.every((check) => check.moving) ? checks.flatMap((check) => check.moving ?? []) : undefined;
+    const writes = { volumes: new Set(recent.keys()), after, moving };
+    const found = await findMissingSince(this.#options.storage, writes, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'kv.compacted')) throw error;
+      return { missing: [], moved: undefined };
+    });
+    await this.#enqueue(found?.missing ?? [], options);
+    for (const [id, check] of recent) {
+      if (found?.moved === undefined) this.#schedule(id, { missing: 1, hasUnfoundBlock: found === undefined });
+      else if (found.moved.size > 0) this.#schedule(id, { partitions: found.moved, missing: check.missing });
+      if (this.#recent.get(id) === check) this.#recent.delete(id);
     }
-  }
-
-  /**
-   * Runs the pending full comparisons, but only if all volumes are available. An unavailable volume may be the only one
-   * that lists a missing block.
-   */
-  async #compare(options: CallOptions): Promise<void> {
-    const { storage } = this.#options;
-    const volumes = new Map([...this.#unchecked].filter(([, { after }]) => after === undefined));
-    const allAnswer = storage.registry.holding().every(({ volume, isOffline }) => volume !== undefined && !isOffline);
-    if (volumes.size === 0 || !allAnswer) return;
-    let missing: RepairEntry[] = [];
-    for await (const entry of findMissing(storage, new Set(volumes.keys()), options)) {
-      missing.push(entry);
-      if (missing.length < repairsPerBatch) continue;
-      await this.#enqueue(missing, options);
-      missing = [];
-    }
-    await this.#finishCheck(volumes, missing, options);
-  }
-
-  /**
-   * Queues the missing copies and marks the volumes as checked. A volume that got a new pending check in the meantime
-   * remains unchecked.
-   */
-  async #finishCheck(
-    checked: ReadonlyMap<VolumeId, PendingCheck>,
-    missing: readonly RepairEntry[],
-    options: CallOptions,
-  ): Promise<void> {
-    await this.#enqueue(missing, options);
-    for (const [id, state] of checked) if (this.#unchecked.get(id) === state) this.#unchecked.delete(id);
     this.#recordedAt = 0;
+  }
+
+  /** If the volume has a pending comparison already, one that covers both takes its place. */
+  #schedule(id: VolumeId, added: PendingComparison): void {
+    const earlier = this.#uncompared.get(id) ?? added;
+    this.#uncompared.set(id, {
+      partitions: added.partitions && earlier.partitions?.union(added.partitions),
+      missing: Math.max(earlier.missing, added.missing),
+      isRestored: earlier.isRestored === true || added.isRestored === true,
+      hasUnfoundBlock: earlier.hasUnfoundBlock === true || added.hasUnfoundBlock === true,
+      isOnlyMarked: added.isOnlyMarked === true,
+    });
+  }
+
+  /** Starts or continues the pending comparisons. A partition with a silent holder is left for a later round. */
+  async #compare(options: CallOptions): Promise<void> {
+    const isCurrent = ([id, pending]: [VolumeId, PendingComparison]) => this.#uncompared.get(id) === pending;
+    // A group begins again if one of its volumes has left, because the group would otherwise wait for that volume.
+    this.#groups = this.#groups.filter(({ members }) => members.entries().every(isCurrent));
+    const members = new Map([...this.#uncompared].filter(([id]) => !this.#groups.some((each) => each.members.has(id))));
+    if (members.size > 0)
+      this.#groups.push({ members, comparison: new Comparison(this.#options.storage.repair, scopeOf(members)) });
+    for (const group of this.#groups) {
+      await group.comparison.run((missing) => this.#enqueue(missing, options), options);
+      if (!group.comparison.isDone) continue;
+      await this.#searchLost(group, options);
+      for (const [id, pending] of group.members) {
+        if (!isCurrent([id, pending])) continue;
+        if (pending.isOnlyMarked === true) await this.forget(id, options);
+        else this.#uncompared.delete(id);
+      }
+      this.#recordedAt = 0;
+    }
+  }
+
+  /**
+   * Reads the whole catalog, but only if the comparison may have missed a block because none of its holders has it. A
+   * restart after a move is no reason for that, because the former holders keep their copies for a while.
+   */
+  async #searchLost({ members }: Group, { signal }: CallOptions): Promise<void> {
+    const { storage, onMissing } = this.#options;
+    const scope = scopeOf(members);
+    const isNeeded =
+      members.values().some(({ hasUnfoundBlock }) => hasUnfoundBlock) ||
+      (scope.sources.length > 0 && (await mayHaveLostBlocks(storage, new Set(scope.sources), { signal })));
+    if (!isNeeded) return;
+    await enqueueLost(storage, { signal, includes: scope.includes });
+    onMissing();
   }
 
   async #enqueue(missing: readonly RepairEntry[], options: CallOptions): Promise<void> {
@@ -284,13 +340,17 @@ function isBehind(volumePosition: VolumePosition, position: number, { incarnatio
   );
 }
 
-function positionOf(
-  { id, position, blocks }: Volume,
-  { revision, incarnation }: KvStatus,
-  journalRevision: Revision | undefined,
-): VolumePosition | undefined {
-  if (position === undefined) return undefined;
-  return { volume: id, position, revision, incarnation, blocks, journalRevision };
+function positionOf({ id, position = 0, blocks }: Volume, { revision, incarnation }: KvStatus): VolumePosition {
+  return { volume: id, position, revision, incarnation, blocks };
+}
+
+function scopeOf(members: Group['members']): ComparisonScope {
+  const isCompared = (id: VolumeId, partition: number) =>
+    members.has(id) && members.get(id)?.partitions?.has(partition) !== false;
+  return {
+    includes: (layout, partition) => holdersOfPartition(layout, partition).some((id) => isCompared(id, partition)),
+    sources: [...members].flatMap(([id, { partitions }]) => (partitions === undefined ? id : [])),
+  };
 }
 
 /** Records the positions at shutdown. A failure is only logged, because it merely makes the next start slower. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { findMissing } from '../../../test/support/compare-copies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
@@ -9,7 +10,7 @@ import { withVolumeFaults } from '../volume/faults/faulty-volume.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { setVolumeState } from './change-volumes.ts';
 import { movePartitions } from './move-partitions.ts';
-import { compareWithLayout, scrubVolume } from './scrub.ts';
+import { scrubVolume } from './scrub.ts';
 import { type RegisteredVolume, volumeTimeoutMs } from './volume-registry.ts';
 
 /** A clock with timeouts of milliseconds. */
@@ -69,7 +70,7 @@ test('is avoided by reads; an object that is only there times out', async () => 
 test('that is known not to answer is skipped: no repairs are queued, none of its moves finishes', async () => {
   const { repair, kv, registry, first } = await startStorage(20);
   first.isOffline = true;
-  expect(await compareWithLayout(repair)).toEqual([]);
+  expect(await findMissing(repair)).toEqual([]);
   expect(await countQueuedRepairs(kv)).toBe(0);
   const leaving = registry.all()[3] as RegisteredVolume;
   await setVolumeState(kv, leaving.entry.id, { state: 'draining', reason: 'test' });
@@ -91,7 +92,7 @@ test('is used again when it answers', async () => {
   schedule.pause();
   schedule.release();
   first.isOffline = false;
-  expect(await compareWithLayout(repair)).toEqual([]);
+  expect(await findMissing(repair)).toEqual([]);
   const { cutShort } = await scrubVolume(repair, first.volume as NonNullable<RegisteredVolume['volume']>, nothing);
   expect(cutShort).toBeUndefined();
 });

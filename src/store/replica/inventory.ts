@@ -27,6 +27,9 @@ export type PartitionRange = { readonly from: number; readonly to: number };
 
 export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[] | undefined };
 
+/** If this returns false, the volume had no block of that class in the partition when it was probed. */
+export type MayHaveBlocks = (classId: number, partition: number) => boolean;
+
 const pageSize = 1000;
 /** A sample of this many blocks has an error of about 2 %. */
 const sampleBlocks = 3_000;
@@ -63,6 +66,15 @@ export class BlockInventory {
     options: CallOptions = {},
   ): AsyncGenerator<InventoryItem> {
     for await (const items of this.#pages(volumes, partitions, options)) yield* items;
+  }
+
+  /** Reads the first page of a volume. In a small store, that one call shows which partitions need no listing. */
+  async probe(volume: Volume, options: CallOptions = {}): Promise<MayHaveBlocks> {
+    const page = await withVolumeTimeout(this.#clock, options, (call) => volume.list({ limit: pageSize }, call));
+    const found = new Set(page.map(({ address }) => address.classId * partitionCount + partitionOf(address.name)));
+    const last = page[pageSize - 1];
+    const unknownFrom = last === undefined ? partitionCount : partitionOf(last.address.name);
+    return (classId, partition) => partition >= unknownFrom || found.has(classId * partitionCount + partition);
   }
 
   /**

@@ -46,6 +46,12 @@ export class Layouts {
     return Promise.all(classes.map((classId) => this.current(classId, options)));
   }
 
+  /** Works like `loadAll`, but returns no layout that was outdated when it was called. */
+  async refreshAll(options: CallOptions = {}): Promise<readonly ClassLayout[]> {
+    const classes = await readClasses(this.#kv, options);
+    return Promise.all(classes.map((classId) => this.refresh(classId, options)));
+  }
+
   /** Returns the current layout. The full layout is read from the catalog only if its epoch has changed. */
   async refresh(classId: number, options: CallOptions = {}): Promise<ClassLayout> {
     const epoch = await readEpoch(this.#kv, classId, options);

@@ -1,10 +1,11 @@
 /** Moves of fragments, and the deletes that follow them or race with them. */
 import { beforeEach, describe, expect, test } from 'vitest';
+import { removeAllExtras } from '../../../test/support/compare-copies.ts';
 import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
 import { damage } from '../../../test/support/replicated-blocks.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { planMoves } from './core/move-plan.ts';
-import { compareWithLayout, removeMovedCopies } from './scrub.ts';
+import { removeMovedCopies } from './scrub.ts';
 
 const whole = 'a0 b1 c2 d3 e4 f5';
 const busy = () => Promise.reject(new CopysetError('busy', 'too many calls'));
@@ -62,7 +63,7 @@ describe('a move', () => {
     await site.plan('gha-ef');
     expect(await site.move()).toBe(true);
     await site.repairQueued();
-    await compareWithLayout(site.storage.repair);
+    await removeAllExtras(site.storage.repair);
     expect(await site.places()).toBe('a0 e4 f5 g0');
     site.setState('d', 'active');
     expect(await site.repairQueued()).toMatchObject({ repaired: 1 });
@@ -108,21 +109,21 @@ describe('old fragments', () => {
     expect(await site.places()).toBe('a0 a1 b0 b1 c2 d3 e4 f5');
     await removeMovedCopies(site.storage.repair, site.volume('a'));
     expect(await site.places()).toBe('a1 b0 b1 c2 d3 e4 f5');
-    await compareWithLayout(site.storage.repair);
+    await removeAllExtras(site.storage.repair);
     expect(await site.places()).toBe('a1 b0 c2 d3 e4 f5');
   });
 
   test('stay while a wrong successor cannot be replaced', async () => {
     await site.store('b0!');
     site.volume('b').put = busy;
-    await compareWithLayout(site.storage.repair);
+    await removeAllExtras(site.storage.repair);
     expect(await site.places()).toBe('a0 a1 b0! b1 c2 d3 e4 f5');
   });
 
   test('stay while the copyset has a hole', async () => {
     await site.plan('bacde-');
     expect(await site.move()).toBe(true);
-    await compareWithLayout(site.storage.repair);
+    await removeAllExtras(site.storage.repair);
     expect(await site.places()).toBe('a0 a1 b0 b1 c2 d3 e4 f5');
   });
 

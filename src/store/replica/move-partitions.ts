@@ -16,12 +16,12 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
-import { changePlacement, readClasses } from '../catalog/placement.ts';
+import { changePlacement } from '../catalog/placement.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { maxAttempts, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { type ClassLayout, copysetOfPartition, planOf, withoutMoving } from '../layout/layout.ts';
+import { type ClassLayout, copysetOfPartition, holdersOfPartition, planOf, withoutMoving } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
 import { lackingVolumes } from './core/listed-block.ts';
 import { type PartitionMove, planMoves } from './core/move-plan.ts';
@@ -69,17 +69,14 @@ export async function movePartitions(
   options: MoveOptions = {},
 ): Promise<MoveReport> {
   const { isOwn = () => true, onPlan, signal } = options;
-  const classes = await readClasses(context.kv, { signal });
   // A previous commit may have succeeded without a response; only the catalog knows that its partitions are finished.
-  const layouts = await Promise.all(classes.map((classId) => context.layouts.refresh(classId, { signal })));
-  if (layouts.every(({ moving }) => moving.size === 0)) return { arrived: 0, stuck: 0 };
+  const layouts = await context.layouts.refreshAll({ signal });
+  const facts = { isOwn, isAvailable: (id: VolumeId) => context.registry.isAvailable(id) };
+  const partitions = planMoves(layouts, { ...facts, blocksIn: () => 1 }).map(({ partition }) => partition);
+  if (partitions.length === 0) return { arrived: 0, stuck: 0 };
   const pass = new MovePass(context, onUnit, { signal });
-  const sizes = await pass.takeSample();
-  const moves = planMoves(layouts, {
-    isOwn,
-    isAvailable: (id) => context.registry.isAvailable(id),
-    blocksIn: (classId, partition) => sizes(classId, partition).blocks,
-  });
+  const sizes = await pass.takeSample(layouts, partitions);
+  const moves = planMoves(layouts, { ...facts, blocksIn: (classId, partition) => sizes(classId, partition).blocks });
   onPlan?.(Math.round(moves.reduce((sum, { blocks }) => sum + blocks, 0)));
   const arrived = await pass.run(moves);
   return { arrived, stuck: moves.reduce((sum, move) => sum + move.layouts.length, 0) - arrived };
@@ -109,9 +106,13 @@ class MovePass {
     this.#committedAtMs = context.read.clock.monotonicMs();
   }
 
-  async takeSample(): Promise<PartitionSizes> {
-    const volumes = this.#context.registry.answering();
-    const sizes = await estimateSizes(this.#context.inventory, { ...this.#call, volumes });
+  /** Lists only the holders of these partitions, because all nodes take their samples at the same time. */
+  async takeSample(layouts: readonly ClassLayout[], partitions: readonly number[]): Promise<PartitionSizes> {
+    const holders = new Set(
+      layouts.flatMap((layout) => partitions.flatMap((each) => holdersOfPartition(layout, each))),
+    );
+    const volumes = this.#context.registry.answering().filter(({ id }) => holders.has(id));
+    const sizes = await estimateSizes(this.#context.inventory, { ...this.#call, volumes, partitions });
     this.#sample = { volumes, sizes };
     return sizes;
   }
@@ -147,10 +148,7 @@ class MovePass {
   /** Creates the missing copies. Returns the layouts in which the partition's copyset now has all blocks. */
   async #fill({ partition, layouts, target }: PartitionMove, share: Semaphore): Promise<ClassLayout[]> {
     const { registry, inventory, kv, read } = this.#context;
-    const holdersIn = (layout: ClassLayout) => [
-      ...copysetOfPartition(layout, partition),
-      ...(layout.moving.get(partition) ?? []),
-    ];
+    const holdersIn = (layout: ClassLayout) => holdersOfPartition(layout, partition);
     const listed = [...new Set(layouts.flatMap(holdersIn))].filter((id) => registry.isAvailable(id));
     // A holder that does not answer may have the only copy of a block, unless the store has given it up.
     const isKnown = (id: VolumeId) => listed.includes(id) || this.#isGivenUp(id);
@@ -193,7 +191,7 @@ class MovePass {
     return moved;
   }
 
-  /** In a small store, the sample has listed every partition, and most are empty. */
+  /** In a small store, the sample has listed all own partitions, and most are empty. */
   #wasEmpty(classId: number, partition: number, volumes: readonly Volume[]): boolean {
     const size = this.#sample?.sizes(classId, partition);
     return size?.isExact === true && size.blocks === 0 && volumes.every((each) => this.#sample?.volumes.includes(each));

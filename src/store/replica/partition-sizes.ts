@@ -10,11 +10,17 @@ export type PartitionSizes = (classId: number, partition: number) => PartitionSi
 
 const empty: PartitionSize = { blocks: 0, bytes: 0 };
 
-/** The sizes are exact for a small store. They include garbage, which moves like any other block. */
-export async function estimateSizes(inventory: BlockInventory, options: SampleOptions = {}): Promise<PartitionSizes> {
+/**
+ * The sizes are exact for a small store. They include garbage, which moves like any other block. If the sample is
+ * limited to some volumes, `partitions` must be limited to those whose holders are among them.
+ */
+export async function estimateSizes(
+  inventory: BlockInventory,
+  { partitions = Array(partitionCount).keys(), ...options }: SampleOptions & { partitions?: Iterable<number> } = {},
+): Promise<PartitionSizes> {
   const found = new Map<string, { blocks: number; bytes: number }>();
   const listed = await inventory.sample(
-    Array(partitionCount).keys(),
+    partitions,
     ({ address: { classId, name }, storedBytes }) => {
       for (const key of [`${classId}`, `${classId} ${partitionOf(name)}`]) {
         const size = getOrCreate(found, key, () => ({ ...empty }));

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest';
+import { findMissing, removeAllExtras } from '../../../test/support/compare-copies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { copysetNow, damage, goodCopies, putBlock, volumeOf } from '../../../test/support/replicated-blocks.ts';
@@ -10,7 +11,7 @@ import { countQueuedRepairs } from '../catalog/repair-queue.ts';
 import { setVolumeState } from './change-volumes.ts';
 import { movePartitions } from './move-partitions.ts';
 import { processRepairQueue } from './repair-queued.ts';
-import { compareWithLayout, scrubVolume } from './scrub.ts';
+import { scrubVolume } from './scrub.ts';
 
 const graceMs = 60_000;
 const noRest = async () => undefined;
@@ -48,7 +49,7 @@ describe('a scrub of the volumes', () => {
     inTime(
       (async () => {
         expect(await scrubAll()).toEqual([]);
-        expect(await compareWithLayout(storage.repair)).toEqual([]);
+        expect(await findMissing(storage.repair)).toEqual([]);
         expect(await countQueuedRepairs(storage.kv)).toBe(0);
       })(),
     ));
@@ -85,7 +86,7 @@ describe('a comparison with the layout', () => {
       (async () => {
         const [id] = copyset as [VolumeId];
         await deleteBlock(volumeOf(storage, id), block);
-        expect(await compareWithLayout(storage.repair)).toEqual([{ ...block, volumes: [id] }]);
+        expect(await findMissing(storage.repair)).toEqual([{ ...block, volumes: [id] }]);
       })(),
     ));
 
@@ -102,10 +103,10 @@ describe('a comparison with the layout', () => {
     inTime(
       (async () => {
         const id = await leaveExtra();
-        await compareWithLayout(storage.repair);
+        await removeAllExtras(storage.repair);
         expect(await goodCopies(storage, block)).toContain(id);
         await storage.repair.clock.sleep(graceMs);
-        await compareWithLayout(storage.repair);
+        await removeAllExtras(storage.repair);
         expect(await goodCopies(storage, block)).toHaveLength(3);
         expect(await goodCopies(storage, block)).not.toContain(id);
       })(),
@@ -119,7 +120,7 @@ describe('a comparison with the layout', () => {
         const now = await copysetNow(storage, block);
         for (const registered of now) damage(storage, registered, block);
         volumeOf(storage, now[0] as VolumeId).setCapacity(0);
-        await compareWithLayout(storage.repair);
+        await removeAllExtras(storage.repair);
         expect(await goodCopies(storage, block)).toContain(id);
       })(),
     ));
@@ -131,7 +132,8 @@ describe('a comparison with the layout', () => {
         await setVolumeState(storage.kv, id, { state: 'draining', reason: 'asked for' });
         await storage.repair.layouts.refresh(block.classId);
         await storage.repair.clock.sleep(graceMs);
-        expect(await compareWithLayout(storage.repair)).toEqual([]);
+        await removeAllExtras(storage.repair);
+        expect(await findMissing(storage.repair)).toEqual([]);
         expect(await goodCopies(storage, block)).toHaveLength(3);
       })(),
     ));

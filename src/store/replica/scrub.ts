@@ -3,10 +3,10 @@
  *
  * 1. Every copy on a volume is read and verified. Bad copies go to the repair queue. A fragment cannot be
  *    compared with the block's name alone, so some coded blocks also get the full check (scrub-fragments.ts).
- * 2. The volumes' block lists are compared with the layout to find missing copies. The caller decides which of these
- *    copies are still needed.
- * 3. A copy outside the block's copyset is deleted once all copies inside the copyset have been verified. The same
- *    goes for a fragment outside its slot, but not while the copyset has a hole.
+ * 2. The holders of each partition are compared with the layout to find missing copies (compare-partitions.ts).
+ * 3. Each owner lists its own volumes, to find copies outside the block's copyset. Such a copy is deleted once all
+ *    copies inside the copyset have been verified. The same goes for a fragment outside its slot, but not while the
+ *    copyset has a hole.
  *
  * Two nodes with different layouts may each want to delete the copies that the other one relies on. So a node first
  * takes its delete tokens, and then calls `stat` with `keep` on the copies that it relies on. That makes their volumes
@@ -20,11 +20,11 @@ import type { Clock } from '../../base/clock.ts';
 import { isMisdated } from '../../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
-import type { ClassLayout } from '../layout/layout.ts';
+import { enqueueRepairs } from '../catalog/repair-queue.ts';
+import { type ClassLayout, copysetOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
-import { areEnough, extrasOf, lackingVolumes, type StoredAt } from './core/listed-block.ts';
+import { extrasOf, type StoredAt } from './core/listed-block.ts';
 import { wanted } from './core/wanted.ts';
 import type { InventoryItem } from './inventory.ts';
 import type { MoveContext } from './move-partitions.ts';
@@ -34,7 +34,7 @@ import { withVolumeTimeout } from './volume-registry.ts';
 
 export type ScrubContext = MoveContext & {
   readonly clock: Clock;
-  /** Copies outside the layout are kept until they are this old, because a request may still use them. */
+  /** Copies outside the layout are kept until all copies are this old, because a request may still use them. */
   readonly graceMs: number;
 };
 
@@ -81,7 +81,7 @@ export async function scrubVolume(
 }
 
 /** Whether the error means that the volume is hung, missing or closed. Such an error says nothing about its blocks. */
-function isVolumeUnavailable(error: CopysetError): boolean {
+export function isVolumeUnavailable(error: unknown): boolean {
   return isCopysetError(error, 'timeout', 'volume.gone', 'closed', 'node.unreachable');
 }
 
@@ -120,36 +120,31 @@ async function verifyCopy(
 }
 
 /**
- * Compares the lists of the volumes with the layout and returns the missing copies. Ignores moving partitions, and
- * blocks with too few fragments: only the catalog can tell whether those are lost or garbage.
+ * Deletes the copies and fragments on the volume that the layout wants elsewhere. It gives up if the volume becomes
+ * unavailable.
  */
-export async function compareWithLayout(context: ScrubContext, options: CallOptions = {}): Promise<RepairEntry[]> {
-  const missing: RepairEntry[] = [];
-  for await (const item of context.inventory.scan({ from: 0, to: partitionCount }, options)) {
-    const layout = await context.layouts.find(item.address.classId, options);
-    if (layout === undefined || layout.moving.has(partitionOf(item.address.name)) || !areEnough(item.stored)) continue;
-    const slots = wanted(layout, item.address.name);
-    const lacking = lackingVolumes(slots, item.stored).filter((id) => !context.registry.isOffline(id));
-    if (lacking.length > 0) missing.push({ ...item.address, volumes: lacking });
-    else await removeExtras(context, { item, extra: removable(layout, item) }, options);
-  }
-  return missing;
-}
-
-/**
- * Deletes the copies that have moved away from a volume whose space is needed, without waiting for a scrub or for the
- * grace period. A request that still looks for such a copy finds the block in its new copyset.
- */
-export async function removeMovedCopies(
+export async function removeExtraCopies(
   context: ScrubContext,
   volume: Volume,
   options: CallOptions = {},
 ): Promise<void> {
-  const hurried = { ...context, graceMs: Number.NEGATIVE_INFINITY };
-  for await (const item of context.inventory.scanOf([volume], { from: 0, to: partitionCount }, options)) {
-    const layout = await context.layouts.find(item.address.classId, options);
-    if (layout !== undefined) await removeExtras(hurried, { item, extra: removable(layout, item) }, options);
+  try {
+    for await (const item of context.inventory.scanOf([volume], { from: 0, to: partitionCount }, options)) {
+      const layout = await context.layouts.find(item.address.classId, options);
+      if (layout !== undefined) await removeExtras(context, { layout, item }, options);
+    }
+  } catch (error) {
+    throwIfAborted(options.signal);
+    if (!isVolumeUnavailable(error)) throw error;
   }
+}
+
+/**
+ * Deletes the copies that have moved away from a volume whose space is needed, without waiting for the grace period. A
+ * request that still looks for such a copy finds the block in its new copyset.
+ */
+export function removeMovedCopies(context: ScrubContext, volume: Volume, options: CallOptions = {}): Promise<void> {
+  return removeExtraCopies({ ...context, graceMs: Number.NEGATIVE_INFINITY }, volume, options);
 }
 
 /**
@@ -162,16 +157,27 @@ function removable(layout: ClassLayout, { address, stored }: Pick<InventoryItem,
   return isWhole && !layout.moving.has(partitionOf(address.name)) ? extrasOf(slots, stored) : [];
 }
 
-async function removeExtras(
-  context: ScrubContext,
-  { item, extra }: { item: InventoryItem; extra: readonly StoredAt[] },
-  options: CallOptions,
-): Promise<void> {
+/** Whether the block was written or moved within the grace period. */
+async function isInGrace(context: ScrubContext, { layout, item }: ListedBlock, options: CallOptions): Promise<boolean> {
+  const { clock, registry, graceMs } = context;
+  const isRecent = (atMs: number) => clock.wallMs() - atMs < graceMs && !isMisdated(atMs, clock);
+  if (graceMs === Number.NEGATIVE_INFINITY) return false;
+  if (isRecent(item.newestWriteMs)) return true;
+  const stats = wanted(layout, item.address.name).map(({ volume, address }) =>
+    withVolumeTimeout(clock, options, async (call) => volume && registry.volume(volume)?.stat(address, call)),
+  );
+  return (await Promise.all(stats)).some((stat) => stat !== undefined && isRecent(stat.writtenAtMs));
+}
+
+type ListedBlock = { readonly layout: ClassLayout; readonly item: InventoryItem };
+
+async function removeExtras(context: ScrubContext, block: ListedBlock, options: CallOptions): Promise<void> {
   const { clock, registry } = context;
-  if (extra.length === 0) return;
-  if (clock.wallMs() - item.newestWriteMs < context.graceMs && !isMisdated(item.newestWriteMs, clock)) return;
-  const { address } = item;
+  const { address } = block.item;
+  const extra = removable(block.layout, block.item);
+  if (extra.length === 0 || !copysetOf(block.layout, address.name).every((id) => registry.isAvailable(id))) return;
   try {
+    if (await isInGrace(context, block, options)) return;
     const deletes = await Promise.all(
       extra.map(async (each) => {
         const volume = registry.volume(each.volume);
@@ -192,7 +198,7 @@ async function removeExtras(
     for (const remove of deletes.flat()) await withVolumeTimeout(clock, options, remove);
   } catch (error) {
     // After a temporary failure, the next scrub tries again to remove the extra copies.
-    if (!cannotRepairNow(error) && !isCopysetError(error, 'volume.gone', 'volume.retired', 'disk.io', 'busy'))
-      throw error;
+    const isTemporary = isVolumeUnavailable(error) || isCopysetError(error, 'volume.retired', 'disk.io', 'busy');
+    if (!isTemporary && !cannotRepairNow(error)) throw error;
   }
 }

@@ -118,6 +118,12 @@ export class VolumeRegistry {
     return this.volume(id) !== undefined && !this.isOffline(id);
   }
 
+  /** Whether the volume cannot be asked now, although the store has not given it up. */
+  isSilent(id: VolumeId): boolean {
+    const state = this.#registry.get(id)?.entry.state;
+    return !this.isAvailable(id) && state !== 'lost' && state !== 'retired';
+  }
+
   isOffline(id: VolumeId): boolean {
     return this.#registry.get(id)?.isOffline ?? false;
   }

@@ -4,8 +4,8 @@
  * backup.
  */
 import type { VolumeId } from '../../../base/ids.ts';
-import { flagField, idField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf } from '../codec/keys.ts';
+import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
@@ -21,10 +21,14 @@ const fields = {
   isBehind: optional(6, flagField),
   /** The last revision that was synced to the journal on this volume, if the volume has a journal. */
   journalRevision: optional(7, uintField),
+  /** The partitions that were moving and had the volume in their copyset. Earlier releases did not record them. */
+  moving: optional(8, listField(uintField)),
 };
 
 export type VolumePosition = RecordOf<typeof fields>;
 export const volumePositionCodec = defineRecord('volume position', 1, fields);
+
+export const allVolumePositions = rangeOf('volumePosition');
 
 export function volumePositionKey(volume: VolumeId): Uint8Array {
   return keyOf('volumePosition', idKey(volume));

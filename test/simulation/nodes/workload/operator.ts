@@ -43,8 +43,8 @@ export class Operator {
   async scrub(machine: Machine): Promise<void> {
     const work =
       (storage: Storage): JobWork =>
-      (job) =>
-        scrub(storage, atOnce, job);
+      async (job) =>
+        void (await scrub(storage, atOnce, job));
     if (await this.#runJob(machine, 'scrub', work, patienceMs)) this.#site.world.tally.operated('scrub');
   }
 

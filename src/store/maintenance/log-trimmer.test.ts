@@ -1,0 +1,77 @@
+import { beforeEach, expect, test } from 'vitest';
+import { utf8 } from '../../base/bytes.ts';
+import { systemClock } from '../../base/clock.ts';
+import { seededRandom } from '../../base/random.ts';
+import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { LogTrimmer } from './log-trimmer.ts';
+
+const { signal } = new AbortController();
+const retained = { atLeast: 5, whenFull: 2, afterStart: 80 };
+const quotaBytes = 1000;
+
+let kv: MemoryKv;
+let state: { nowMs: number; wallMs: number; isCoordinator: boolean; isFull: boolean; usedBytes: number };
+
+beforeEach(() => {
+  kv = new MemoryKv({ random: seededRandom(1) });
+  state = { nowMs: 0, wallMs: 0, isCoordinator: true, isFull: false, usedBytes: 0 };
+});
+
+function start(node: string | undefined): LogTrimmer {
+  const space = () => ({ usedBytes: state.usedBytes, fileBytes: state.usedBytes, quotaBytes });
+  return new LogTrimmer({
+    catalog: {
+      kv,
+      isFull: () => state.isFull,
+      status: async () => ({ ...(await kv.status()), journals: [], space: space() }),
+    },
+    clock: { ...systemClock, monotonicMs: () => state.nowMs, wallMs: () => state.wallMs },
+    duties: { node, isCoordinator: () => state.isCoordinator },
+    retained,
+  });
+}
+
+/** Commits once per minute, and returns how many revisions the log has afterwards. */
+async function run(trimmer: LogTrimmer, minutes: number): Promise<number> {
+  for (let minute = 0; minute < minutes; minute++) {
+    state.nowMs += 60_000;
+    await kv.commit({ put: [{ key: utf8('Z'), value: utf8('') }] });
+    await trimmer.round(signal);
+  }
+  const { revision, trimmedTo } = await kv.status();
+  return revision - trimmedTo;
+}
+
+test('a site keeps the changes of an hour, even if the date jumps', async () => {
+  const trimmer = start('a');
+  expect(await run(trimmer, 30)).toBe(30);
+  state.wallMs += 86_400_000;
+  expect(await run(trimmer, 1)).toBe(31);
+  expect(await run(trimmer, 100)).toBe(60);
+});
+
+test('a node that becomes the coordinator knows the revision of an hour ago', async () => {
+  const trimmer = start('a');
+  state.isCoordinator = false;
+  expect(await run(trimmer, 100)).toBe(100);
+  state.isCoordinator = true;
+  expect(await run(trimmer, 1)).toBe(60);
+});
+
+test('a coordinator that keeps restarting still limits the log', async () => {
+  for (let starts = 0; starts < 3; starts++) await run(start('a'), 50);
+  expect(await run(start('a'), 1)).toBe(retained.afterStart);
+});
+
+test('the hour is given up if the catalog needs the space', async () => {
+  const trimmer = start('a');
+  await run(trimmer, 30);
+  state.usedBytes = quotaBytes / 4;
+  expect(await run(trimmer, 1)).toBe(retained.atLeast);
+  Object.assign(state, { usedBytes: 0, isFull: true });
+  expect(await run(trimmer, 1)).toBe(retained.whenFull);
+});
+
+test('a store on one machine keeps only a number of revisions', async () => {
+  expect(await run(start(undefined), 30)).toBe(retained.atLeast);
+});
