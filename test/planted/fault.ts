@@ -48,6 +48,7 @@ export const faultLists = [
   'coded-blocks',
   'coded-repair',
   'coded-layout',
+  'comparison',
   'recovery',
   'chaos',
 ] as const;
