@@ -3,6 +3,7 @@
  * there are no elections. Two nodes can disagree for a moment, so nothing here may be needed for safety.
  */
 import type { VolumeId } from '../../base/ids.ts';
+import { memoize } from '../../base/memoize.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 
 /** Whether either of the two nodes cannot reach the other. */
@@ -17,16 +18,21 @@ export function areCutOff(left: NodeState, right: NodeState): boolean {
  * still takes the first choice for the coordinator.
  */
 export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefined {
-  const live = nodes.filter(({ isLive }) => isLive).toSorted(byNumber);
-  const bestOf = (candidates: readonly NodeState[]) => {
-    const brokenLinks = candidates.map((node) => live.filter((other) => areCutOff(node, other)).length);
-    return candidates[brokenLinks.indexOf(Math.min(...brokenLinks))];
-  };
-  const first = bestOf(live);
+  const ranked = bestConnectedFirst(nodes);
+  const [first] = ranked;
   if (first?.heartbeat.hasWrongClock !== true) return first;
-  const isRight = ({ heartbeat }: NodeState) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true;
-  return bestOf(live.filter(isRight)) ?? first;
+  return ranked.find(({ heartbeat }) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true) ?? first;
 }
+
+/** The live nodes, by the number of others that they are cut off from, and then by their own number. */
+const bestConnectedFirst = memoize((nodes: readonly NodeState[]): readonly NodeState[] => {
+  const live = nodes.filter(({ isLive }) => isLive);
+  const cutOff = new Map(live.map(({ name }) => [name, new Set<string>()]));
+  for (const { name, heartbeat } of live)
+    for (const other of heartbeat.unreachable ?? []) if (cutOff.get(other)?.add(name)) cutOff.get(name)?.add(other);
+  const brokenLinks = ({ name }: NodeState) => cutOff.get(name)?.size ?? 0;
+  return live.sort((left, right) => brokenLinks(left) - brokenLinks(right) || byNumber(left, right));
+});
 
 /**
  * Whether another live node reaches more nodes than this one does. `missesMost` says whether this one misses more than
@@ -34,8 +40,9 @@ export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefine
  */
 export function compareReach(nodes: readonly NodeState[], name: string) {
   const live = nodes.filter(({ isLive }) => isLive);
-  const missed = ({ heartbeat }: NodeState) =>
-    live.filter((other) => heartbeat.unreachable?.includes(other.name)).length;
+  const names = new Set(live.map((node) => node.name));
+  const missed = ({ heartbeat: { unreachable = [] } }: NodeState) =>
+    unreachable.filter((other) => names.has(other)).length;
   const own = live.filter((node) => node.name === name).map(missed)[0] ?? 0;
   return { isWorse: own > 0 && live.some((node) => missed(node) < own), missesMost: 2 * own > live.length - 1 };
 }

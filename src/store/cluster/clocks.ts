@@ -19,9 +19,16 @@ function agree(leftMs: number, rightMs: number): boolean {
  * date on wins. `timesMs` must not be empty.
  */
 export function chooseSiteClock(timesMs: readonly number[], countedMs = Number.NEGATIVE_INFINITY): number {
-  const support = timesMs.map((timeMs) => timesMs.filter((otherMs) => agree(timeMs, otherMs)).length);
+  const sorted = timesMs.toSorted((left, right) => left - right);
+  // The clocks that agree with one are its neighbors, from `first` to before `end`.
+  let [first, end] = [0, 0];
+  const support = sorted.map((timeMs) => {
+    while (first < end && !agree(timeMs, sorted[first] as number)) first += 1;
+    while (end < sorted.length && agree(timeMs, sorted[end] as number)) end += 1;
+    return end - first;
+  });
   const most = Math.max(...support);
-  const best = timesMs.filter((_, at) => support[at] === most);
+  const best = sorted.filter((_, at) => support[at] === most);
   const possible = best.filter((timeMs) => timeMs >= countedMs - maxNodeSkewMs / 2);
   return possible.length > 0 ? Math.min(...possible) : Math.max(...best);
 }

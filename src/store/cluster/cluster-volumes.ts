@@ -14,7 +14,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { NodeState } from '../catalog/nodes.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
 import { type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Duties } from '../maintenance/duties.ts';
@@ -82,7 +81,7 @@ export class ClusterVolumes implements Duties {
     if (directory.held.includes(id)) return true;
     if (isUrl(storage.registry.get(id)?.entry.path ?? '')) return this.isCoordinator();
     // On a shared file system, a node that hangs keeps the volume locked. That does not make the volume lost.
-    const wasElsewhere = membership.nodes.some((node) => node.name !== this.node && lists(node, id));
+    const wasElsewhere = membership.formerOwnerOf(id) !== undefined;
     // A machine that was installed again under its old name has no record of its former disks.
     const wasHere = storage.registry.get(id)?.entry.domain.at(-2) === this.node;
     return directory.hasOpened(id) || (!wasElsewhere && (wasHere || directory.local.some((known) => known.id === id)));
@@ -143,9 +142,9 @@ export class ClusterVolumes implements Duties {
     const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
     assert(this.#loaded === before, 'loads of the volume registry never overlap');
     this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
-    for (const { record, revision } of entries.toSorted((left, right) => byAge(left.record, right.record))) {
+    const changed = entries.filter(({ record, revision }) => before.get(record.id)?.revision !== revision);
+    for (const { record } of changed.sort((left, right) => byAge(left.record, right.record))) {
       const old = before.get(record.id);
-      if (old?.revision === revision) continue;
       registry.set(record, undefined);
       if (record.state === 'lost' && old?.record.state !== 'lost') void this.#release(record.id);
     }
@@ -204,7 +203,7 @@ export class ClusterVolumes implements Duties {
     const { membership, directory } = this.#parts;
     const owner = membership.ownerOf(id);
     if (owner !== undefined || isUrl(path)) return owner?.name;
-    const lastOwner = membership.nodes.find((node) => lists(node, id));
+    const lastOwner = membership.formerOwnerOf(id);
     const isOwnDisk = directory.local.some((known) => known.id === id);
     return lastOwner?.name ?? (isOwnDisk ? this.node : domain.at(-2));
   }
@@ -214,8 +213,4 @@ export class ClusterVolumes implements Duties {
     const [owner, entry] = [membership.ownerOf(id), storage.registry.get(id)?.entry];
     return owner && entry && connections.volumeOn(owner, entry);
   }
-}
-
-function lists({ heartbeat }: NodeState, id: VolumeId): boolean {
-  return heartbeat.volumes?.includes(id) === true;
 }

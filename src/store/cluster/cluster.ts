@@ -180,9 +180,8 @@ export class Cluster {
    * on a restored copy of the catalog knows it too, and would collect all newer blocks as garbage.
    */
   async isMember(process: string, call: CallOptions): Promise<boolean> {
-    const isListed = () => this.#membership.otherNodes.some(({ lease }) => lease.process === process);
-    if (!isListed()) await this.refresh(call);
-    return isListed();
+    if (!this.#membership.isOtherNode(process)) await this.refresh(call);
+    return this.#membership.isOtherNode(process);
   }
 
   async refresh(call: CallOptions): Promise<void> {

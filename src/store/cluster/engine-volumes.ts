@@ -123,7 +123,8 @@ export class EngineVolumes {
       nowMs,
     );
     this.#cutOff.observe(candidates.some(({ name }) => name === membership.name) ? [] : [membership.name], nowMs);
-    this.#order = planOpeningOrder(new Map(candidates.map((node) => [node.name, this.#loadOf(node)])), unowned);
+    const openers = unowned.length === 0 ? [] : candidates;
+    this.#order = planOpeningOrder(new Map(openers.map((node) => [node.name, this.#loadOf(node)])), unowned);
     for (const id of held) this.#granted.delete(id);
     if (hasNewOrphans) this.#ownership.onChange();
   }
@@ -175,7 +176,7 @@ export class EngineVolumes {
     const { membership } = this.#parts;
     const others = this.#inUse().filter(({ entry }) => membership.ownerOf(entry.id) !== undefined);
     const offline = others.filter(({ entry }) => this.#leasesOf(this.#offline, entry.id) >= unreachableLeases);
-    if (offline.length > 0) return offline;
+    if (offline.length > 0 || others.length === 0) return offline;
     const [busiest] = membership.otherNodes.toSorted((left, right) => this.#loadOf(right) - this.#loadOf(left));
     if (busiest === undefined || this.#loadOf(busiest) < this.#own().length + 2) return [];
     const movable = others.filter(({ volume }) => (volume?.blocks ?? 0) <= maxBlocksToBalance);

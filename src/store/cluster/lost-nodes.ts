@@ -88,7 +88,8 @@ export class LostNodes {
     const passedMs = Math.min(2 * lostNodesPauseMs, clock.monotonicMs() - this.#lastRoundMs);
     this.#lastRoundMs = clock.monotonicMs();
     if (membership.lease.problem !== undefined) return;
-    const down = [...disksByNode(storage.registry)].filter(([name]) => !this.#isUp(name));
+    const up = new Set(membership.nodes.flatMap(({ name, isLive }) => (isLive ? name : [])));
+    const down = [...disksByNode(storage.registry)].filter(([name]) => !up.has(name));
     const awaited = down.filter(([, disks]) => disks.some((disk) => this.#hasPartitions(disk)));
     this.#watched = new Map(awaited.map(([name]) => [name, this.#watched.get(name) ?? { downMs: -passedMs }]));
     for (const watched of this.#watched.values()) watched.downMs += passedMs;

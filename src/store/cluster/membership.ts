@@ -42,6 +42,11 @@ export type MembershipOptions = {
 const firstPollMs = 4;
 /** A node that renews its lease but does not apply a change makes the change fail after this many lease durations. */
 const maxWaitLeases = 8;
+/**
+ * Up to this many nodes read the leases twice per heartbeat, so that one of them soon notices a silent node. Among more
+ * nodes, some node is always about to read, so each reads once per heartbeat.
+ */
+const maxEagerNodes = 8;
 
 export class Membership {
   readonly name: string;
@@ -54,10 +59,14 @@ export class Membership {
   readonly #settingsListeners: ((options: CallOptions) => Promise<void> | void)[] = [];
   readonly #roundListeners: (() => void)[] = [];
   #state: SiteState = { nodes: [], settings: undefined, barrier: 0 };
+  /** The other nodes of `#state` that hold a lease, by their process ids. */
+  #others: ReadonlyMap<string, NodeState> = new Map();
   /**
    * The owner of each volume, by the heartbeats in `#state`. Invariant: every owner is another node that holds a lease.
    */
   #owners: ReadonlyMap<VolumeId, NodeState> = new Map();
+  /** The volumes that other nodes had open when their leases ended, each with the first of these nodes. */
+  #formerOwners: ReadonlyMap<VolumeId, NodeState> = new Map();
   /** The end of the latest round. Invariant: rounds never overlap, because each begins after this promise. */
   #lastRound: Promise<unknown> = Promise.resolve();
   /** The round that has not begun yet, which new callers of `refresh` share. */
@@ -93,7 +102,12 @@ export class Membership {
 
   /** The other nodes that hold a lease. */
   get otherNodes(): readonly NodeState[] {
-    return this.nodes.filter(({ name, isLive }) => isLive && name !== this.name);
+    return [...this.#others.values()];
+  }
+
+  /** Whether the process is another node that holds a lease. */
+  isOtherNode(process: string): boolean {
+    return this.#others.has(process);
   }
 
   /** The node that runs the jobs which a site needs only once; see assign-work.ts. */
@@ -106,6 +120,11 @@ export class Membership {
   /** The other node that has the volume open, if it holds a lease. */
   ownerOf(id: VolumeId): NodeState | undefined {
     return this.#owners.get(id);
+  }
+
+  /** Another node that is down, and that had the volume open when its lease ended. */
+  formerOwnerOf(id: VolumeId): NodeState | undefined {
+    return this.#formerOwners.get(id);
   }
 
   /** `apply` is called after every change of the settings, and must not change any itself. */
@@ -180,7 +199,8 @@ export class Membership {
     const { signal } = this.#stop;
     while (!signal.aborted) {
       await this.refresh().catch(throwIfBug); // The lease lapses if the catalog does not answer for long.
-      await clock.sleep(leaseMs / heartbeatsPerLease / 2, { signal }).catch(throwIfBug);
+      const readsPerHeartbeat = this.#others.size < maxEagerNodes ? 2 : 1;
+      await clock.sleep(leaseMs / heartbeatsPerLease / readsPerHeartbeat, { signal }).catch(throwIfBug);
     }
   }
 
@@ -192,7 +212,10 @@ export class Membership {
     this.#state = state;
     this.clocks.observe(state.nodes);
     this.#reportClock();
-    this.#owners = new Map(this.otherNodes.flatMap((node) => (node.heartbeat.volumes ?? []).map((id) => [id, node])));
+    const others = state.nodes.filter(({ name }) => name !== this.name);
+    this.#others = new Map(others.filter(({ isLive }) => isLive).map((node) => [node.lease.process, node]));
+    this.#owners = byVolume(this.#others.values());
+    this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
     if (state.barrier > this.#passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
@@ -244,4 +267,11 @@ export class Membership {
       this.#isPassing = false;
     }
   }
+}
+
+/** If several nodes list a volume, the last one counts. */
+function byVolume(nodes: Iterable<NodeState>): Map<VolumeId, NodeState> {
+  const found = new Map<VolumeId, NodeState>();
+  for (const node of nodes) for (const id of node.heartbeat.volumes ?? []) found.set(id, node);
+  return found;
 }
