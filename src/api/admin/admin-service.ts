@@ -54,7 +54,7 @@ import { clonedNodes, nodeStatuses } from './site-status.ts';
 import { servingNodes, siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
-import { blocksHeld, estimateOfflineBlocks, volumeStatus } from './volume-status.ts';
+import { blocksHeld, estimateOfflineBlocks, volumeStatuses } from './volume-status.ts';
 import { unbalancedVolumes } from './volume-weights.ts';
 import { followRepair } from './wait-for-repair.ts';
 
@@ -123,7 +123,7 @@ async function storeStatus(
   const [byNode, members, volumes] = await Promise.all([
     gatherReports(parts, options),
     parts.voters?.describe(options) ?? parts.cluster?.surveyDatabase(),
-    Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
+    volumeStatuses(storage, volumeMonitor, storage.registry.all()),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
   const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);

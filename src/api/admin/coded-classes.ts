@@ -5,7 +5,7 @@ import { classWithCode } from '../../store/replica/coded-classes.ts';
 import type { CodedClass } from '../../store/replica/core/code-fit.ts';
 import { usableBytesOf } from './class-space.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { volumeStatus } from './volume-status.ts';
+import { volumeStatuses } from './volume-status.ts';
 
 /**
  * Finds or creates the class, and returns how many more bytes of objects it can take. On one machine, it resolves only
@@ -19,7 +19,7 @@ export async function prepareCodedClass(
 ): Promise<{ readonly classId: ClassId; readonly usableBytes: number }> {
   const classId = await classWithCode(storage.repair.kv, wanted, call);
   const layout = await storage.layouts.refresh(classId, call);
-  const volumes = await Promise.all(storage.registry.all().map((each) => volumeStatus(storage, volumeMonitor, each)));
+  const volumes = await volumeStatuses(storage, volumeMonitor, storage.registry.all());
   await maintainJournals(call);
   return { classId, usableBytes: usableBytesOf(layout, volumes) };
 }

@@ -34,7 +34,7 @@ import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { volumeStatus } from './volume-status.ts';
+import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
@@ -146,7 +146,7 @@ async function reweightVolumes(parts: ServiceParts, volume: string | undefined, 
   await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
   await refreshLayouts(parts, options);
   const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
-  return Promise.all(active.map((registered) => volumeStatus(storage, volumeMonitor, registered)));
+  return volumeStatuses(storage, volumeMonitor, active);
 }
 
 export async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {

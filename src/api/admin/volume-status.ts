@@ -19,10 +19,20 @@ import type { VolumeUsage } from '../../store/volume/volume.ts';
 const statusTimeoutMs = 2_000;
 const noUsage = { liveBytes: 0, usedBytes: 0, freeBytes: 0 };
 
+export function volumeStatuses(
+  storage: Storage,
+  volumeMonitor: VolumeMonitor,
+  volumes: readonly RegisteredVolume[],
+): Promise<VolumeStatus[]> {
+  const names = namesOf(storage);
+  return Promise.all(volumes.map((registered) => volumeStatus(storage, volumeMonitor, registered, names)));
+}
+
 export async function volumeStatus(
   storage: Storage,
   volumeMonitor: VolumeMonitor,
   registered: RegisteredVolume,
+  names = namesOf(storage),
 ): Promise<VolumeStatus> {
   using limit = deadline(storage.repair.clock, statusTimeoutMs, 'the state of a volume');
   const { entry } = registered;
@@ -39,7 +49,7 @@ export async function volumeStatus(
   const reason = reasonOf(registered, state, outage, storage.repair.clock.wallMs());
   return {
     id: entry.id,
-    name: namesOf(storage).get(entry.id) ?? entry.id,
+    name: names.get(entry.id) ?? entry.id,
     path: entry.path,
     ...(registered.node === undefined ? {} : { node: registered.node }),
     domain: entry.domain.join('/'),
@@ -158,15 +168,16 @@ function hasReadableSource(previous: readonly VolumeId[], held: ReadonlyMap<Volu
 
 /**
  * Returns the number of blocks on each volume in `away`. For a volume that is not open, the number is estimated from
- * its weight.
+ * its weight. So it is for a volume of another node, unless that was larger when this node last asked it.
  */
 export function blocksHeld(away: readonly RegisteredVolume[], all: readonly RegisteredVolume[]): Map<VolumeId, number> {
-  const open = all.filter(({ entry, volume }) => entry.state === 'active' && volume !== undefined);
+  const isCounted = (each: RegisteredVolume) => each.volume !== undefined && !(each.isOnOtherNode && each.isOffline);
+  const open = all.filter((each) => each.entry.state === 'active' && isCounted(each));
   const blocks = open.reduce((sum, { volume }) => sum + (volume?.blocks ?? 0), 0);
   const weight = open.reduce((sum, { entry }) => sum + entry.weight, 0);
   const estimateBlocks = ({ entry }: RegisteredVolume) =>
     weight === 0 ? 1 : Math.round((blocks / weight) * entry.weight);
-  return new Map(
-    away.map((registered) => [registered.entry.id, registered.volume?.blocks ?? estimateBlocks(registered)]),
-  );
+  const blocksOn = (each: RegisteredVolume) =>
+    Math.max(each.volume?.blocks ?? 0, each.volume === undefined || each.isOnOtherNode ? estimateBlocks(each) : 0);
+  return new Map(away.map((each) => [each.entry.id, blocksOn(each)]));
 }

@@ -22,24 +22,27 @@ import { byAge } from '../storage/prepare-store.ts';
 import type { Volume } from '../volume/volume.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { NodeParts } from './node-parts.ts';
+import { VolumeReports } from './volume-reports.ts';
 
 export class ClusterVolumes implements Duties {
   readonly node: string;
   readonly engines: EngineVolumes;
   readonly #parts: NodeParts;
+  readonly #reports: VolumeReports;
   /** The catalog's entries as they were last read. Invariant: only one load at a time reads and replaces them. */
   #loaded = new Map<VolumeId, Scanned<VolumeEntry>>();
   #loading: Promise<void> = Promise.resolve();
   /** The ids of the volumes that this node has last put into its heartbeat, joined with commas. */
   #reported = '';
   #isStopped = false;
-  /** Called when a volume has a new owner or none, so that it should be checked. */
+  /** Called when a volume has a new owner or none, or is reported as failing, so that it should be checked. */
   onChange: () => void = () => undefined;
 
   constructor(parts: NodeParts) {
     const { membership, directory } = parts;
     this.#parts = parts;
     this.node = membership.name;
+    this.#reports = new VolumeReports(parts);
     this.engines = new EngineVolumes(parts, {
       current: (id) => this.own(id) ?? this.#remote(id),
       release: (id) => this.#release(id),
@@ -63,6 +66,7 @@ export class ClusterVolumes implements Duties {
   /** From now on the heartbeat keeps its list of volumes, so that others can tell what a stopped node had. */
   stop(): void {
     this.#isStopped = true;
+    void this.#parts.membership.lease.report({ checksVolumes: false });
   }
 
   /** The volume, if this node has it open and has checked it. Other nodes may call only these. */
@@ -101,6 +105,10 @@ export class ClusterVolumes implements Duties {
     if (directory.volume(entry.id) !== undefined) return true;
     if (membership.ownerOf(entry.id) !== undefined || membership.lease.problem !== undefined) return false;
     return isUrl(entry.path) ? this.engines.isMyTurn(entry) : this.#isWithOwnDisks(entry);
+  }
+
+  noteChecks(): void {
+    if (!this.#isStopped) this.#reports.noteChecks();
   }
 
   async waitForOtherWriters(call: CallOptions): Promise<void> {
@@ -175,7 +183,9 @@ export class ClusterVolumes implements Duties {
       const isOpenHere = !registered.isOnOtherNode && directory.volume(registered.entry.id) !== undefined;
       if (!isOpenHere) this.#connect(registered);
       registered.node = isOpenHere ? this.node : this.#nodeOf(registered.entry);
+      if (this.#reports.receive(registered)) this.onChange();
     }
+    this.#reports.send();
     if (directory.held.join() !== this.#reported) {
       this.#reported = directory.held.join();
       void membership.lease.report({ volumes: directory.held });

@@ -9,7 +9,9 @@
  * While a volume changes hands, calls to it wait (roaming-volume.ts).
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { NodeState } from '../catalog/nodes.ts';
@@ -131,7 +133,7 @@ export class EngineVolumes {
 
   /** Steps 2 and 3. Call this about once per second. */
   async round(call: CallOptions): Promise<void> {
-    const { membership, directory, connections, log } = this.#parts;
+    const { membership, directory, connections, clock, leaseMs, log } = this.#parts;
     const cutOffFor = this.#leasesOf(this.#cutOff, membership.name);
     if (cutOffFor >= cutOffLeases && membership.lease.problem === undefined) {
       for (const id of this.#own()) {
@@ -140,11 +142,16 @@ export class EngineVolumes {
       }
     }
     if (cutOffFor >= 0 || membership.lease.problem !== undefined) return;
-    for (const { entry } of this.#wanted()) {
+    for (const { entry, volume, isOffline } of this.#wanted()) {
       const owner = membership.ownerOf(entry.id);
       if (owner === undefined || !(await isBack(directory, entry).catch(() => false))) continue;
       const request = { volume: entry.id, load: this.#own().length };
-      if ((await connections.ask(owner, handOverCall, request, call)) !== true) continue;
+      if ((await connections.ask(owner, handOverCall, request, call)) !== true) {
+        // The volume may have become too large to be moved. A check tells this node its number of blocks.
+        using limit = deadline(clock, leaseMs / 2, 'the check of a volume', call);
+        if (!isOffline) await volume?.check(limit).catch(throwIfBug);
+        continue;
+      }
       this.#granted.add(entry.id);
       await membership.refresh(call);
       this.#ownership.onChange();

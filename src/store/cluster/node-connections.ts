@@ -64,6 +64,11 @@ export class NodeConnections {
     return this.#byProcess.size > 0 && this.#unreachable().length === this.#byProcess.size;
   }
 
+  /** Whether the latest ping of the node has failed. */
+  hasMissedPing({ lease }: NodeState): boolean {
+    return (this.#byProcess.get(lease.process)?.failedPings ?? 0) > 0;
+  }
+
   /** Returns undefined if the node has left. */
   volumeOn(node: NodeState, { id, path }: Pick<VolumeEntry, 'id' | 'path'>): Volume | undefined {
     const other = this.#byProcess.get(node.lease.process);

@@ -114,7 +114,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     const isGone = (id: VolumeId) => volumeMonitor.healthOf(id).state === 'gone';
     const outcomes = await Promise.allSettled([
       reopenVolumes({ storage, directory, positions, duties }, isGone),
-      volumeMonitor.round(signal),
+      volumeMonitor.round(signal).then(() => duties.noteChecks?.()),
     ]);
     // A volume that was opened meanwhile must no longer count as gone, or the next round would close it again.
     const opened = storage.registry.holding().filter(({ entry, isOnOtherNode }) => !isOnOtherNode && isGone(entry.id));
@@ -142,7 +142,11 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const takeBack = new TakeBack({ storage, directory, positions, duties, log, onReturn });
   startJob('return of lost volumes', takeBackPauseMs, (signal) => takeBack.round(signal));
   const checkVolumes = () => monitoringVolumes.wake();
-  handleNotices(options, { onFailure: checkVolumes, onDamage: () => scrubbing.soon(), onRepair: wakeRepair });
+  const onFailure = (id: VolumeId) => {
+    volumeMonitor.doubt(id);
+    checkVolumes();
+  };
+  handleNotices(options, { onFailure, onDamage: () => scrubbing.soon(), onRepair: wakeRepair });
   return {
     volumeMonitor,
     collection,
@@ -196,7 +200,11 @@ function newVolumeMonitor(
   });
 }
 
-type NoticeCallbacks = { readonly onFailure: () => void; readonly onDamage: () => void; readonly onRepair: () => void };
+type NoticeCallbacks = {
+  readonly onFailure: (id: VolumeId) => void;
+  readonly onDamage: () => void;
+  readonly onRepair: () => void;
+};
 
 /** Reacts immediately to problems that reads and writes find. */
 function handleNotices(
@@ -207,7 +215,7 @@ function handleNotices(
     failedCall: ({ volume }) => {
       // While a node is down, most requests have a failed call. One check per second is enough then.
       const registered = storage.registry.get(volume);
-      if (registered?.isOnOtherNode !== true || !registered.isOffline) onFailure();
+      if (registered?.isOnOtherNode !== true || !registered.isOffline) onFailure(volume);
     },
     badCopy: ({ volume, address, error }) => {
       const problem = error.code === 'block.missing' ? 'Missing' : 'Corrupt';

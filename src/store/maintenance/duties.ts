@@ -14,6 +14,8 @@ export type Duties = {
   fills(id: VolumeId): boolean;
   /** Whether this process should try to open the volume now. */
   mayOpen(entry: VolumeEntry): boolean;
+  /** Tells the other nodes that this one has just checked its volumes. Undefined without other nodes. */
+  readonly noteChecks?: (() => void) | undefined;
   /** Resolves when the writes that other nodes are running now can no longer commit. Undefined without other nodes. */
   readonly waitForOtherWriters?: ((options: CallOptions) => Promise<void>) | undefined;
 };

@@ -3,6 +3,8 @@
  * replica/core/volume-health.ts decides when a volume has been offline for too long. Unless that volume has the last
  * copies of some data, it is then marked lost: the layout changes, and the repair job does the rest. take-back.ts
  * watches for its return.
+ *
+ * In a site, the volumes of other nodes are checked only while there is a doubt; see cluster/volume-reports.ts.
  */
 import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
@@ -38,6 +40,8 @@ export type VolumeMonitorOptions = {
 };
 
 const checkTimeoutMs = 2_000;
+/** The owner of a volume that is reported as failing has waited for it already. */
+const recheckTimeoutMs = 500;
 /** A storage engine may need seconds for an answer, and a check may have to renew the volume's lease, too. */
 const engineTimeoutMs = 15_000;
 /** The checks of other volumes and `status` wait only this long for an engine. Until it answers, its state stays. */
@@ -98,6 +102,8 @@ export class VolumeMonitor {
   readonly #withLastCopies = new Set<VolumeId>();
   /** The volumes that the catalog may list as lost, because the commit reported a failure but may have taken effect. */
   readonly #maybeLost = new Set<VolumeId>();
+  /** The volumes that have answered their last check, and to which no call has failed since. */
+  readonly #answering = new WeakSet<Volume>();
   readonly #engineChecks: SlowCalls<Volume, CheckResult>;
 
   constructor(options: VolumeMonitorOptions) {
@@ -133,14 +139,23 @@ export class VolumeMonitor {
     return isInEngine ? { ...rule, goneGraceMs: Math.max(rule.goneGraceMs, rule.silentGraceMs) } : rule;
   }
 
-  /** Checks every volume that has blocks, or may still be read. */
+  /** Checks every volume that has blocks or may still be read, unless another node vouches for it. */
   async round(signal: AbortSignal): Promise<void> {
     const { registry } = this.#options.storage;
+    const isDue = ({ volume, isOnOtherNode, isOffline, reported }: RegisteredVolume) =>
+      !isOnOtherNode || reported !== 'ok' || isOffline || volume === undefined || !this.#answering.has(volume);
+    const due = (volumes: readonly RegisteredVolume[]) => volumes.filter(isDue);
     const retired = registry.all().filter(({ entry, volume }) => entry.state === 'retired' && volume !== undefined);
     await Promise.all([
-      ...registry.holding().map((registered) => this.look(registered, signal)),
-      ...retired.map((registered) => this.#checkRetired(registered, signal)),
+      ...due(registry.holding()).map((registered) => this.look(registered, signal)),
+      ...due(retired).map((registered) => this.#checkRetired(registered, signal)),
     ]);
+  }
+
+  /** Call this after a failed call. The volume is then checked in every round until it answers. */
+  doubt(id: VolumeId): void {
+    const volume = this.#options.storage.registry.volume(id);
+    if (volume !== undefined) this.#answering.delete(volume);
   }
 
   /** Checks one volume and acts on the result. `status` calls this too, because it must show the current state. */
@@ -210,22 +225,26 @@ export class VolumeMonitor {
     const { clock } = this.#options.storage.repair;
     const { volume, entry } = registered;
     if (volume === undefined) return this.#options.isOpening?.(entry.id) ? 'silent' : 'gone';
-    if (!isUrl(entry.path)) return this.#ask(volume, checkTimeoutMs, signal);
+    const isFailing = registered.isOnOtherNode && registered.reported === 'failing';
+    if (!isUrl(entry.path)) return this.#ask(volume, isFailing ? recheckTimeoutMs : checkTimeoutMs, signal);
     const timed = async () => {
       const startedMs = clock.monotonicMs();
       const result = await this.#ask(volume, engineTimeoutMs);
       registered.checkMs = clock.monotonicMs() - startedMs;
       return result;
     };
-    return this.#engineChecks.poll(volume, timed, { waitMs: engineWaitMs, signal });
+    const result = await this.#engineChecks.poll(volume, timed, { waitMs: engineWaitMs, signal });
+    return result === 'pending' && isFailing ? 'silent' : result;
   }
 
   async #ask(volume: Volume, timeoutMs: number, signal?: AbortSignal): Promise<CheckResult> {
     using limit = deadline(this.#options.storage.repair.clock, timeoutMs, 'the check of a volume', { signal });
     try {
       await volume.check(limit);
+      this.#answering.add(volume);
       return 'ok';
     } catch (error) {
+      this.#answering.delete(volume);
       if (signal?.aborted === true) throw error;
       if (isCopysetError(error, 'volume.retired')) return 'retired';
       return isCopysetError(error, 'volume.gone') ? 'gone' : 'silent';

@@ -1,7 +1,7 @@
 /** Tells whether space is running out. Garbage collection then hurries, and optional work stops. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { VolumeUsage } from '../volume/volume.ts';
+import type { Volume, VolumeUsage } from '../volume/volume.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 /** A volume is nearly full if its free space is below either limit. */
@@ -10,9 +10,12 @@ const minFreeBytes = 64 * 2 ** 20;
 
 type Volumes = { readonly registry: VolumeRegistry; readonly clock: Clock };
 
+/** The volumes of other nodes are not asked if their owners report that they have space. */
 export async function isAnyVolumeNearlyFull({ clock, registry }: Volumes, options: CallOptions) {
+  const isReported = ({ id }: Volume) => registry.get(id)?.reported === 'ok' && registry.get(id)?.hasSpace === true;
+  const asked = registry.answering().filter((volume) => !isReported(volume));
   const usages = await Promise.allSettled(
-    registry.answering().map((volume) => withVolumeTimeout(clock, options, (call) => volume.usage(call))),
+    asked.map((volume) => withVolumeTimeout(clock, options, (call) => volume.usage(call))),
   );
   return usages.some((usage) => usage.status === 'fulfilled' && isNearlyFull(usage.value));
 }

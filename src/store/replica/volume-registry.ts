@@ -30,6 +30,13 @@ export type RegisteredVolume = {
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
+  /**
+   * What the other node that owns the volume says about it. An owner that has missed a ping counts as saying `failing`.
+   * Undefined if no owner says anything.
+   */
+  reported?: 'ok' | 'failing' | undefined;
+  /** True if the owner has recently found that the volume is not nearly full. */
+  hasSpace?: boolean | undefined;
   /** How long the last check took. Only volumes in storage engines have it. */
   checkMs?: number;
   /** At the last check, the volume had no space for a full block. */

@@ -66,6 +66,11 @@ const heartbeatFields = {
   backendWeight: optional(16, uintField),
   /** The name under which schedulers know the node's machine. */
   machine: optional(17, textField),
+  /** Whether the node is checking its volumes, and those that have failed; see cluster/volume-reports.ts. */
+  checksVolumes: optional(27, flagField),
+  failingVolumes: optional(28, listField(idField<VolumeId>())),
+  /** Whether the node has measured its volumes, and none of them is nearly full. */
+  hasSpace: optional(29, flagField),
   /** The time on the sender's system clock. */
   wallMs: optional(30, uintField),
   /** Whether the node has found its clock far from those of the others. */

@@ -130,7 +130,7 @@ const shareCheckMs = 500;
 /** Without a time limit, the checks of a hung disk would fill its queue. */
 const checkTimeoutMs = 30_000;
 
-/** Every node checks every volume each second. Callers therefore share the result of a check that began recently. */
+/** Many nodes may check a volume at once. Callers therefore share the result of a check that began recently. */
 class SharedChecks {
   readonly #clock: Clock;
   readonly #latest = new WeakMap<Volume, { readonly startedMs: number; readonly result: Promise<void> }>();
