@@ -1,10 +1,18 @@
 /** The repair queue: blocks with missing copies. An entry stays in the catalog until the block is repaired. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockName } from '../../base/block-name.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
+import { successor } from '../../base/bytes.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
-import { allRepairs, type RepairRecord, repairCodec, repairKey } from './records/repair-entry.ts';
+import {
+  allRepairs,
+  blockOfRepairKey,
+  firstRepairKey,
+  type RepairRecord,
+  repairCodec,
+  repairKey,
+} from './records/repair-entry.ts';
 import { asRead, readRecord, type Scanned, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 export type RepairEntry = { readonly name: BlockName; readonly classId: number; readonly volumes: readonly VolumeId[] };
@@ -64,6 +72,34 @@ function putOf(record: RepairRecord): Put {
 
 export function scanRepairQueue(kv: Kv, options: CallOptions = {}): AsyncGenerator<Scanned<RepairRecord>> {
   return scanRecords(kv, repairCodec, allRepairs, options);
+}
+
+/** One read of this many entries finds the next partition that has any. */
+const probeEntries = 32;
+
+/**
+ * Yields at least the entries of the partitions for which `isWanted` is true, in the order of the queue. It skips the
+ * other partitions without reading more than a few of their entries.
+ */
+export async function* scanRepairsIn(
+  kv: Kv,
+  isWanted: (partition: number) => boolean,
+  options: CallOptions = {},
+): AsyncGenerator<Scanned<RepairRecord>> {
+  const startOf = (partition: number) => (partition < partitionCount ? firstRepairKey(partition) : allRepairs.to);
+  for (let { from } = allRepairs; ; ) {
+    const { entries, more } = await kv.range({ from, to: allRepairs.to, limit: probeEntries }, options);
+    for (const entry of entries) yield { ...entry, record: repairCodec.decode(entry.value) };
+    const last = entries.at(-1);
+    if (!more || last === undefined) return;
+    const reached = partitionOf(blockOfRepairKey(last.key).name);
+    let next = reached;
+    while (next < partitionCount && isWanted(next)) next += 1;
+    if (next > reached) yield* scanRecords(kv, repairCodec, { from: successor(last.key), to: startOf(next) }, options);
+    while (next < partitionCount && !isWanted(next)) next += 1;
+    if (next === partitionCount) return;
+    from = startOf(next);
+  }
 }
 
 export async function findRepair(

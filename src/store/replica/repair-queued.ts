@@ -8,10 +8,10 @@ import { codeOfClass, isCodedClass, spaceFactor } from '../../base/erasure-code.
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { RepairRecord } from '../catalog/records/repair-entry.ts';
-import { dequeueRepair, mayBeGarbage, scanRepairQueue, updateRepair } from '../catalog/repair-queue.ts';
+import { dequeueRepair, mayBeGarbage, scanRepairsIn, updateRepair } from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { copysetOf, holdersOf } from '../layout/layout.ts';
+import { type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import { seemsDecodable } from './coded/find-fragments.ts';
 import { slotsNeeded } from './core/spare.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
@@ -37,11 +37,20 @@ type QueuedRepair = {
   readonly spare: number;
 };
 
-/** The entries of the queue that this process should repair now. */
+/**
+ * The entries of the queue that this process should repair now. A node skips the partitions in which it has no volume,
+ * so the nodes of a large site do not all read the whole queue.
+ */
 export async function* ownRepairs(context: RepairQueueContext, options: QueueOptions): AsyncGenerator<QueuedRepair> {
   const { kv, layouts, registry } = context;
   const { isOwn = () => true, signal } = options;
-  for await (const entry of scanRepairQueue(kv, { signal })) {
+  const mayBeOwn = (copyset: Copyset) => {
+    const available = copyset.filter((id) => registry.isAvailable(id));
+    return available.length === 0 || available.some(isOwn);
+  };
+  const isWanted = (partition: number) =>
+    layouts.allCached().some((layout) => mayBeOwn(copysetOfPartition(layout, partition)));
+  for await (const entry of scanRepairsIn(kv, isWanted, { signal })) {
     const { classId, name, volumes } = entry.record;
     const copyset = copysetOf(await layouts.current(classId, { signal }), name);
     const available = copyset.filter((id) => registry.isAvailable(id));

@@ -1,5 +1,5 @@
 /** An entry of the repair queue: a block with fewer good copies than its class requires. */
-import { type BlockName, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
+import { type BlockName, decodeBlockName, encodeBlockName, partitionCount } from '../../../base/block-name.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { blockNameField, idField, listField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
@@ -20,6 +20,11 @@ export const repairCodec = defineRecord('repair', 1, fields);
 
 export function repairKey(block: { readonly name: BlockName; readonly classId: number }): Uint8Array {
   return keyOf('repair', encodeBlockName(block.name), uint16Key(block.classId));
+}
+
+/** The entries of a partition begin at this key, because a partition is the first bits of a block's name. */
+export function firstRepairKey(partition: number): Uint8Array {
+  return keyOf('repair', uint16Key(partition * (2 ** 16 / partitionCount)));
 }
 
 export function blockOfRepairKey(key: Uint8Array): { readonly name: BlockName; readonly classId: number } {
