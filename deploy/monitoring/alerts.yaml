@@ -1,8 +1,8 @@
 # Prometheus alert rules. They expect one scrape job per store, whose name starts with "copyset".
 # `runbook` says what to do. The file is on each server with the Debian package or the Docker image.
 #
-# Every node of a site reports the state of the whole site. The rules combine these reports, so that one fact causes one
-# alert.
+# Each node of a site reports its own volumes, and three nodes report the state of the whole site. The rules combine
+# these reports, so that one fact causes one alert.
 groups:
   - name: copyset
     rules:

@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import { createAdminService } from '../api/admin/admin-service.ts';
 import { type Host, joinServices } from '../api/admin/feature.ts';
+import type { ServiceParts } from '../api/admin/service-parts.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
@@ -159,7 +160,7 @@ async function startInto(
     startTargets(host, sites.attachments),
     reportSiteKey(host),
   ] as const;
-  const storeService = createAdminService({
+  const serviceParts: ServiceParts = {
     ...storageParts(opened, started),
     voters: await startVoters(host),
     console: consoleService(consoleHost),
@@ -179,11 +180,11 @@ async function startInto(
     group: sites.group,
     mirroredBucket: mirror?.settings.bucket,
     features,
-  });
-  const service: AdminService = { ...storeService, ...joinServices(features) };
+  };
+  const service: AdminService = { ...createAdminService(serviceParts), ...joinServices(features) };
   const admin = await serveAdmin(stack, explainInStatus(options.managed, service), consoleHost);
   connectAdmission(host);
-  monitoring.show(service);
+  monitoring.show(service, serviceParts);
   reportReadiness({ ...parts, sites, s3, writeQuorum });
   return {
     endpoint,
@@ -417,8 +418,9 @@ async function startStorage(
   stack.defer(() => background.stop());
   const warnings = startEarlyWarnings({ ...options, storage, duties, log, diskErrors: opened.diskErrors });
   stack.defer(() => warnings.stop());
-  storeMetrics(metrics, storage);
-  const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
+  const { node } = duties;
+  storeMetrics(metrics, storage, node);
+  const watcher = watchVolumes({ ...background, storage, node, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
   return { storage, tiers, background, warnings, duties, date };
 }

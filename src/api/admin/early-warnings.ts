@@ -41,11 +41,7 @@ export async function earlyWarnings(
     observers.flatMap(({ seenBy, observed }) => (observed?.slow ?? []).map((part) => ({ ...part, seenBy }))),
   );
   const counts = observers.flatMap(({ observed }) => observed?.diskErrors ?? []);
-  const diskErrors = storage.registry.holding().flatMap(({ entry }): DiskErrorStatus | [] => {
-    const status = counts.find(({ volume }) => volume === entry.id);
-    if (!wasDrainedForErrors(entry)) return status ?? [];
-    return { volume: entry.id, errors: status?.errors ?? 0, incidents: status?.incidents ?? 0, state: 'drained' };
-  });
+  const diskErrors = diskErrorsOf(storage, counts);
   const forecast = await forecastSpace(storage, volumes, call);
   const issues = [
     ...diskErrors.flatMap((status) => failingDisk(storage, status)),
@@ -53,6 +49,15 @@ export async function earlyWarnings(
     ...shortSpace(forecast),
   ];
   return { issues, slow, diskErrors, forecast };
+}
+
+/** Adds the disks that were drained for their errors to those whose errors the nodes have counted. */
+export function diskErrorsOf({ registry }: Storage, counts: readonly DiskErrorStatus[]): DiskErrorStatus[] {
+  return registry.holding().flatMap(({ entry }): DiskErrorStatus | [] => {
+    const status = counts.find(({ volume }) => volume === entry.id);
+    if (!wasDrainedForErrors(entry)) return status ?? [];
+    return { volume: entry.id, errors: status?.errors ?? 0, incidents: status?.incidents ?? 0, state: 'drained' };
+  });
 }
 
 /** Lists each part once, with the numbers of the node that has seen it longest. A slow node stands for its disks. */

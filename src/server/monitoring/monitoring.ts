@@ -1,6 +1,7 @@
 /** The log, the metrics and the health checks of the process. They start before the store and stop after it. */
 
 import type { Writable } from 'node:stream';
+import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
 import { BackgroundJob } from '../../base/jobs/background-job.ts';
@@ -10,6 +11,7 @@ import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
@@ -17,7 +19,7 @@ import { boundedWriter, logRequest } from './request-log.ts';
 import { processMetrics, requestMetrics } from './request-metrics.ts';
 import { stsMetrics } from './role-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
-import { statusMetrics } from './status-metrics.ts';
+import { statusMetrics, volumesOf } from './status-metrics.ts';
 import { TeamMeter } from './team-usage.ts';
 import { TrafficHistory } from './traffic-history.ts';
 import { type Sighting, VolumeHistory } from './volume-history.ts';
@@ -47,7 +49,7 @@ export type Monitoring = {
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
   readonly waitFor: (reason: string | undefined) => void;
   /** Makes every later scrape include the status that this service reports. */
-  show(service: AdminService): void;
+  show(service: AdminService, parts: ServiceParts): void;
   close(): Promise<void>;
 };
 
@@ -76,10 +78,10 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
   const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
-  let shown: AdminService | undefined;
+  let shown: readonly [AdminService, ServiceParts] | undefined;
   const scrape = async () => {
     await readProcess();
-    if (shown !== undefined) await status?.refresh(shown);
+    if (shown !== undefined) await status?.refresh(...shown);
     return metrics.print();
   };
   const server = await serveObservability({ listen, readiness, scrape, log });
@@ -104,8 +106,8 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
       if (reason !== undefined && reason !== readiness.startProblem) log.warn('The start is delayed.', { reason });
       readiness.startProblem = reason;
     },
-    show: (service) => {
-      shown = service;
+    show: (service, parts) => {
+      shown = [service, parts];
     },
     close: () => server.close(),
   };
@@ -115,22 +117,24 @@ const pauseMs = 1_000;
 
 export type VolumeWatch = {
   readonly storage: Storage;
+  /** The name of this node. Undefined for a store on one machine. */
+  readonly node: string | undefined;
   readonly volumeMonitor: VolumeMonitor;
   readonly metrics: Metrics;
   readonly log: Log;
   readonly clock: Clock;
 };
 
-/** Records the state of all volumes every second, for the metrics about failures. */
-export function watchVolumes({ storage, volumeMonitor, metrics, log, clock }: VolumeWatch): BackgroundJob {
+/** Records the state of this process's volumes every second, for the metrics about failures. */
+export function watchVolumes({ storage, node, volumeMonitor, metrics, log, clock }: VolumeWatch): BackgroundJob {
   const history = new VolumeHistory(metrics);
-  const round = async () => history.see(sightings(storage, volumeMonitor), clock.monotonicMs());
+  const round = async () => history.see(sightings(volumesOf(storage, node), volumeMonitor), clock.monotonicMs());
   return new BackgroundJob({ name: 'volume watcher', clock, log, pauseMs, round });
 }
 
 /** Returns the current state of each volume. A volume that an operator retired or drained does not count as failed. */
-function sightings({ registry }: Storage, volumeMonitor: VolumeMonitor): readonly Sighting[] {
-  return registry.all().flatMap(({ entry: { id, state } }): readonly Sighting[] => {
+function sightings(volumes: readonly RegisteredVolume[], volumeMonitor: VolumeMonitor): readonly Sighting[] {
+  return volumes.flatMap(({ entry: { id, state } }): readonly Sighting[] => {
     const health = volumeMonitor.healthOf(id).state;
     if (state === 'lost' || health === 'lost' || health === 'retired') return [{ id, state: 'lost' }];
     return state === 'retired' ? [] : [{ id, state: health === 'ok' ? 'up' : 'down' }];

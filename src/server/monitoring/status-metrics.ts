@@ -1,8 +1,13 @@
 /**
  * Exports the information of `copyset status` as metrics. The status is read for each scrape. If that fails, the scrape
  * omits these metrics.
+ *
+ * In a site, each node exports its own volumes. Only a few nodes read the whole status and export the rest, because
+ * the work and the number of series would otherwise grow with the square of the site.
  */
 
+import { type OwnStatus, ownPartOf, ownStatus } from '../../api/admin/own-status.ts';
+import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
@@ -15,6 +20,8 @@ import { defineConflicts } from '../../features/sites/metrics/conflict-metrics.t
 import { defineLinks, defineRoles, defineVerifications } from '../../features/sites/metrics/link-metrics.ts';
 import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
+import { reportsSite } from '../../store/cluster/assign-work.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { defineCheckpoints } from './checkpoint-metrics.ts';
 import { defineClasses } from './class-metrics.ts';
@@ -28,22 +35,28 @@ const statusTimeoutMs = 5_000;
 
 type StatusMetrics = {
   /** Call this before each scrape. It never rejects. */
-  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>): Promise<void>;
+  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, parts: ServiceParts): Promise<void>;
 };
 
 export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   let found: StoreStatus | undefined;
+  let foundOwn: OwnStatus | undefined;
   let buckets: readonly BucketStatus[] = [];
   const failures = metrics.counter('copyset_scrape_failures_total', 'Scrapes in which the status could not be read.');
   failures.add(0);
   const gauge: StatusGauge = (name, help, read) =>
     metrics.observed(name, help, () => (found === undefined ? [] : read(found)));
+  const own: StatusGauge<OwnStatus> = (name, help, read) =>
+    metrics.observed(name, help, () => (foundOwn === undefined ? [] : read(foundOwn)));
+  own('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) => [
+    { value: 1, labels: { version } },
+  ]);
   defineBuckets(metrics, () => buckets);
   defineStore(gauge);
-  defineVolumes(gauge);
+  defineVolumes(gauge, own);
   defineClasses(gauge);
   defineNodes(gauge);
-  defineWarnings(gauge);
+  defineWarnings(gauge, own);
   defineBackups(gauge);
   defineWebhooks(gauge);
   defineConflicts(gauge);
@@ -54,26 +67,31 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineLifecycle(gauge);
   defineCheckpoints(gauge);
   defineObjectLock(gauge);
-  defineRecovery(gauge);
-  defineClocks(gauge);
-  defineEncryption(gauge);
+  defineRecovery(gauge, own);
+  defineClocks(gauge, own);
+  defineEncryption(own);
   defineLinks(gauge, clock);
   defineVerifications(gauge);
   defineRoles(gauge);
   defineEdges(gauge);
   defineTargets(gauge, clock);
   return {
-    refresh: async (service) => {
+    refresh: async (service, parts) => {
+      const { cluster } = parts;
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');
       try {
+        if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) {
+          [found, foundOwn, buckets] = [undefined, await ownStatus(parts, limit), []];
+          return;
+        }
         [found, buckets] = await Promise.all([
           service.status({}, limit),
           service.listBuckets({ withoutCounting: true }, limit),
         ]);
+        foundOwn = ownPartOf(found);
       } catch {
         failures.add();
-        found = undefined;
-        buckets = [];
+        [found, foundOwn, buckets] = [undefined, undefined, []];
       }
     },
   };
@@ -134,9 +152,6 @@ function defineStore(gauge: StatusGauge): void {
   gauge('copyset_jobs_running', 'Running jobs, by kind.', ({ jobs }) =>
     [...Map.groupBy(jobs, ({ kind }) => kind)].map(([kind, { length }]) => ({ value: length, labels: { kind } })),
   );
-  gauge('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) => [
-    { value: 1, labels: { version } },
-  ]);
 }
 
 function defineNodes(gauge: StatusGauge): void {
@@ -174,9 +189,12 @@ function defineNodes(gauge: StatusGauge): void {
   );
 }
 
-function defineWarnings(gauge: StatusGauge): void {
-  gauge('copyset_volume_slow', '1 while the disk stays much slower than comparable ones.', ({ volumes, slow = [] }) =>
-    volumes.map(({ id }) => ({ value: Number(slow.some(({ volume }) => volume === id)), labels: { volume: id } })),
+function defineWarnings(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
+  gauge('copyset_volume_slow', '1 while the disk stays much slower than comparable ones.', (status) =>
+    ownPartOf(status).volumes.map(({ id }) => ({
+      value: Number(status.slow?.some(({ volume }) => volume === id) === true),
+      labels: { volume: id },
+    })),
   );
   gauge('copyset_node_slow', '1 while the node stays much slower than the others.', ({ nodes = [], slow = [] }) =>
     nodes.map(({ name }) => ({
@@ -185,7 +203,7 @@ function defineWarnings(gauge: StatusGauge): void {
     })),
   );
   const ofDisks = (name: string, help: string, read: (errors: DiskErrorStatus) => number) =>
-    gauge(name, help, ({ volumes, diskErrors = [] }) =>
+    own(name, help, ({ volumes, diskErrors = [] }) =>
       volumes.map(({ id }) => {
         const errors = diskErrors.find(({ volume }) => volume === id);
         return { value: errors === undefined ? 0 : read(errors), labels: { volume: id } };
@@ -203,9 +221,9 @@ function defineWarnings(gauge: StatusGauge): void {
   ]);
 }
 
-function defineVolumes(gauge: StatusGauge): void {
+function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   const each = (name: string, help: string, read: (volume: VolumeStatus) => number) =>
-    gauge(`copyset_volume_${name}`, help, ({ volumes }) =>
+    own(`copyset_volume_${name}`, help, ({ volumes }) =>
       volumes.filter(isReadable).map((volume) => ({ value: read(volume), labels: { volume: volume.id } })),
     );
   each('free_bytes', 'Free bytes on the device.', ({ freeBytes }) => freeBytes);
@@ -217,7 +235,7 @@ function defineVolumes(gauge: StatusGauge): void {
   gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues = [] }) => [
     { value: Number(issues.some(({ code }) => code === 'volume.unbalanced')) },
   ]);
-  gauge('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>
+  own('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>
     volumes.map(({ id, state, node }) => ({ value: 1, labels: { volume: id, state, ...(node && { node }) } })),
   );
 }
@@ -227,8 +245,13 @@ function isReadable({ state }: VolumeStatus): boolean {
   return state !== 'gone' && state !== 'suspect' && state !== 'retired';
 }
 
+/** The volumes of the node with this name, and those of no node. A store on one machine has only the latter. */
+export function volumesOf({ registry }: Storage, name: string | undefined): RegisteredVolume[] {
+  return registry.all().filter(({ node }) => node === undefined || node === name);
+}
+
 /** Defines the metrics that are read from the running store at each scrape. */
-export function storeMetrics(metrics: Metrics, storage: Storage): void {
+export function storeMetrics(metrics: Metrics, storage: Storage, node: string | undefined): void {
   const memory = storage.context.memory;
   metrics.observed('copyset_memory_used_bytes', 'Bytes of bodies and blocks in memory.', () => [
     { value: memory.inUse },
@@ -250,22 +273,26 @@ export function storeMetrics(metrics: Metrics, storage: Storage): void {
     { value: counts.wrongFragments },
   ]);
   metrics.observed('copyset_volume_read_latency_seconds', 'Smoothed latency of block reads.', () =>
-    storage.registry
-      .all()
-      .map(({ entry, speed }) => ({ value: speed.smoothedMs / 1000, labels: { volume: entry.id } })),
+    volumesOf(storage, node).map(({ entry, speed }) => ({
+      value: speed.smoothedMs / 1000,
+      labels: { volume: entry.id },
+    })),
   );
   metrics.observed(
     'copyset_volume_scrubbed_timestamp_seconds',
     'Unix time at which a scrub last verified all copies; at first, when the volume was added.',
     () =>
-      storage.registry.holding().map(({ entry: { id, scrubbedAtMs, addedAtMs } }) => ({
-        value: (scrubbedAtMs ?? addedAtMs) / 1000,
-        labels: { volume: id },
-      })),
+      volumesOf(storage, node)
+        .filter(({ entry }) => entry.state === 'active' || entry.state === 'draining')
+        .map(({ entry: { id, scrubbedAtMs, addedAtMs } }) => ({
+          value: (scrubbedAtMs ?? addedAtMs) / 1000,
+          labels: { volume: id },
+        })),
   );
   metrics.observed('copyset_volume_suspect', '1 if the last call to the volume failed or hung.', () =>
-    storage.registry
-      .all()
-      .map(({ entry, isUnreliable }) => ({ value: isUnreliable ? 1 : 0, labels: { volume: entry.id } })),
+    volumesOf(storage, node).map(({ entry, isUnreliable }) => ({
+      value: isUnreliable ? 1 : 0,
+      labels: { volume: entry.id },
+    })),
   );
 }

@@ -7,7 +7,7 @@ type Observation = { readonly state: Sighting['state']; readonly atMs: number };
 
 /** Counts how often and how long volumes were offline, since the start of the process. */
 export class VolumeHistory {
-  readonly #past = new Map<VolumeId, Observation>();
+  #past = new Map<VolumeId, Observation>();
   readonly #counters;
 
   constructor(metrics: Metrics) {
@@ -27,8 +27,9 @@ export class VolumeHistory {
     for (const { id, state } of sightings) {
       const past = this.#past.get(id);
       if (past !== undefined) this.#count(id, past, { state, atMs });
-      this.#past.set(id, { state, atMs });
     }
+    // A volume in a storage engine may have gone to another node, which then counts its time.
+    this.#past = new Map(sightings.map(({ id, state }) => [id, { state, atMs }]));
   }
 
   /**

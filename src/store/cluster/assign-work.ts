@@ -24,6 +24,21 @@ export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefine
   return ranked.find(({ heartbeat }) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true) ?? first;
 }
 
+/** Of three reports, two outvote a node that is cut off. */
+const reporters = 3;
+
+/**
+ * Whether a node's metrics describe the whole site, which takes calls to all nodes and volumes. The coordinator's do,
+ * and those of the best connected nodes that serve.
+ */
+export function reportsSite(nodes: readonly NodeState[], name: string): boolean {
+  // A node serves before it has read that in its own heartbeat.
+  const serving = bestConnectedFirst(nodes).filter(
+    (node) => node.name === name || node.heartbeat.endpoint !== undefined,
+  );
+  return [coordinatorOf(nodes), ...serving.slice(0, reporters)].some((node) => node?.name === name);
+}
+
 /** The live nodes, by the number of others that they are cut off from, and then by their own number. */
 const bestConnectedFirst = memoize((nodes: readonly NodeState[]): readonly NodeState[] => {
   const live = nodes.filter(({ isLive }) => isLive);
