@@ -5,8 +5,9 @@
  *                          [--seconds S] [--cpu-seconds S] [--before]
  *   npm run bench:scale -- --real [--write] [--nodes N] [--seconds S] [--dir PATH]
  *
- * `--cpu-seconds` limits the CPU time for each size. `--write` replaces only the results that this run has produced,
- * and `--before` makes them those of the earlier code. `--real` compares the simulation with a site of real processes.
+ * Each size has one process for `start` and one for the other scenarios, and `--cpu-seconds` limits each process.
+ * `--write` replaces only the results that this run has produced, and `--before` makes them those of the earlier code.
+ * `--real` compares the simulation with a site of real processes.
  */
 import { fork } from 'node:child_process';
 import { on, once } from 'node:events';
@@ -23,10 +24,8 @@ import type { Task } from './simulated-site.ts';
 
 const chartFile = new URL('../../docs/benchmarks-scale.svg', import.meta.url);
 
-/** With these limits, the four default sizes take less than 15 minutes together. */
-function defaultCpuSeconds(nodes: number): number {
-  return 60 + 1.5 * nodes;
-}
+/** With this limit, the four default sizes take less than 15 minutes together. */
+const defaultCpuSeconds = 120;
 
 function readOptions(args: readonly string[]) {
   const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] as const;
@@ -41,7 +40,7 @@ function readOptions(args: readonly string[]) {
   if (sizes.some((size) => size < (real ? 3 : 4))) throw new Error('--nodes is too small for three copies');
   const missing = real ? whyNoPostgres() : undefined;
   if (missing !== undefined) throw new Error(missing);
-  const cpuSeconds = limit === undefined ? undefined : wholeNumber('--cpu-seconds', Number(limit));
+  const cpuSeconds = wholeNumber('--cpu-seconds', Number(limit ?? defaultCpuSeconds));
   // The frequent jobs of a node repeat every four seconds. Real nodes need longer, because their pace varies.
   const common = readCommon(values, { repeats: 1, seconds: real ? 20 : 4, quickSeconds: 1 });
   return { ...common, sizes, chosen, cpuSeconds, before, real };
@@ -51,7 +50,7 @@ const options = optionsOrExit(readOptions);
 
 /** Yields one result for each scenario, as soon as it is known. */
 async function* simulate(nodes: number, wanted: Task['scenarios']): AsyncGenerator<Result> {
-  const { cellMs: steadyMs, cpuSeconds = defaultCpuSeconds(nodes) } = options;
+  const { cellMs: steadyMs, cpuSeconds } = options;
   const task: Task = { nodes, scenarios: wanted, steadyMs, cpuSeconds };
   const child = fork(new URL('./simulated-site.ts', import.meta.url), [JSON.stringify(task)]);
   const closed = once(child, 'close');
@@ -71,8 +70,9 @@ async function countSimulated(): Promise<void> {
   if (!options.write)
     results = { before: results.before.filter(({ nodes }) => options.sizes.includes(nodes)), after: [] };
   const printed = () => `${scaleTables(results)}\n\n${machine()}`;
-  for (const nodes of options.sizes) {
-    for await (const result of simulate(nodes, options.chosen)) {
+  const groups = [...Map.groupBy(options.chosen, (scenario) => scenario === 'start').values()];
+  for (const [nodes, group] of options.sizes.flatMap((size) => groups.map((each) => [size, each] as const))) {
+    for await (const result of simulate(nodes, group)) {
       const outcome = result.counts === undefined ? 'did not finish' : `${result.counts.cpuMs} ms of CPU time`;
       console.error(`${nodes} nodes, ${result.scenario}: ${outcome}`);
       results = { ...results, [code]: withResult(results[code], result) };

@@ -1,6 +1,6 @@
 /**
  * The program that simulates a site of one size, and sends the result of each scenario to its parent. The scenarios
- * share the site, because starting it costs more than most of them.
+ * of one task share the site, because starting it costs more than most of them.
  */
 import { LargeSite } from '../../test/simulation/nodes/large/large-site.ts';
 import { Writers } from '../../test/simulation/nodes/large/writers.ts';
@@ -9,6 +9,7 @@ import { countsOf, type Result, type Scenario, writesPerNodePerSecond } from './
 
 export type Task = {
   readonly nodes: number;
+  /** Either `start` alone, or any of the others. */
   readonly scenarios: readonly Scenario[];
   /** How long the site is idle, and how long clients write. */
   readonly steadyMs: number;
@@ -40,9 +41,11 @@ async function runScenarios(site: LargeSite, { nodes, scenarios, steadyMs }: Tas
     return site.untilReplaced(machines);
   };
   await site.installInRacks();
-  await run('start', () => site.bootAll());
+  if (scenarios.includes('start')) return await run('start', () => site.bootAll());
+  await site.bootQuietly();
+  await world.clock.sleep(pauseMs);
   if (scenarios.includes('idle')) await run('idle', () => world.clock.sleep(steadyMs));
-  if (scenarios.every((scenario) => scenario === 'start' || scenario === 'idle')) return;
+  if (scenarios.every((scenario) => scenario === 'idle')) return;
   await writers.createBucket();
   await run('writes', write);
   // The lost node is in the rack that is lost next, so that at most a quarter of the nodes are down.

@@ -45,6 +45,8 @@ const minLatencyMs = 0.2;
 const maxLatencyMs = 3;
 
 export class Network {
+  /** Messages take their usual time divided by this. */
+  speed = 1;
   readonly #time: SimTime;
   readonly #random: Random;
   readonly #rules = new Set<Rule>();
@@ -92,7 +94,8 @@ export class Network {
   }
 
   #send(message: Message, arrive: () => void, failAfter: (ms: number) => void): void {
-    const travel = () => this.#time.sleeper(minLatencyMs + this.#random.float() ** 3 * maxLatencyMs, arrive);
+    const latencyMs = () => (minLatencyMs + this.#random.float() ** 3 * maxLatencyMs) / this.speed;
+    const travel = () => this.#time.sleeper(latencyMs(), arrive);
     for (const rule of this.#rules) {
       const fate = rule(message);
       if (fate === undefined) continue;

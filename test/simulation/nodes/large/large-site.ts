@@ -73,6 +73,31 @@ export class LargeSite extends SimulatedSite {
     await this.world.until(() => this.findAbsentNode() ?? this.#findUnusedVolume(), patienceMs);
   }
 
+  /**
+   * Ends in the same state as `bootAll` with far less CPU time. The nodes join in turn over a very fast network, so
+   * that none waits for the catalog's lock. They hear from each other only when all serve, and not after each single
+   * join.
+   */
+  async bootQuietly(): Promise<void> {
+    const { clock, network } = this.world;
+    const allServe = Promise.withResolvers<void>();
+    {
+      using _ = network.apply(({ kind }) => {
+        if (kind === 'node.notify') return { breaksAfterMs: 0 };
+        return kind === 'node.ping' || kind === 'volume.check' ? { heldUntil: allServe.promise } : undefined;
+      });
+      network.speed = 100;
+      for (const machine of this.machines) {
+        machine.boot();
+        await clock.sleep(1);
+      }
+      await this.world.until(() => this.findAbsentNode(), patienceMs);
+      network.speed = 1;
+    }
+    allServe.resolve();
+    await this.bootAll();
+  }
+
   /** Counts what all nodes do while `work` runs. Measurements must not overlap. */
   async measure(work: () => Promise<unknown>): Promise<Measurement> {
     const { world } = this;
