@@ -95,7 +95,11 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const duties = await cluster.start(storage);
   const jobs = new Jobs(process);
   const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics, ...schedule, ...production };
-  const background = await startBackgroundJobs({ ...parts, minSlices: world.slices, places: placesOf(own.initialVolumes) });
+  const background = await startBackgroundJobs({
+    ...parts,
+    minSlices: world.slices,
+    places: placesOf(own.initialVolumes),
+  });
   cluster.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
