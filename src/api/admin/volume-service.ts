@@ -34,7 +34,7 @@ import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { volumeStatus } from './volume-status.ts';
+import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
@@ -73,7 +73,7 @@ export function findRegistered(storage: Storage, id: string): RegisteredVolume {
 async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOptions): Promise<AddedVolume> {
   const added = await parts.adopt(input, options);
   const registered = await register(parts, added, options);
-  if (added.volume.blocks > 0) await parts.compareVolumes(options);
+  if (added.volume.blocks > 0) await parts.compareVolumes([added.entry.id], options);
   const { storage, volumeMonitor } = parts;
   const neighbors = storage.registry.all().filter((other) => other !== registered && !other.isOnOtherNode);
   const others = neighbors.flatMap(({ entry }) => (entry.state === 'active' ? entry.path : []));
@@ -146,7 +146,7 @@ async function reweightVolumes(parts: ServiceParts, volume: string | undefined, 
   await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
   await refreshLayouts(parts, options);
   const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
-  return Promise.all(active.map((registered) => volumeStatus(storage, volumeMonitor, registered)));
+  return volumeStatuses(storage, volumeMonitor, active);
 }
 
 export async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
