@@ -42,6 +42,7 @@ export const faultLists = [
   'limits',
   'peers',
   'pruning',
+  'quotas',
   'failover',
   'differences',
   'coded-blocks',

@@ -27,6 +27,7 @@ else {
   await describePlantedUnits('bases');
   await describePlantedUnits('checkpoint-rules');
   await describePlantedUnits('pruning');
+  await describePlantedUnits('quotas');
   await describePlantedUnits('conversion');
   await describePlantedUnits('coded-blocks');
   await describePlantedUnits('coded-repair');

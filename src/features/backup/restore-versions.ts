@@ -107,7 +107,7 @@ export class Restore {
   }
 
   #commitBatch(session: WriteSession, opened: Stored<BucketRecord>, batch: readonly Saved[]): Promise<void> {
-    const { kv } = this.#context;
+    const { kv, stamps } = this.#context;
     return session.commit(async (guard) => {
       let [bucket, left] = [opened, batch];
       for (let tries = 0; tries < maxAttempts; tries++) {
@@ -115,7 +115,7 @@ export class Restore {
         const added = left.map(({ version }) =>
           version.isDeleteMarker ? version : { ...version, classId: guard.classId },
         );
-        const usage = await planUsage(kv, bucket.record, { added, isReceived: true }, this.#call);
+        const usage = await planUsage(kv, bucket.record, { added, isReceived: true, stamps }, this.#call);
         const put = added.map((each) => ({
           key: versionKey(bucket.record.id, each),
           value: versionCodec.encode(each),

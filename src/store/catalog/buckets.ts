@@ -8,12 +8,13 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from './records/bucket.ts';
 import { movePut } from './records/move.ts';
-import { quotaShareKeys } from './records/quota-share.ts';
+import { quotaShareKeys, quotaSharesOf } from './records/quota-share.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
 import {
   absent,
   collectRecords,
+  deleteRange,
   emptyRange,
   readRecord,
   type Stored,
@@ -83,7 +84,7 @@ export async function placeBucket(
 
 /** Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. */
 export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
-  const id = await transact(
+  const { id, quotaBytes } = await transact(
     kv,
     async () => {
       const bucket = await findBucket(kv, name, options);
@@ -103,12 +104,15 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
         );
       const expect = [unchanged(bucket), emptyRange(versions)];
       const shares = bucket.record.quotaBytes === undefined ? [] : quotaShareKeys(bucket.record.id);
-      return { commit: { expect, delete: [bucket.key, ...shares] }, value: bucket.record.id };
+      return { commit: { expect, delete: [bucket.key, ...shares] }, value: bucket.record };
     },
     options,
   );
   // The bucket is already gone. If this cleanup fails, garbage collection removes the remaining uploads.
   await removeUploadsOf(kv, id, options).catch(throwIfBug);
+  // The further pages of a quota do not fit into the commit. Nothing uses those that stay.
+  if (quotaBytes !== undefined)
+    await deleteRange(kv, quotaSharesOf(id), [absent(quotaShareKeys(id)[0] as Uint8Array)], options).catch(throwIfBug);
 }
 
 export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions = {}): Promise<boolean> {

@@ -21,7 +21,7 @@ import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts'
 import { absent, asRead, readRecord, type Stored, unchanged } from './stored.ts';
 
 /** The highest level that this program can read and write. docs/formats/catalog.md says what each level allows. */
-export const supportedFormatLevel = 5;
+export const supportedFormatLevel = 6;
 
 /** The level that groups of sites and replicated buckets need. */
 export const groupFormatLevel = 2;
@@ -37,6 +37,9 @@ export const erasureFormatLevel = 5;
 
 /** The level that checkpoint rules need. Older programs would let their bucket become multi-primary. */
 export const checkpointFormatLevel = 5;
+
+/** The level at which a quota may have several pages. Older programs would take their free space for used. */
+export const quotaPagesFormatLevel = 6;
 
 /** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */
 export function allowFeatures(kv: Kv, options: RaiseOptions = {}): Promise<void> {

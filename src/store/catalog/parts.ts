@@ -43,7 +43,7 @@ export async function putPart(
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, stamps, options);
-    const usage = await planPartUsage(kv, bucket.record, part, options);
+    const usage = await planPartUsage(kv, bucket.record, request, options);
     const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
     const put = [partPut, ...reopenPut(upload), ...usage.put];
     const result = await kv.commit({ expect, put }, options);
@@ -58,14 +58,14 @@ export async function putPart(
 async function planPartUsage(
   kv: Kv,
   bucket: BucketRecord,
-  part: PartRecord,
+  { part, stamps }: PutPart,
   options: CallOptions,
 ): Promise<Omit<Awaited<ReturnType<typeof planUsage>>, 'delete'>> {
   if (bucket.quotaBytes === undefined) return { expect: [], put: [] };
   const key = partKey(part.uploadId, part.number);
   const replaced = await readRecord(kv, partCodec, key, options);
   const partBytes = part.bytes - (replaced?.record.bytes ?? 0);
-  const { expect, put } = await planUsage(kv, bucket, { partBytes, spread: part.number }, options);
+  const { expect, put } = await planUsage(kv, bucket, { partBytes, stamps }, options);
   return { expect: [asRead(key, replaced), ...expect], put };
 }
 
@@ -83,7 +83,7 @@ export async function removeUpload(kv: Kv, request: UploadChange, options: CallO
     const hasQuota = bucket.record.quotaBytes !== undefined;
     if (hasQuota) upload = await markCompleting(kv, upload, options);
     const partBytes = hasQuota ? -totalPartBytes(await listParts(kv, upload.record.id, options)) : 0;
-    const usage = await planUsage(kv, bucket.record, { partBytes, spread: upload.record.startedAtMs }, options);
+    const usage = await planUsage(kv, bucket.record, { partBytes, stamps: request.stamps }, options);
     const expect = [unchanged(upload), unchanged(bucket), ...usage.expect];
     const result = await kv.commit({ expect, put: usage.put, delete: [upload.key] }, options);
     if (result.committed) return;

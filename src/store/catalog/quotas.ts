@@ -4,7 +4,7 @@
  *
  * The free space of a quota is divided among several counters, called shares (records/quota-share.ts). Every commit
  * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they
- * were read. The quota is therefore never exceeded.
+ * were read. The quota is therefore never exceeded. quota-pages.ts chooses the shares.
  *
  * The usage of buckets without a quota is not tracked. While the objects are being counted for a new quota, the bucket
  * refuses writes with `busy`.
@@ -14,18 +14,25 @@ import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
-import { type BucketRecord, bucketCodec, bucketRange } from './records/bucket.ts';
 import {
-  type QuotaShare,
-  quotaShareCodec,
-  quotaShareCount,
-  quotaShareKeys,
-  quotaSharesOf,
-} from './records/quota-share.ts';
+  addPages,
+  chooseShares,
+  excessBytesOf,
+  findRoom,
+  freeBytesOf,
+  mergePages,
+  readAllShares,
+  readPage,
+  type Shares,
+  sharePut,
+  wantedPages,
+} from './quota-pages.ts';
+import { type BucketRecord, bucketCodec, bucketRange } from './records/bucket.ts';
+import { type QuotaShare, quotaShareCount, quotaShareKeys } from './records/quota-share.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
 import { type CountedVersion, countedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
 import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
-import { stampsPerMs } from './stamps.ts';
+import type { Stamps } from './stamps.ts';
 import { type Stored, scanRecords, unchanged } from './stored.ts';
 import { listParts, totalPartBytes } from './uploads.ts';
 
@@ -46,40 +53,42 @@ type UsageChange = {
   /** The change in the total size of the parts of unfinished uploads. It is negative if parts are removed. */
   readonly partBytes?: number;
   /**
-   * Selects the first share to try if the change has no version. Any integer that differs between concurrent writers
-   * works.
+   * They choose shares that other writers are unlikely to use. Without them, the change begins with the first share.
    */
-  readonly spread?: number;
+  readonly stamps?: Stamps;
 };
 
 /** Returns the operations that update the quota for this change. Throws if the quota would be exceeded. */
 export async function planUsage(
   kv: Kv,
   bucket: BucketRecord,
-  { added = [], removed = [], partBytes = 0, spread = 0, isReceived = false }: UsageChange,
+  { added = [], removed = [], partBytes = 0, stamps, isReceived = false }: UsageChange,
   options: CallOptions = {},
 ): Promise<QuotaUpdate> {
   if (bucket.quotaBytes === undefined) return noUpdate;
   const { bytes, ...counts } = await planCharge(kv, bucket.id, { added, removed }, options);
   const change = { bytes: bytes + partBytes, objects: objectsIn(added) - objectsIn(removed) };
   if (change.bytes === 0 && change.objects === 0) return counts;
-  const shares = await readShares(kv, bucket, options);
-  const stamp = (added[0] ?? removed[0])?.stamp ?? spread;
-  // Concurrent writers begin with different shares, so that they rarely conflict.
-  const first = Math.floor(stamp / stampsPerMs) + stamp;
+  const refuseIfFull = (all: Shares) => {
+    if (!isReceived && change.bytes > roomIn(all)) throw quotaExceeded(bucket);
+  };
+  const shares = await chooseShares(kv, { bucket: bucket.id, bytes: change.bytes, stamps }, refuseIfFull, options);
+  // The quota was removed after the bucket was read. A commit that expects the old record of the bucket will fail.
+  if (shares.length === 0) return noUpdate;
+  const first = (stamps?.nextTurn(quotaShareCount) ?? 0) % shares.length;
   const records = shares.map(({ record }) => record);
-  const changed =
-    applyChange(records, change, first % shares.length) ?? (isReceived ? exceed(records, change) : undefined);
-  if (changed === undefined) throw quotaExceeded(bucket);
+  const changed = applyChange(records, change, first) ?? (isReceived ? exceed(records, change) : undefined);
+  if (changed === undefined) throw new CopysetError('bug', 'the chosen shares of a quota lack the needed space');
   const stored = [...changed].map(([at, record]) => ({ before: shares[at] as Stored<QuotaShare>, record }));
   return {
     expect: [...stored.map(({ before }) => unchanged(before)), ...counts.expect],
-    put: [
-      ...stored.map(({ before: { key }, record }) => ({ key, value: quotaShareCodec.encode(record) })),
-      ...counts.put,
-    ],
+    put: [...stored.map(({ before, record }) => sharePut(before, record)), ...counts.put],
     delete: counts.delete,
   };
+}
+
+function roomIn(all: Shares): number {
+  return Math.max(0, freeBytesOf(all) - excessBytesOf(all));
 }
 
 function objectsIn(versions: readonly CountedVersion[]): number {
@@ -98,7 +107,7 @@ function exceed(shares: readonly QuotaShare[], { bytes, objects }: Usage): Reado
  * Applies a change of usage to the shares, starting with the share at index `first`. Returns the changed shares by
  * index, or undefined if there is not enough free space.
  */
-export function applyChange(
+function applyChange(
   shares: readonly QuotaShare[],
   { bytes, objects }: Usage,
   first: number,
@@ -132,11 +141,14 @@ export function applyChange(
 /** Returns the usage that counts against the quota, or undefined if the bucket has no quota. */
 export async function quotaUsage(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<Usage | undefined> {
   if (bucket.quotaBytes === undefined) return undefined;
-  const shares = (await readShares(kv, bucket, options)).map(({ record }) => record);
-  const sum = (value: (share: QuotaShare) => number) => shares.reduce((total, share) => total + value(share), 0);
+  return usageIn(await readAllShares(kv, bucket.id, options), bucket);
+}
+
+function usageIn(all: Shares, { quotaBytes }: BucketRecord): Usage | undefined {
+  if (quotaBytes === undefined || all.length === 0) return undefined;
   return {
-    bytes: bucket.quotaBytes + sum(({ excessBytes = 0, freeBytes }) => excessBytes - freeBytes),
-    objects: sum(({ added, removed }) => added - removed),
+    bytes: quotaBytes + excessBytesOf(all) - freeBytesOf(all),
+    objects: all.reduce((sum, { record }) => sum + record.added - record.removed, 0),
   };
 }
 
@@ -146,27 +158,32 @@ export async function freeQuota(kv: Kv, bucket: BucketRecord, options: CallOptio
   return usage && Math.max(0, (bucket.quotaBytes ?? 0) - usage.bytes);
 }
 
+/** `bytes` is the size of the body, if it is known. The body replaces `replacedBytes`. */
+type PlannedBody = { readonly bytes: number | undefined; readonly replacedBytes: number; readonly stamps: Stamps };
+
 /**
- * Returns a function that throws if a body of the given size cannot fit into the quota, assuming that the body replaces
- * `replacedBytes`. This check rejects oversized writes before they fill the disks; only the commit enforces the quota
- * exactly. Returns undefined if the bucket has no quota.
+ * Throws if the body cannot fit into the quota. Otherwise it may return a function that repeats the check for the bytes
+ * that have arrived. This rejects oversized writes before they fill the disks; only the commit enforces the quota
+ * exactly.
  */
 export async function quotaCheck(
   kv: Kv,
   bucket: BucketRecord,
-  replacedBytes: number,
+  { bytes, replacedBytes, stamps }: PlannedBody,
   options: CallOptions,
 ): Promise<((bytes: number) => void) | undefined> {
-  const freeBytes = await freeQuota(kv, bucket, options);
-  if (freeBytes === undefined) return undefined;
-  return (bytes) => {
-    if (bytes > replacedBytes + freeBytes) throw quotaExceeded(bucket);
+  if (bucket.quotaBytes === undefined) return undefined;
+  const { shares, isAll } =
+    bytes === undefined
+      ? { shares: await readAllShares(kv, bucket.id, options), isAll: true }
+      : await findRoom(kv, { bucket: bucket.id, bytes: bytes - replacedBytes, stamps }, options);
+  if (!isAll || shares.length === 0) return undefined;
+  const maxBytes = replacedBytes + roomIn(shares);
+  const check = (size: number) => {
+    if (size > maxBytes) throw quotaExceeded(bucket);
   };
-}
-
-async function readShares(kv: Kv, { id }: BucketRecord, options: CallOptions): Promise<Stored<QuotaShare>[]> {
-  const { entries } = await kv.range({ ...quotaSharesOf(id), limit: quotaShareCount }, options);
-  return entries.map(({ key, value }) => ({ key, value, record: quotaShareCodec.decode(value) }));
+  check(bytes ?? 0);
+  return check;
 }
 
 function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
@@ -204,7 +221,8 @@ function resumed(bucket: BucketRecord): BucketRecord {
 
 /**
  * Sets or removes the quota. The new quota may be lower than the current usage. If the bucket had no quota before, its
- * objects are counted first. `clock` must have the date that writes pass to `endPause`.
+ * objects are counted first. Writes pause until all pages are written. `clock` must have the date that writes pass to
+ * `endPause`.
  */
 export async function setQuota(
   kv: Kv,
@@ -215,30 +233,36 @@ export async function setQuota(
   const paused = (record: BucketRecord) => ({ ...record, pausedUntilMs: Math.floor(clock.wallMs()) + pauseMs });
   await changeBucket(kv, name, paused, { signal });
   let bucket = await findBucket(kv, name, { signal });
-  let usage = await quotaUsage(kv, bucket.record, { signal });
-  if (quotaBytes !== undefined && !(await countsParts(kv, bucket.record, { signal }))) {
-    const onPage = async () => {
-      if ((bucket.record.pausedUntilMs ?? 0) - clock.wallMs() > pauseMs / 2) return;
-      bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record) }, { signal });
-    };
-    const commit = async (change: Commit) => {
-      await onPage();
-      if (!(await commitWhileUnchanged(kv, bucket, change, { signal }))) throw changedDuringCount(name);
-      return true;
-    };
+  const { id } = bucket.record;
+  const onPage = async () => {
+    if ((bucket.record.pausedUntilMs ?? 0) - clock.wallMs() > pauseMs / 2) return;
+    bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record) }, { signal });
+  };
+  const commit = async (change: Commit) => {
+    await onPage();
+    if (!(await commitWhileUnchanged(kv, bucket, change, { signal }))) throw changedDuringCount(name);
+    return true;
+  };
+  const before = bucket.record.quotaBytes === undefined ? [] : await mergePages(kv, id, { commit, signal });
+  let usage = usageIn(before, bucket.record);
+  if (quotaBytes !== undefined && !countsParts(before)) {
     usage ??= await countVersions(kv, bucket.record, { onPage, commit }, { signal });
     usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
   }
-  const keys = quotaShareKeys(bucket.record.id);
+  const keys = quotaShareKeys(id);
   const shares = quotaBytes === undefined || usage === undefined ? [] : divide(quotaBytes, usage);
-  const put = shares.map((share, at) => ({ key: keys[at] as Uint8Array, value: quotaShareCodec.encode(share) }));
-  const record = { ...resumed(bucket.record), quotaBytes };
-  bucket = await replaceBucket(kv, bucket, { record, put, delete: keys.slice(shares.length) }, { signal });
+  const put = shares.map((share, at) => sharePut({ key: keys[at] as Uint8Array }, share));
+  const pages = quotaBytes === undefined ? 1 : await wantedPages(kv, { signal });
+  const record = { ...(pages === 1 ? resumed(bucket.record) : bucket.record), quotaBytes };
+  const replacement = { record, expect: before.map(unchanged), put, delete: keys.slice(shares.length) };
+  bucket = await replaceBucket(kv, bucket, replacement, { signal });
+  if (pages > 1) {
+    await addPages(kv, id, pages, { commit, signal });
+    await replaceBucket(kv, bucket, { record: resumed(bucket.record) }, { signal });
+  }
   // Counts that stay are not used, and the next quota removes them.
   if (quotaBytes === undefined)
-    await removeContentCounts(kv, record.id, (change) => commitWhileUnchanged(kv, bucket, change, { signal }), {
-      signal,
-    });
+    await removeContentCounts(kv, id, (change) => commitWhileUnchanged(kv, bucket, change, { signal }), { signal });
 }
 
 async function commitWhileUnchanged(kv: Kv, bucket: Stored<BucketRecord>, change: Commit, options: CallOptions) {
@@ -253,7 +277,7 @@ export async function countPartsInQuotas(kv: Kv, options: CallOptions & { readon
   for await (const { value } of scanRecords(kv, { decode: () => undefined }, bucketRange, options)) {
     try {
       const bucket = bucketCodec.decode(value);
-      const isOutdated = bucket.quotaBytes !== undefined && !(await countsParts(kv, bucket, options));
+      const isOutdated = bucket.quotaBytes !== undefined && !countsParts(await readPage(kv, bucket.id, 0, options));
       if (isOutdated) await setQuota(kv, bucket.name, bucket.quotaBytes, options);
     } catch (error) {
       // Requests for the bucket get the same error, and log it.
@@ -262,8 +286,8 @@ export async function countPartsInQuotas(kv: Kv, options: CallOptions & { readon
   }
 }
 
-async function countsParts(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
-  return (await readShares(kv, bucket, options))[0]?.record.countsParts === true;
+function countsParts([first]: Shares): boolean {
+  return first?.record.countsParts === true;
 }
 
 async function countPartBytes(
@@ -309,7 +333,7 @@ async function countVersions(
   return { bytes, objects };
 }
 
-type BucketCommit = Pick<Commit, 'put' | 'delete'> & { readonly record: BucketRecord };
+type BucketCommit = Commit & { readonly record: BucketRecord };
 
 /**
  * Replaces the record of the bucket. Fails if the record has changed, because writes may then have resumed during the
@@ -322,7 +346,7 @@ async function replaceBucket(
   options: CallOptions,
 ): Promise<Stored<BucketRecord>> {
   const changed = { key, value: bucketCodec.encode(record) };
-  const expect = [{ kind: 'value', key, value } as const];
+  const expect = [{ kind: 'value', key, value } as const, ...(commit.expect ?? [])];
   const { committed } = await kv.commit({ ...commit, expect, put: [changed, ...put] }, options);
   if (committed) return { ...changed, record };
   throw changedDuringCount(record.name);

@@ -24,13 +24,16 @@ export class Stamps {
    * create the same id. The low byte will be the number of the site.
    */
   readonly origin: number;
+  readonly nodeNumber: number;
   readonly #clock: Dates;
   #last: number;
   #lastEvent = 0;
+  #turns = 0;
 
   /** All new stamps are greater than `last`. */
   constructor(clock: Dates, last = 0, nodeNumber = 0) {
     this.origin = nodeNumber << 8;
+    this.nodeNumber = nodeNumber;
     this.#clock = clock;
     this.#last = last;
   }
@@ -59,6 +62,14 @@ export class Stamps {
   nextEvent(): number {
     this.#lastEvent = Math.max(this.nowMs() * stampsPerMs, this.#lastEvent + 1);
     return this.#lastEvent;
+  }
+
+  /**
+   * Chooses one of `count` records for a commit, where `count` is a power of two. The node's commits take turns, so
+   * that concurrent ones get different records. Nodes take steps of different sizes, so that two do not keep colliding.
+   */
+  nextTurn(count: number): number {
+    return (this.nodeNumber + this.#turns++ * (2 * this.nodeNumber + 1)) % count;
   }
 }
 

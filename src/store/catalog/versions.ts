@@ -192,7 +192,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
   const removed = replaced.map(({ record }) => record);
   refuseProtected(bucket, removed, { stamps });
-  const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0) };
+  const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0), stamps };
   const usage = await planUsage(kv, bucket, change, options);
   const tombstones = isReplicated(bucket) ? await planTombstones(kv, bucket, { removed, stamps }, options) : nothing;
   return {
@@ -321,7 +321,7 @@ async function planRemoval(
   let traces = nothing;
   if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
   else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
-  const usage = await planUsage(kv, bucket.record, { removed }, options);
+  const usage = await planUsage(kv, bucket.record, { removed, stamps }, options);
   const events = eventPuts(bucket.record, version, { stamps, event: removalEvent('Delete', options.origin) });
   return {
     version,

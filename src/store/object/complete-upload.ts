@@ -89,7 +89,7 @@ async function tryCompletion(
   const condition = toCondition(options.condition, fence);
   const { customerKey } = completion;
   if (customerKey !== undefined) await openUploadKey(context, open.record.encryption, { signal, customerKey });
-  const write = { key: path.key, condition, bytes: undefined };
+  const write = { key: path.key, condition, bytes: 0 };
   if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
   const reserveId = options.announce && (await planId(context, bucket.record, path.key, { signal }));
   const upload = await markCompleting(context.kv, open, { signal, reserveId });

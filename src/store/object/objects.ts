@@ -361,9 +361,9 @@ type PlannedWrite = {
  * bucket has a quota, the result also has `checkSize`, which enforces the quota on a body of unknown size.
  */
 export async function checkPreconditions(
-  { kv }: ObjectContext,
+  { kv, stamps }: ObjectContext,
   bucket: BucketRecord,
-  { key, condition, bytes = 0 }: PlannedWrite,
+  { key, condition, bytes }: PlannedWrite,
   options: CallOptions,
 ): Promise<Found & { readonly checkSize?: ((bytes: number) => void) | undefined }> {
   if (condition?.fences?.length) {
@@ -374,7 +374,6 @@ export async function checkPreconditions(
   const current = found.current?.record;
   condition?.(current?.isDeleteMarker === true ? undefined : current);
   if (bucket.quotaBytes === undefined) return found;
-  const checkSize = await quotaCheck(kv, bucket, bucket.versioning === 'enabled' ? 0 : (current?.bytes ?? 0), options);
-  checkSize?.(bytes);
-  return { ...found, checkSize };
+  const replacedBytes = bucket.versioning === 'enabled' ? 0 : (current?.bytes ?? 0);
+  return { ...found, checkSize: await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options) };
 }

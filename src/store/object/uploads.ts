@@ -73,8 +73,7 @@ export function uploadPart(
   options: PartOptions & CustomerKey,
 ): Promise<PartInfo> {
   const write: WritePart = async (session, { bucket, upload, key }, call) => {
-    const checkSize = await partQuotaCheck(context, bucket.record, path, call);
-    checkSize?.(body.declaredBytes ?? 0);
+    const checkSize = await partQuotaCheck(context, bucket.record, { ...path, bytes: body.declaredBytes }, call);
     const md5Etags = options.md5Etag === true;
     const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !md5Etags };
     const stream = key && { key, number: path.number };
@@ -89,14 +88,14 @@ export function uploadPart(
 }
 
 async function partQuotaCheck(
-  { kv }: ObjectContext,
+  { kv, stamps }: ObjectContext,
   bucket: BucketRecord,
-  { id, number }: PartPath,
+  { id, number, bytes }: PartPath & { readonly bytes: number | undefined },
   options: CallOptions,
 ): ReturnType<typeof quotaCheck> {
   if (bucket.quotaBytes === undefined) return undefined;
   const replaced = await readRecord(kv, partCodec, partKey(id, number), options);
-  return await quotaCheck(kv, bucket, replaced?.record.bytes ?? 0, options);
+  return await quotaCheck(kv, bucket, { bytes, replacedBytes: replaced?.record.bytes ?? 0, stamps }, options);
 }
 
 type OpenUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: Stored<UploadRecord> };

@@ -84,7 +84,8 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const versions = [...added, ...effects.map(({ version }) => version)];
   await recordKeyUse(context.kv, versions, { ...run.call, ignoresSites: true });
   const removed = changed.flatMap(({ local }) => local.record ?? []);
-  const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
+  const received = { added, removed, isReceived: true, stamps: context.stamps };
+  const usage = await planUsage(context.kv, run.bucket, received, run.call);
   // If another site has removed a version that this site wrote, this site must never give that id to a new version.
   const ownStamps = changed
     .filter(({ record, local }) => record === undefined && siteNumberOf(local.name) === run.bucket.sites.selfNumber)

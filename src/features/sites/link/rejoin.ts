@@ -68,8 +68,9 @@ export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replac
     const { stored } = await readLocal(run, name);
     if (stored === undefined || onlyIf?.(stored.record) === false) return {};
     const added = replace === undefined ? [] : [replace(stored.record)];
-    const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], isReceived: true }, run.call);
-    const to = await planUsage(kv, holder.record, { added: [stored.record], isReceived: true }, run.call);
+    const received = { isReceived: true, stamps };
+    const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], ...received }, run.call);
+    const to = await planUsage(kv, holder.record, { added: [stored.record], ...received }, run.call);
     const { moved, isFree } = await withFreeId(run, holder.record, { ...stored.record, isNull: false });
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
     const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;

@@ -1,6 +1,7 @@
 /**
  * A share of a bucket's quota. The free space is divided among several shares and each write usually takes its bytes
  * from only one, so concurrent writes rarely change the same record. Buckets without a quota have no shares.
+ * Shares come in pages of 16, and only large sites have more than one page (quota-pages.ts).
  */
 import type { BucketId } from '../../../base/ids.ts';
 import { flagField, uintField } from '../codec/fields.ts';
@@ -20,6 +21,8 @@ const fields = {
   removed: required(4, uintField),
   /** True if the usage includes the parts of unfinished uploads. Shares that version 0.1.0 wrote lack this field. */
   countsParts: optional(5, flagField),
+  /** The number of pages, if there are several. Only the first share of the first page has this field. */
+  pages: optional(6, uintField),
 };
 
 export type QuotaShare = RecordOf<typeof fields>;
@@ -28,8 +31,17 @@ export const quotaShareCodec = defineRecord('quota share', 1, fields);
 /** There are enough shares for many concurrent writers, and few enough that one commit can change all of them. */
 export const quotaShareCount = 16;
 
-export function quotaShareKeys(bucket: BucketId): readonly Uint8Array[] {
-  return Array.from({ length: quotaShareCount }, (_, at) => keyOf('quota', idKey(bucket), Uint8Array.of(at)));
+/** The keys of all further pages sort after those of the first page. */
+function shareKey(bucket: BucketId, page: number, at: number): Uint8Array {
+  return keyOf('quota', idKey(bucket), page === 0 ? Uint8Array.of(at) : Uint8Array.of(quotaShareCount, page, at));
+}
+
+export function quotaShareKeys(bucket: BucketId, page = 0): readonly Uint8Array[] {
+  return Array.from({ length: quotaShareCount }, (_, at) => shareKey(bucket, page, at));
+}
+
+export function quotaPageOf(bucket: BucketId, page: number): { from: Uint8Array; to: Uint8Array } {
+  return { from: shareKey(bucket, page, 0), to: shareKey(bucket, page, quotaShareCount) };
 }
 
 export function quotaSharesOf(bucket: BucketId): { from: Uint8Array; to: Uint8Array } {

@@ -1,0 +1,86 @@
+/** Writers on many nodes fill one bucket. They do nothing but commit, which is the worst case for conflicts. */
+import { expect, test } from 'vitest';
+import { removeBucket } from '../../src/store/catalog/buckets.ts';
+import { quotaPagesFormatLevel } from '../../src/store/catalog/format-level.ts';
+import { quotaCheck, quotaUsage } from '../../src/store/catalog/quotas.ts';
+import { quotaShareCodec, quotaSharesOf } from '../../src/store/catalog/records/quota-share.ts';
+import type { Stamps } from '../../src/store/catalog/stamps.ts';
+import { collectRecords } from '../../src/store/catalog/stored.ts';
+import { putVersion } from '../../src/store/catalog/versions.ts';
+import { bucketId, fits, guard, newVersion, type QuotaSite, startQuotaSite } from '../support/quota-site.ts';
+
+const sharesIn = (site: QuotaSite) => collectRecords(site.catalog, quotaShareCodec, quotaSharesOf(bucketId));
+
+/** Each writer adds objects of 500 to 1,500 bytes until it is refused. */
+async function fill(site: QuotaSite, writers: readonly Stamps[], quotaBytes: number) {
+  await site.run(site.limit(quotaBytes));
+  Object.assign(site.counts, { commits: 0, failed: 0, entries: 0 });
+  const written = { bytes: 0, objects: 0 };
+  const write = async (node: Stamps, writer: number) => {
+    for (let count = 0; ; count++) {
+      const bytes = 500 + site.random.integer(1001);
+      if (!(await site.put(node, `${writer}/${count}`, bytes))) return bytes;
+      written.bytes += bytes;
+      written.objects += 1;
+    }
+  };
+  const refused = await site.run(Promise.all(writers.map(write)));
+  expect(await quotaUsage(site.catalog, (await site.bucket()).record)).toEqual(written);
+  expect(written.bytes).toBeLessThanOrEqual(quotaBytes);
+  expect(written.bytes + Math.min(...refused)).toBeGreaterThan(quotaBytes);
+  return { repeatedShare: (site.counts.commits - written.objects) / site.counts.commits };
+}
+
+test('writers on 100 nodes fill a quota, and repeat fewer than a tenth of their commits', async () => {
+  const site = await startQuotaSite({ nodes: 100 });
+  expect((await fill(site, site.stamps, 10_000_000)).repeatedShare).toBeLessThan(0.1);
+});
+
+test('eight writers on one node use the pages of all idle nodes, and rarely conflict', async () => {
+  const site = await startQuotaSite({ nodes: 16 });
+  expect((await fill(site, Array(8).fill(site.stamps[5]), 2_000_000)).repeatedShare).toBeLessThan(0.15);
+});
+
+test('a write and the check before it read two pages each, however many nodes there are', async () => {
+  const site = await startQuotaSite({ nodes: 256 });
+  await site.run(site.limit(256_000));
+  const stamps = site.stamps[255] as Stamps;
+  site.counts.entries = 0;
+  await site.run(quotaCheck(site.kv, (await site.bucket()).record, { bytes: 900, replacedBytes: 0, stamps }, {}));
+  expect([await site.run(site.put(stamps, 'a', 900)), site.counts.entries]).toEqual([true, 64]);
+});
+
+test('one object can take the space of all pages, and deleting the bucket deletes them', async () => {
+  const site = await startQuotaSite({ nodes: 20 });
+  await site.run(site.limit(10_000));
+  await removeBucket(site.catalog, 'models');
+  expect(await sharesIn(site)).toEqual([]);
+
+  const other = await startQuotaSite({ nodes: 20 });
+  await other.run(other.limit(10_000));
+  const stamps = other.stamps[3] as Stamps;
+  const { record } = await other.bucket();
+  const check = (bytes: number) => fits(quotaCheck(other.catalog, record, { bytes, replacedBytes: 0, stamps }, {}));
+  const put = (bytes: number) => other.run(other.put(stamps, 'a', bytes));
+  expect([await check(10_001), await check(10_000)]).toEqual([false, true]);
+  expect([await put(10_001), await put(10_000)]).toEqual([false, true]);
+});
+
+test.each([
+  { nodes: 3, formatLevel: quotaPagesFormatLevel },
+  { nodes: 100, formatLevel: quotaPagesFormatLevel - 1 },
+])('$nodes nodes at format level $formatLevel keep all space in the 16 shares that all releases read', async (each) => {
+  const site = await startQuotaSite(each);
+  await site.run(site.limit(1700));
+  await site.run(site.put(site.stamps[2] as Stamps, 'a', 100));
+  const shares = await sharesIn(site);
+  expect([shares.length, shares.reduce((sum, { freeBytes }) => sum + freeBytes, 0)]).toEqual([16, 1600]);
+});
+
+test('a write succeeds if the quota is removed while its body arrives', async () => {
+  const site = await startQuotaSite({ nodes: 3 });
+  await site.run(site.limit(10));
+  const request = { bucket: await site.bucket(), version: newVersion('a', 5), stamps: site.stamps[0] as Stamps, guard };
+  await site.run(site.limit(undefined));
+  expect(await site.run(putVersion(site.kv, request))).toMatchObject({ kind: 'committed' });
+});
