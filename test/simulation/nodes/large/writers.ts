@@ -33,7 +33,7 @@ export class Writers {
   async write({ perNodePerSecond, isOver }: Pace): Promise<void> {
     const { clock, random } = this.#site.world;
     const pauseMs = 1_000 / perNodePerSecond;
-    const writes: Promise<void>[] = [];
+    const writes: Promise<boolean>[] = [];
     const client = async (machine: Machine) => {
       await clock.sleep(random.float() * pauseMs);
       for (; !isOver() && machine.node !== undefined; await clock.sleep(pauseMs)) writes.push(this.put(machine));
@@ -42,8 +42,8 @@ export class Writers {
     await Promise.all(writes);
   }
 
-  /** Writes one new object through this machine. */
-  async put(machine: Machine): Promise<void> {
+  /** Writes one new object through this machine. Resolves with whether the write was acknowledged. */
+  async put(machine: Machine): Promise<boolean> {
     const { bucket } = this;
     const [key, bytes] = [`object${this.#count++}`, this.#site.world.random.bytes(blockBytes)];
     const put: Request<unknown> = ({ store }, call) =>
@@ -55,6 +55,7 @@ export class Writers {
       if (!(error instanceof Killed)) throwIfBug(error);
       this.failures.push(error);
     }
+    return this.stored.has(key);
   }
 
   /** Reads every acknowledged object through any node. */
