@@ -29,6 +29,7 @@ export const faultLists = [
   'journal',
   'bases',
   'checkpoint-rules',
+  'collection',
   'conversion',
   'nodes',
   'members',
@@ -48,6 +49,7 @@ export const faultLists = [
   'coded-blocks',
   'coded-repair',
   'coded-layout',
+  'comparison',
   'recovery',
   'chaos',
 ] as const;

@@ -28,10 +28,12 @@ else {
   await describePlantedUnits('checkpoint-rules');
   await describePlantedUnits('pruning');
   await describePlantedUnits('quotas');
+  await describePlantedUnits('collection');
   await describePlantedUnits('conversion');
   await describePlantedUnits('coded-blocks');
   await describePlantedUnits('coded-repair');
   await describePlantedUnits('nodes');
+  await describePlantedUnits('comparison');
   await describePlantedUnits('recovery');
   await describePlantedUnits('peers');
   await describePlantedUnits('members');

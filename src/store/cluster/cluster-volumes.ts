@@ -14,33 +14,36 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { NodeState } from '../catalog/nodes.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
 import { type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { byAge } from '../storage/prepare-store.ts';
 import type { Volume } from '../volume/volume.ts';
+import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { NodeParts } from './node-parts.ts';
+import { VolumeReports } from './volume-reports.ts';
 
 export class ClusterVolumes implements Duties {
   readonly node: string;
   readonly engines: EngineVolumes;
   readonly #parts: NodeParts;
+  readonly #reports: VolumeReports;
   /** The catalog's entries as they were last read. Invariant: only one load at a time reads and replaces them. */
   #loaded = new Map<VolumeId, Scanned<VolumeEntry>>();
   #loading: Promise<void> = Promise.resolve();
   /** The ids of the volumes that this node has last put into its heartbeat, joined with commas. */
   #reported = '';
   #isStopped = false;
-  /** Called when a volume has a new owner or none, so that it should be checked. */
+  /** Called when a volume has a new owner or none, or is reported as failing, so that it should be checked. */
   onChange: () => void = () => undefined;
 
   constructor(parts: NodeParts) {
     const { membership, directory } = parts;
     this.#parts = parts;
     this.node = membership.name;
+    this.#reports = new VolumeReports(parts);
     this.engines = new EngineVolumes(parts, {
       current: (id) => this.own(id) ?? this.#remote(id),
       release: (id) => this.#release(id),
@@ -64,6 +67,7 @@ export class ClusterVolumes implements Duties {
   /** From now on the heartbeat keeps its list of volumes, so that others can tell what a stopped node had. */
   stop(): void {
     this.#isStopped = true;
+    void this.#parts.membership.lease.report({ checksVolumes: false });
   }
 
   /** The volume, if this node has it open and has checked it. Other nodes may call only these. */
@@ -76,13 +80,20 @@ export class ClusterVolumes implements Duties {
     return this.#parts.membership.coordinator === this.node;
   }
 
+  ownSlices(count: number): readonly number[] {
+    const first = this.isCoordinator() ? [0] : [];
+    if (count === 1) return first;
+    const collectors = collectorsOf(this.#parts.membership.nodes, count);
+    return [...first, ...collectors.flatMap((name, index) => (index > 0 && name === this.node ? index : []))];
+  }
+
   judges(id: VolumeId): boolean {
     const { storage, directory, membership } = this.#parts;
     if (membership.ownerOf(id) !== undefined) return false;
     if (directory.held.includes(id)) return true;
     if (isUrl(storage.registry.get(id)?.entry.path ?? '')) return this.isCoordinator();
     // On a shared file system, a node that hangs keeps the volume locked. That does not make the volume lost.
-    const wasElsewhere = membership.nodes.some((node) => node.name !== this.node && lists(node, id));
+    const wasElsewhere = membership.formerOwnerOf(id) !== undefined;
     // A machine that was installed again under its old name has no record of its former disks.
     const wasHere = storage.registry.get(id)?.entry.domain.at(-2) === this.node;
     return directory.hasOpened(id) || (!wasElsewhere && (wasHere || directory.local.some((known) => known.id === id)));
@@ -102,6 +113,10 @@ export class ClusterVolumes implements Duties {
     if (directory.volume(entry.id) !== undefined) return true;
     if (membership.ownerOf(entry.id) !== undefined || membership.lease.problem !== undefined) return false;
     return isUrl(entry.path) ? this.engines.isMyTurn(entry) : this.#isWithOwnDisks(entry);
+  }
+
+  noteChecks(): void {
+    if (!this.#isStopped) this.#reports.noteChecks();
   }
 
   async waitForOtherWriters(call: CallOptions): Promise<void> {
@@ -143,9 +158,9 @@ export class ClusterVolumes implements Duties {
     const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
     assert(this.#loaded === before, 'loads of the volume registry never overlap');
     this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
-    for (const { record, revision } of entries.toSorted((left, right) => byAge(left.record, right.record))) {
+    const changed = entries.filter(({ record, revision }) => before.get(record.id)?.revision !== revision);
+    for (const { record } of changed.sort((left, right) => byAge(left.record, right.record))) {
       const old = before.get(record.id);
-      if (old?.revision === revision) continue;
       registry.set(record, undefined);
       if (record.state === 'lost' && old?.record.state !== 'lost') void this.#release(record.id);
     }
@@ -176,7 +191,9 @@ export class ClusterVolumes implements Duties {
       const isOpenHere = !registered.isOnOtherNode && directory.volume(registered.entry.id) !== undefined;
       if (!isOpenHere) this.#connect(registered);
       registered.node = isOpenHere ? this.node : this.#nodeOf(registered.entry);
+      if (this.#reports.receive(registered)) this.onChange();
     }
+    this.#reports.send();
     if (directory.held.join() !== this.#reported) {
       this.#reported = directory.held.join();
       void membership.lease.report({ volumes: directory.held });
@@ -204,7 +221,7 @@ export class ClusterVolumes implements Duties {
     const { membership, directory } = this.#parts;
     const owner = membership.ownerOf(id);
     if (owner !== undefined || isUrl(path)) return owner?.name;
-    const lastOwner = membership.nodes.find((node) => lists(node, id));
+    const lastOwner = membership.formerOwnerOf(id);
     const isOwnDisk = directory.local.some((known) => known.id === id);
     return lastOwner?.name ?? (isOwnDisk ? this.node : domain.at(-2));
   }
@@ -214,8 +231,4 @@ export class ClusterVolumes implements Duties {
     const [owner, entry] = [membership.ownerOf(id), storage.registry.get(id)?.entry];
     return owner && entry && connections.volumeOn(owner, entry);
   }
-}
-
-function lists({ heartbeat }: NodeState, id: VolumeId): boolean {
-  return heartbeat.volumes?.includes(id) === true;
 }

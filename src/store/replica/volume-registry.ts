@@ -2,8 +2,9 @@
  * Tracks the volumes that this process knows. For each volume, the registry has the catalog entry, the observed health
  * and, if the volume is open, the `Volume` object. A volume stays registered while it is not open.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate, memoize } from '../../base/memoize.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
@@ -30,6 +31,13 @@ export type RegisteredVolume = {
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
+  /**
+   * What the other node that owns the volume says about it. An owner that has missed a ping counts as saying `failing`.
+   * Undefined if no owner says anything.
+   */
+  reported?: 'ok' | 'failing' | undefined;
+  /** True if the owner has recently found that the volume is not nearly full. */
+  hasSpace?: boolean | undefined;
   /** How long the last check took. Only volumes in storage engines have it. */
   checkMs?: number;
   /** At the last check, the volume had no space for a full block. */
@@ -118,6 +126,12 @@ export class VolumeRegistry {
     return this.volume(id) !== undefined && !this.isOffline(id);
   }
 
+  /** Whether the volume cannot be asked now, although the store has not given it up. */
+  isSilent(id: VolumeId): boolean {
+    const state = this.#registry.get(id)?.entry.state;
+    return !this.isAvailable(id) && state !== 'lost' && state !== 'retired';
+  }
+
   isOffline(id: VolumeId): boolean {
     return this.#registry.get(id)?.isOffline ?? false;
   }
@@ -157,4 +171,26 @@ export async function withVolumeTimeout<T>(
 ): Promise<T> {
   using limit = deadline(clock, volumeTimeoutMs, 'a call of a volume', options);
   return await call(limit);
+}
+
+/** For work that goes on without the volumes that fail. */
+export type TolerantOptions = CallOptions & {
+  readonly onFailure?: ((id: VolumeId, error: CopysetError) => void) | undefined;
+};
+
+/** Works like `withVolumeTimeout`, but resolves with undefined if the volume fails or does not answer. */
+export async function tryVolume<T>(
+  clock: Clock,
+  id: VolumeId,
+  { signal, onFailure }: TolerantOptions,
+  call: (options: CallOptions) => Promise<T>,
+): Promise<T | undefined> {
+  try {
+    return await withVolumeTimeout(clock, { signal }, call);
+  } catch (error) {
+    throwIfAborted(signal);
+    throwIfBug(error);
+    onFailure?.(id, toCopysetError(error));
+    return undefined;
+  }
 }
