@@ -43,6 +43,7 @@ export const faultLists = [
   'limits',
   'peers',
   'pruning',
+  'quotas',
   'failover',
   'differences',
   'coded-blocks',
