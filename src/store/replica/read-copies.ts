@@ -136,7 +136,9 @@ function expectedBytes({ range, blockBytes }: ReadKind): number | undefined {
 }
 
 function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest): Candidate[] {
-  const { holders, lastResort = [] } = request;
+  const { holders } = request;
+  // For a repair, these are all other volumes of the site.
+  const lastResort = new Set(request.lastResort);
   const nowMs = clock.monotonicMs();
   return holders.flatMap((id) => {
     const registered = registry.get(id);
@@ -147,7 +149,7 @@ function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest):
     // A volume in a storage engine is as far from its owner as from any other node.
     const isOnOtherNode = registered.isOnOtherNode || (registry.nodeOf !== undefined && volume.isInEngine === true);
     const latencyMs = speed.expectedMs(expectedBytes(request), nowMs);
-    return { volume: id, isLastResort: lastResort.includes(id), isUnreliable, isOnOtherNode, inFlight, latencyMs };
+    return { volume: id, isLastResort: lastResort.has(id), isUnreliable, isOnOtherNode, inFlight, latencyMs };
   });
 }
 
