@@ -95,10 +95,11 @@ export class ServerParts {
   async startJobs(started: Started): Promise<void> {
     const { stack, process: clock, metrics } = this.#base;
     const parts = { ...this.#base, ...started };
-    storeMetrics(metrics, started.storage);
+    const { node } = started.duties;
+    storeMetrics(metrics, started.storage, node);
     const jobs = [
       startEarlyWarnings({ ...parts, warnAfterMs, autoDrain: 'on', diskErrors: this.#diskErrors }),
-      watchVolumes({ ...parts, volumeMonitor: started.background.volumeMonitor, clock }),
+      watchVolumes({ ...parts, node, volumeMonitor: started.background.volumeMonitor, clock }),
       startLifecycle(parts),
       startCheckpointPasses(parts),
     ];

@@ -1,0 +1,34 @@
+/** Which node of a site exports which metrics. */
+import { expect, test } from 'vitest';
+import { parseExposition } from '../../../planner/exposition.ts';
+import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
+
+async function scrape({ admin, name }: DevNode) {
+  const { metrics, volumes } = await admin.status();
+  const samples = parseExposition(await (await fetch(`${metrics}/metrics`)).text());
+  const own = new Set(volumes.flatMap(({ id, node }) => (node === name ? id : [])));
+  const named = (wanted: string) => samples.filter((sample) => sample.name === wanted);
+  return { own, samples, named };
+}
+
+test('each node exports its own volumes, and three nodes export the site, also when one of them fails', async () => {
+  await using site = await startDevSite('--nodes', '4');
+  await site.untilSafe();
+  const scrapes = await Promise.all(site.nodes.map(scrape));
+  for (const { own, samples, named } of scrapes) {
+    expect(new Set(samples.flatMap(({ labels }) => labels.volume ?? []))).toEqual(own);
+    expect(named('copyset_volume_free_bytes')).toHaveLength(own.size);
+    expect(named('copyset_encryption_key_problems')).toHaveLength(1);
+  }
+  const nodesSeen = scrapes.map(({ named }) => named('copyset_node_up').length);
+  expect(nodesSeen.toSorted()).toEqual([0, 4, 4, 4]);
+
+  const [reporter, spare] = [4, 0].map((count) => site.nodes[nodesSeen.indexOf(count)]) as [DevNode, DevNode];
+  await reporter.kill();
+  const aboutReporter = async () => {
+    const { named } = await scrape(spare);
+    const of = (name: string) => named(name).filter(({ labels }) => labels.node === reporter.name);
+    return [of('copyset_node_up').map(({ value }) => value), of('copyset_volume_state').map(({ labels }) => labels.state)];
+  };
+  await expect.poll(aboutReporter, patiently).toEqual([[0], ['gone', 'gone']]);
+});
