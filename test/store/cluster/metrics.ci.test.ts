@@ -28,7 +28,10 @@ test('each node exports its own volumes, and three nodes export the site, also w
   const aboutReporter = async () => {
     const { named } = await scrape(spare);
     const of = (name: string) => named(name).filter(({ labels }) => labels.node === reporter.name);
-    return [of('copyset_node_up').map(({ value }) => value), of('copyset_volume_state').map(({ labels }) => labels.state)];
+    return [
+      of('copyset_node_up').map(({ value }) => value),
+      of('copyset_volume_state').map(({ labels }) => labels.state),
+    ];
   };
   await expect.poll(aboutReporter, patiently).toEqual([[0], ['gone', 'gone']]);
 });

@@ -77,7 +77,9 @@ test('all nodes check the disks of a node that reports nothing, as one of an ear
 test('a node that cannot reach the owner does not believe its heartbeat', slow, () =>
   inIdleSite(4, async (site, owner, [cutOff, ...others]) => {
     const { name, storage } = present(cutOff, 'a node');
-    using _ = site.world.network.apply(({ caller, callee }) => (caller === name && callee === owner.name ? {} : undefined));
+    using _ = site.world.network.apply(({ caller, callee }) =>
+      caller === name && callee === owner.name ? {} : undefined,
+    );
     const findOnline = () => owner.directory.held.find((id) => !storage.registry.isOffline(id));
     await site.world.until(findOnline, noticeMs);
     expect(others.map((other) => other.storage.registry.answering().length)).toEqual([16, 16]);
@@ -92,8 +94,16 @@ test('after a failed call, a node checks that volume until it answers', slow, ()
     let failures = 0;
     const put = () => Promise.reject(new CopysetError('disk.io', `failure ${++failures}`));
     const { id, mend } = breakDisk(owner, { put });
-    const lost = site.world.network.apply(({ caller, kind }) => (caller === name && kind === 'volume.check' ? {} : undefined));
-    while (failures === 0) await writers.put(present(site.machines.find((each) => each.name === name), 'its machine'));
+    const lost = site.world.network.apply(({ caller, kind }) =>
+      caller === name && kind === 'volume.check' ? {} : undefined,
+    );
+    while (failures === 0)
+      await writers.put(
+        present(
+          site.machines.find((each) => each.name === name),
+          'its machine',
+        ),
+      );
     mend();
     await site.world.until(() => (storage.registry.isOffline(id) ? undefined : 'it is online'), noticeMs);
     expect(storage.registry.answering()).toHaveLength(15);
