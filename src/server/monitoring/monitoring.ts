@@ -11,7 +11,6 @@ import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
-import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
@@ -133,7 +132,7 @@ export function watchVolumes({ storage, node, volumeMonitor, metrics, log, clock
 }
 
 /** Returns the current state of each volume. A volume that an operator retired or drained does not count as failed. */
-function sightings(volumes: readonly RegisteredVolume[], volumeMonitor: VolumeMonitor): readonly Sighting[] {
+function sightings(volumes: ReturnType<typeof volumesOf>, volumeMonitor: VolumeMonitor): readonly Sighting[] {
   return volumes.flatMap(({ entry: { id, state } }): readonly Sighting[] => {
     const health = volumeMonitor.healthOf(id).state;
     if (state === 'lost' || health === 'lost' || health === 'retired') return [{ id, state: 'lost' }];

@@ -9,6 +9,7 @@
 import { type OwnStatus, ownPartOf, ownStatus } from '../../api/admin/own-status.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
@@ -21,7 +22,6 @@ import { defineLinks, defineRoles, defineVerifications } from '../../features/si
 import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
-import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import { defineCheckpoints } from './checkpoint-metrics.ts';
 import { defineClasses } from './class-metrics.ts';
@@ -38,20 +38,20 @@ type StatusMetrics = {
   refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, parts: ServiceParts): Promise<void>;
 };
 
+type Reading = { readonly site?: StoreStatus; readonly own?: OwnStatus; readonly buckets?: readonly BucketStatus[] };
+
 export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
-  let found: StoreStatus | undefined;
-  let foundOwn: OwnStatus | undefined;
-  let buckets: readonly BucketStatus[] = [];
+  let found: Reading = {};
   const failures = metrics.counter('copyset_scrape_failures_total', 'Scrapes in which the status could not be read.');
   failures.add(0);
   const gauge: StatusGauge = (name, help, read) =>
-    metrics.observed(name, help, () => (found === undefined ? [] : read(found)));
+    metrics.observed(name, help, () => (found.site === undefined ? [] : read(found.site)));
   const own: StatusGauge<OwnStatus> = (name, help, read) =>
-    metrics.observed(name, help, () => (foundOwn === undefined ? [] : read(foundOwn)));
+    metrics.observed(name, help, () => (found.own === undefined ? [] : read(found.own)));
   own('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) => [
     { value: 1, labels: { version } },
   ]);
-  defineBuckets(metrics, () => buckets);
+  defineBuckets(metrics, () => found.buckets ?? []);
   defineStore(gauge);
   defineVolumes(gauge, own);
   defineClasses(gauge);
@@ -80,21 +80,22 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
       const { cluster } = parts;
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');
       try {
-        if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) {
-          [found, foundOwn, buckets] = [undefined, await ownStatus(parts, limit), []];
-          return;
-        }
-        [found, buckets] = await Promise.all([
-          service.status({}, limit),
-          service.listBuckets({ withoutCounting: true }, limit),
-        ]);
-        foundOwn = ownPartOf(found);
+        const isReporter = cluster === undefined || reportsSite(cluster.nodes, cluster.name);
+        found = isReporter ? await readSite(service, limit) : { own: await ownStatus(parts, limit) };
       } catch {
         failures.add();
-        [found, foundOwn, buckets] = [undefined, undefined, []];
+        found = {};
       }
     },
   };
+}
+
+async function readSite(service: Pick<AdminService, 'status' | 'listBuckets'>, call: CallOptions): Promise<Reading> {
+  const [site, buckets] = await Promise.all([
+    service.status({}, call),
+    service.listBuckets({ withoutCounting: true }, call),
+  ]);
+  return { site, own: ownPartOf(site), buckets };
 }
 
 /** The maximum number of buckets that get metrics. More time series would overload Prometheus. */
@@ -246,7 +247,7 @@ function isReadable({ state }: VolumeStatus): boolean {
 }
 
 /** The volumes of the node with this name, and those of no node. A store on one machine has only the latter. */
-export function volumesOf({ registry }: Storage, name: string | undefined): RegisteredVolume[] {
+export function volumesOf({ registry }: Storage, name: string | undefined) {
   return registry.all().filter(({ node }) => node === undefined || node === name);
 }
 
