@@ -5,7 +5,6 @@
  * Replay a seed with a trace: `node test/simulation/nodes/run-seed.ts SEED`
  */
 
-import { pick, seededRandom } from '../../../src/base/random.ts';
 import { firstCodedSeed } from '../../support/seeds.ts';
 import type { Simulation } from '../seed-workers.ts';
 import type { Tally } from '../tally.ts';
@@ -19,6 +18,8 @@ import { changeSettings, prepareSettings, recreateBucket } from './workload/sett
 import { type Trace, World } from './world.ts';
 
 const clientCount = 4;
+/** The list has seven entries, so that each count occurs with each of the six or five plans of a site. */
+const sliceCounts = [1, 4, 2, 1, 4, 2, 1];
 const troubleMs = 20_000;
 /** A seed that takes longer hangs. */
 const maxMs = 600_000;
@@ -34,7 +35,7 @@ export const codedNodes: Simulation = { ...severalNodes, firstSeed: firstCodedSe
 /** Throws if something went wrong. Returns counts of what happened. */
 export async function runSeed({ seed, trace }: { readonly seed: number; readonly trace?: Trace }): Promise<Tally> {
   const world = new World(seed, trace);
-  world.slices = pick(seededRandom(seed), [1, 1, 2, 4]);
+  world.slices = sliceCounts[seed % sliceCounts.length] as number;
   await world.run(history(new SimulatedSite(world, planOf(seed))), maxMs);
   return world.tally;
 }

@@ -13,6 +13,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { openCursor, trimChanges } from '../../catalog/cursors.ts';
 import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
+import { allKept } from '../../catalog/records/kept.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
 import { allVersions } from '../../catalog/records/version.ts';
 import { enqueueRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';
@@ -86,12 +87,12 @@ async function leaveGarbage(count: number, on = volumes) {
   return blocks.map(({ address }) => address).toSorted(compareBlocks);
 }
 
-/** The next scan of the versions waits for `work` before it begins. */
-function delayScan(work: () => Promise<unknown>): void {
+/** The next scan of these records waits for `work` before it begins. */
+function delayScan(work: () => Promise<unknown>, records = allVersions): void {
   const { kv } = storage;
   const range = kv.range.bind(kv);
   kv.range = async (query, options) => {
-    if (equalBytes(query.from, allVersions.from)) {
+    if (equalBytes(query.from, records.from)) {
       kv.range = range;
       await work();
     }
@@ -240,13 +241,10 @@ describe('the change log', () => {
         await storage.store.putPart({ bucket: 'models', key: 'open', id }, 1, bodyOf(content(2)));
         written = (await storage.kv.status()).revision;
         await sleep(60_000);
+        delayScan(() => trimChanges(storage.kv, 0), allKept);
       });
-      const read = Promise.withResolvers<void>();
-      before = (call) => (call === 'read' ? trimChanges(storage.kv, 0).then(read.resolve) : undefined);
-      const collecting = collect();
-      await read.promise;
+      await collect();
       expect((await storage.kv.status()).trimmedTo).toBeGreaterThanOrEqual(written);
-      await collecting;
       const sizes = (await Array.fromAsync(storage.repair.inventory.scan(allBlocks))).map((item) => item.storedBytes);
       expect(storage.collector.referenced?.byClass.get(3)).toBe(sizes.reduce((sum, bytes) => sum + bytes));
     }));
