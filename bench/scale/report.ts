@@ -98,8 +98,8 @@ function labelled(results: Results) {
 export function ratioTable(real: Result, simulated: Result): string {
   const rows = measuresOf([real, simulated]).map((measure) => {
     const [actual = 0, expected = 0] = [perNode(measure, real), perNode(measure, simulated)];
-    // The simulation has no sockets and no database server, and conflicts are too rare for a ratio.
-    const isJudged = measure !== cpu && measure !== conflicts;
+    // The simulation has no sockets, and conflicts and some kinds of calls are too rare for a ratio.
+    const isJudged = [calls, ...others].includes(measure) && measure !== cpu && measure !== conflicts;
     const verdict = Math.abs(actual - expected) <= tolerance * expected ? 'met' : '**not met**';
     const ratio = expected === 0 ? '' : formatFixed(actual / expected, 2);
     return [measure.name, format(actual), format(expected), ratio, isJudged ? verdict : ''];

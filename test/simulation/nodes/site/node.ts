@@ -105,7 +105,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   stack.defer(() => background.stop());
   if (dated !== undefined) await server?.startJobs({ ...opened, ...dated, storage, duties, background });
   const serve = acceptRequests(stack, process);
-  await cluster.beginServing(`http://${process.host}`);
+  await cluster.beginServing(`http://${process.host}`, server?.backend);
   const store = createObjectStore(storage.context);
   const { failed } = catalog;
   return { name: cluster.name, cluster, storage, store, directory, jobs, background, metrics, process, failed, serve };
