@@ -57,6 +57,7 @@ async function participant(answer: RequestListener, more: Partial<ParticipantSer
     target,
     folder,
     unable: new Map(),
+    warmedUp: new Set(),
     running: { endpoint, pid: process.pid, stop },
     ...more,
   };
