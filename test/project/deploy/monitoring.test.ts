@@ -184,8 +184,9 @@ describe.skipIf(noServer !== undefined)(
       await expect.poll(() => panel('Nodes up'), waiting).toEqual([1, 1, 1]);
       const spare = async () => (await panel('Node failures that the site survives')).toSorted((a, b) => a - b);
       await expect.poll(spare, waiting).toEqual([1, 2]);
+      // Each node reports its own volume, and Prometheus scrapes the nodes at different moments.
       for (const title of ['Used space by volume', 'Volume read latency', 'Time since the last scrub'])
-        expect(await panel(title), title).toHaveLength(3);
+        await expect.poll(() => panel(title), { ...waiting, message: title }).toHaveLength(3);
 
       await nodes[0]?.client.createBucket('bucket');
       await nodes[2]?.stop();

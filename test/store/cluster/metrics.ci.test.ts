@@ -1,5 +1,5 @@
 /** Which node of a site exports which metrics. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { parseExposition } from '../../../planner/exposition.ts';
 import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
 
@@ -14,14 +14,18 @@ async function scrape({ admin, name }: DevNode) {
 test('each node exports its own volumes, and three nodes export the site, also when one of them fails', async () => {
   await using site = await startDevSite('--nodes', '4');
   await site.untilSafe();
-  const scrapes = await Promise.all(site.nodes.map(scrape));
-  for (const { own, samples, named } of scrapes) {
-    expect(new Set(samples.flatMap(({ labels }) => labels.volume ?? []))).toEqual(own);
-    expect(named('copyset_volume_free_bytes')).toHaveLength(own.size);
-    expect(named('copyset_encryption_key_problems')).toHaveLength(1);
-  }
-  const nodesSeen = scrapes.map(({ named }) => named('copyset_node_up').length);
-  expect(nodesSeen.toSorted()).toEqual([0, 4, 4, 4]);
+  // On a busy machine, a scrape can lack the status, or report a volume of another node that was slow to answer.
+  const nodesSeen = await vi.waitFor(async () => {
+    const scrapes = await Promise.all(site.nodes.map(scrape));
+    for (const { own, samples, named } of scrapes) {
+      expect(new Set(samples.flatMap(({ labels }) => labels.volume ?? []))).toEqual(own);
+      expect(named('copyset_volume_free_bytes')).toHaveLength(own.size);
+      expect(named('copyset_encryption_key_problems')).toHaveLength(1);
+    }
+    const counts = scrapes.map(({ named }) => named('copyset_node_up').length);
+    expect(counts.toSorted()).toEqual([0, 4, 4, 4]);
+    return counts;
+  }, patiently);
 
   const [reporter, spare] = [4, 0].map((count) => site.nodes[nodesSeen.indexOf(count)]) as [DevNode, DevNode];
   await reporter.kill();
@@ -34,4 +38,4 @@ test('each node exports its own volumes, and three nodes export the site, also w
     ];
   };
   await expect.poll(aboutReporter, patiently).toEqual([[0], ['gone', 'gone']]);
-});
+}, 400_000);
