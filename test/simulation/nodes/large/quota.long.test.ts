@@ -1,10 +1,11 @@
-/** Writers on 100 simulated nodes fill one bucket with a quota. */
+/** Writers on 100 simulated nodes fill one bucket with a quota. In CI, quota-contention.test.ts replaces this test. */
 import { expect, test } from 'vitest';
 import { findBucket } from '../../../../src/store/catalog/buckets.ts';
 import { quotaPagesFormatLevel, raiseFormatLevel } from '../../../../src/store/catalog/format-level.ts';
 import { quotaUsage, setQuota } from '../../../../src/store/catalog/quotas.ts';
 import { versionCodec, versionsIn } from '../../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../../src/store/catalog/stored.ts';
+import { isFullRun } from '../../../../tools/long-share.ts';
 import { sumOf } from '../meter.ts';
 import type { Machine } from '../site/machine.ts';
 import { blockBytes } from '../site/node.ts';
@@ -16,7 +17,9 @@ const objects = 50 * nodes;
 
 test('writers on 100 nodes fill a quota exactly, and repeat fewer than a tenth of their commits', async ({
   annotate,
+  skip,
 }) => {
+  if (!isFullRun) skip('only in a full run');
   const site = new LargeSite({ nodes });
   const { kv } = site.catalog;
   const writers = new Writers(site);
@@ -25,7 +28,7 @@ test('writers on 100 nodes fill a quota exactly, and repeat fewer than a tenth o
   };
   const { rows } = await site.run(async () => {
     await site.installInRacks();
-    await site.bootAll();
+    await site.bootQuietly();
     await writers.createBucket();
     await raiseFormatLevel(kv, quotaPagesFormatLevel);
     // The quota ends in the middle of an object.

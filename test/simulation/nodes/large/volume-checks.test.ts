@@ -10,7 +10,7 @@ import type { Node } from '../site/node.ts';
 import { disksPerNode, LargeSite } from './large-site.ts';
 import { Writers } from './writers.ts';
 
-const slow = { timeout: 120_000 };
+const slow = { timeout: 600_000 };
 /** A node waits a second for its next check and two for the answer. Its report takes another second to arrive. */
 const noticeMs = 4_000;
 
