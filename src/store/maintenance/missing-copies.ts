@@ -9,7 +9,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
-import { layoutCodec } from '../catalog/records/layout-entry.ts';
+import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { blockOfRepairKey } from '../catalog/records/repair-entry.ts';
 import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';
@@ -121,6 +121,13 @@ export async function mayHaveLostBlocks(
     const rows = completeRows(await layouts.current(classId, options));
     if (rows.some((row) => isOwn(row) && spare(row, question) < 0)) return true;
   }
+  return false;
+}
+
+/** Whether any layout was written after this revision. */
+export async function hasNewLayout({ repair }: Storage, after: Revision, options: CallOptions): Promise<boolean> {
+  for await (const { revision } of scanRecords(repair.kv, { decode: () => undefined }, allLayouts, options))
+    if (revision > after) return true;
   return false;
 }
 

@@ -4,11 +4,13 @@ import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
 import { present } from '../../base/assert.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
 import { countQueuedRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { readRecord } from '../catalog/stored.ts';
+import { setVolumeState } from '../replica/change-volumes.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../volume/volume.ts';
 import { partitionsMovingTo } from './missing-copies.ts';
@@ -131,6 +133,24 @@ describe('among many volumes', () => {
     }
     await restart();
     expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
+  });
+
+  test.each(['later', 'after a restart'])('it reads them %s if the other holders were given up', async (when) => {
+    const [block] = site.blocksOn(0) as [BlockAddress];
+    const others = [...site.volumes.keys()].filter((at) => at > 0 && site.blocksOn(at).includes(block));
+    await restoreFirst();
+    for (const at of others) site.registered(at).isOffline = true;
+    let positions = await restart();
+    // The new holders can get only what the restored volume still has.
+    for (const at of others) {
+      await setVolumeState(storage.kv, site.id(at), { state: 'lost', reason: 'given up' });
+      site.registered(at).entry = { ...site.registered(at).entry, state: 'lost' };
+    }
+    await site.finishMoves();
+    if (when === 'later') await positions.round(signal);
+    else positions = await restart();
+    expect([positions.restored, positions.missing]).toEqual([[], 0]);
+    expect(await site.queued()).toContain(block.name);
   });
 
   test.each(['later', 'after a restart'])('partitions with a silent holder are compared %s', async (when) => {

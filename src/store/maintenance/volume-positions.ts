@@ -29,6 +29,7 @@ import {
   addsCopies,
   enqueueLost,
   findMissingSince,
+  hasNewLayout,
   mayHaveLostBlocks,
   partitionsMovingTo,
   type RecentWrites,
@@ -56,6 +57,8 @@ type PendingComparison = {
   /** A lower bound for the number of missing copies. */
   readonly missing: number;
   readonly isRestored?: boolean;
+  /** The volume is behind the position that was recorded at this revision. */
+  readonly behindSince?: Revision | undefined;
   /** Step 3 has met a block that no volume has. */
   readonly hasUnfoundBlock?: boolean;
   /** The volume has no position, so its record only says that it must be compared. */
@@ -212,7 +215,7 @@ export class VolumePositions {
     const { storage, log } = this.#options;
     const missing = Math.max(1, volumePosition.blocks - volume.blocks);
     const isRestored = (volume.position ?? 0) < volumePosition.position;
-    this.#schedule(volume.id, { missing, isRestored });
+    this.#schedule(volume.id, { missing, isRestored, behindSince: volumePosition.revision });
     await this.#write([{ ...volumePosition, isBehind: true }], options);
     const path = storage.registry.get(volume.id)?.entry.path;
     if (isRestored)
@@ -280,6 +283,7 @@ export class VolumePositions {
       partitions: added.partitions && earlier.partitions?.union(added.partitions),
       missing: Math.max(earlier.missing, added.missing),
       isRestored: earlier.isRestored === true || added.isRestored === true,
+      behindSince: earlier.behindSince ?? added.behindSince,
       hasUnfoundBlock: earlier.hasUnfoundBlock === true || added.hasUnfoundBlock === true,
       isOnlyMarked: added.isOnlyMarked === true,
     });
@@ -313,11 +317,15 @@ export class VolumePositions {
   async #searchLost({ members }: Group, { signal }: CallOptions): Promise<void> {
     const { storage, onMissing } = this.#options;
     const scope = scopeOf(members);
-    const isNeeded =
+    const isAtRisk =
       members.values().some(({ hasUnfoundBlock }) => hasUnfoundBlock) ||
       (scope.sources.length > 0 && (await mayHaveLostBlocks(storage, new Set(scope.sources), { signal })));
-    if (!isNeeded) return;
-    await enqueueLost(storage, { signal, includes: scope.includes });
+    // A move may have copied from a volume that is behind. Its new holders then lack the same blocks, and the volume
+    // may no longer hold the partition. This is asked last, so that a move cannot end unnoticed between the questions.
+    const behindSince = [...members.values()].flatMap((pending) => pending.behindSince ?? []);
+    const hasMoved = behindSince.length > 0 && (await hasNewLayout(storage, Math.min(...behindSince), { signal }));
+    if (!isAtRisk && !hasMoved) return;
+    await enqueueLost(storage, hasMoved ? { signal } : { signal, includes: scope.includes });
     onMissing();
   }
 
