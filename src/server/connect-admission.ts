@@ -1,6 +1,6 @@
 /** Lets a node with managed etcd admit other nodes while its store serves, and reports an unfinished `node rekey`. */
 
-import type { Feature, Host } from '../api/admin/feature.ts';
+import type { Feature, Host, Report } from '../api/admin/feature.ts';
 import { throwIfBug } from '../base/errors.ts';
 import { issue } from '../clients/admin/issues.ts';
 import { disksByNode } from '../store/cluster/lost-nodes.ts';
@@ -20,7 +20,7 @@ export function connectAdmission({ options, stack, storage, store, account }: Ho
 
 /** Only the node that is asked is checked, because the new key never crosses the network. */
 export function reportSiteKey({ options: { managed } }: Host<ServerOptions>): Feature {
-  const report: Feature['report'] = async () => {
+  const report = async (): Promise<Report> => {
     // `status` must work while the data directory fails.
     const next = managed && (await findNextSiteKey(managed.directory).catch(throwIfBug));
     if (managed === undefined || !next || next === managed.siteKey) return { fields: {} };
@@ -29,5 +29,5 @@ export function reportSiteKey({ options: { managed } }: Host<ServerOptions>): Fe
       'Enter the new key on all other nodes. Then stop all nodes, and start them again.';
     return { fields: {}, issues: [issue('site_key.not_replaced', { node: managed.self.name }, message)] };
   };
-  return { service: {}, report };
+  return { service: {}, report, ownReport: report };
 }

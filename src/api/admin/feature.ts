@@ -53,6 +53,11 @@ export type Feature<Service = unknown> = {
   readonly service: Service;
   /** Runs for every `status` and every scrape of the metrics, so it must be cheap. If it rejects, `status` fails. */
   report(buckets: readonly BucketRecord[], options: CallOptions): Promise<Report>;
+  /**
+   * The part of the report that other nodes cannot see. Most nodes of a site run only this for a scrape, so it must
+   * call no other node.
+   */
+  ownReport?(options: CallOptions): Promise<Report>;
 };
 
 /** The intersection of the services in a list of features. */

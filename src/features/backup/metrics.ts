@@ -1,9 +1,10 @@
 /** The metrics of backups and drills. All nodes report the same values, except for the keys that they lack. */
 
+import type { OwnStatus } from '../../api/admin/own-status.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { RunStatus } from '../../clients/admin/backup-service.ts';
 
-export function defineBackups(gauge: StatusGauge): void {
+export function defineBackups(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   const each = (name: string, help: string, read: (run: RunStatus) => number | undefined) =>
     gauge(`copyset_backup_${name}`, help, ({ backups }) =>
       (['backup', 'drill'] as const).flatMap((kind) => {
@@ -23,7 +24,7 @@ export function defineBackups(gauge: StatusGauge): void {
   });
   each('overdue', '1 if a scheduled run has not succeeded in time.', ({ isOverdue }) => Number(isOverdue));
   each('unreadable_objects', 'Objects that the last run could not read.', ({ unreadable }) => unreadable);
-  gauge('copyset_backup_missing_keys', 'Master keys that some backup needs and this node lacks.', ({ backups }) =>
+  own('copyset_backup_missing_keys', 'Master keys that some backup needs and this node lacks.', ({ backups }) =>
     backups === undefined ? [] : [{ value: backups.missingKeys?.length ?? 0 }],
   );
 }

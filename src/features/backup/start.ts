@@ -47,5 +47,9 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
       const { issues, ...fields } = await backups.report(each);
       return { fields, issues };
     },
+    ownReport: async (each) => {
+      const { issues, ...fields } = await backups.report(each);
+      return { fields, issues: issues.filter(({ code }) => code === 'backup.key_missing') };
+    },
   };
 }

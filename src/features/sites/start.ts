@@ -12,7 +12,7 @@ import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { seemsIntact } from '../../store/replica/readability.ts';
 import { Arbiter } from '../../store/storage/catalog/arbiter.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
-import { groupHealth } from './admin/group-health.ts';
+import { groupHealth, ownHealth } from './admin/group-health.ts';
 import { replicationService } from './admin/replication-service.ts';
 import { type DifferenceMode, DifferenceSender } from './differences/sender.ts';
 import type { SiteAddresses } from './group/parts.ts';
@@ -64,6 +64,7 @@ export async function startSitesFeature(host: SitesHost, call: CallOptions): Pro
       ...sites.edges.service,
     },
     report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
+    ownReport: (each) => ownHealth(parts, each),
   };
 }
 

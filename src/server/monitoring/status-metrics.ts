@@ -51,13 +51,17 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   own('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) => [
     { value: 1, labels: { version } },
   ]);
+  // Only a node that has read the whole status can say that there are no problems.
+  own('copyset_problems', 'Number of problems; `copyset status` lists them.', ({ problems }) =>
+    found.site === undefined && problems.length === 0 ? [] : [{ value: problems.length }],
+  );
   defineBuckets(metrics, () => found.buckets ?? []);
   defineStore(gauge);
   defineVolumes(gauge, own);
   defineClasses(gauge);
   defineNodes(gauge);
   defineWarnings(gauge, own);
-  defineBackups(gauge);
+  defineBackups(gauge, own);
   defineWebhooks(gauge);
   defineConflicts(gauge);
   defineUndo(gauge);
@@ -70,9 +74,9 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineRecovery(gauge, own);
   defineClocks(gauge, own);
   defineEncryption(own);
-  defineLinks(gauge, clock);
+  defineLinks(gauge, own, clock);
   defineVerifications(gauge);
-  defineRoles(gauge);
+  defineRoles(gauge, own);
   defineEdges(gauge);
   defineTargets(gauge, clock);
   return {
@@ -125,9 +129,6 @@ function defineStore(gauge: StatusGauge): void {
   );
   gauge('copyset_open_upload_bytes', 'Bytes in unfinished uploads.', ({ openUploads: { bytes } }) => [
     { value: bytes },
-  ]);
-  gauge('copyset_problems', 'Number of problems; `copyset status` lists them.', ({ problems }) => [
-    { value: problems.length },
   ]);
   gauge('copyset_catalog_revision', 'Number of commits to the catalog.', ({ catalog }) => [
     { value: catalog.revision },

@@ -79,6 +79,15 @@ export async function groupHealth(
   };
 }
 
+/** What only this node knows: whether it can do its part in the group, and whether the arbiter answers it. */
+export async function ownHealth({ sites, arbiter }: AdminParts, options: CallOptions): Promise<Report> {
+  const group = await sites.group.status(options);
+  return {
+    fields: { arbiter: arbiter?.status(), receivedBytes: Object.fromEntries(sites.replication.receivedBytes()) },
+    issues: (group?.issues ?? []).filter(({ code }) => code === 'site.failed'),
+  };
+}
+
 /**
  * A link takes a while to notice silence, and one that has never had contact reports that it is scanning. If the group
  * cannot reach its other end, it is unreachable, unless it has had contact since: only one direction may be blocked.

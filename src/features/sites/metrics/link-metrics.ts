@@ -1,11 +1,12 @@
 /** The metrics of the replication between sites. Both ends of a link report it, with the same labels. */
 
+import type { OwnStatus } from '../../../api/admin/own-status.ts';
 import { inSeconds, type StatusGauge } from '../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type BucketLink, lagMsOf, linksOf } from '../../../clients/admin/replication-status.ts';
 import type { LastVerification } from '../../../clients/admin/verification.ts';
 
-export function defineLinks(gauge: StatusGauge, clock: Clock): void {
+export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clock: Clock): void {
   const each = (name: string, help: string, read: (link: BucketLink) => number | undefined) =>
     gauge(`copyset_link_${name}`, help, ({ replication = [] }) =>
       linksOf(replication).flatMap((link) => {
@@ -28,7 +29,7 @@ export function defineLinks(gauge: StatusGauge, clock: Clock): void {
       clockSkewMs === undefined ? [] : [{ value: clockSkewMs / 1000, labels: { peer: name } }],
     ),
   );
-  gauge(
+  own(
     'copyset_site_received_bytes',
     'Bytes of blocks that this process has received from the site since it started.',
     ({ receivedBytes = {} }) => Object.entries(receivedBytes).map(([peer, value]) => ({ value, labels: { peer } })),
@@ -52,7 +53,7 @@ export function defineVerifications(gauge: StatusGauge): void {
 }
 
 /** Every site of a bucket reports the roles as it knows them. */
-export function defineRoles(gauge: StatusGauge): void {
+export function defineRoles(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   gauge(
     'copyset_bucket_epoch',
     'Increases with every forced failover; the home is in the label.',
@@ -76,7 +77,7 @@ export function defineRoles(gauge: StatusGauge): void {
         : [{ value: standby.state === 'ready' ? 1 : 0, labels: { bucket, standby: standby.site } }],
     ),
   );
-  gauge('copyset_arbiter_up', '1 if the arbiter answers this process.', ({ arbiter }) =>
+  own('copyset_arbiter_up', '1 if the arbiter answers this process.', ({ arbiter }) =>
     arbiter === undefined ? [] : [{ value: arbiter.failure === undefined ? 1 : 0 }],
   );
   gauge(

@@ -1,0 +1,51 @@
+import { expect, test } from 'vitest';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import type { Feature, Report } from '../../api/admin/feature.ts';
+import type { ServiceParts } from '../../api/admin/service-parts.ts';
+import { systemClock } from '../../base/clock.ts';
+import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
+import { issue } from '../../clients/admin/issues.ts';
+import { statusMetrics } from './status-metrics.ts';
+
+const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));
+
+/** Scrapes a node that does not report the site, and whose only feature says this about the node. */
+async function scrapeWith(report: Report): Promise<string[]> {
+  const feature: Feature = { service: {}, report: aboutSite, ownReport: async () => report };
+  const parts = {
+    storage: await startMemoryStorage({ volumes: 3 }),
+    cluster: { name: 'node4', nodes: [] },
+    identity: { version: '1' },
+    observations: () => ({ diskErrors: [] }),
+    date: {},
+    history: { missing: [] },
+    features: [feature],
+  };
+  const metrics = new MetricRegistry();
+  const service = { status: aboutSite, listBuckets: aboutSite };
+  await statusMetrics(metrics, systemClock).refresh(service, parts as unknown as ServiceParts);
+  return metrics.print().split('\n');
+}
+
+test('every node exports the faults that no other node can see', async () => {
+  const run = { unreadable: 0, isOverdue: false };
+  const lines = await scrapeWith({
+    fields: {
+      arbiter: { url: 'etcd://arbiter', failure: 'no answer' },
+      receivedBytes: { paris: 5 },
+      backups: { url: 's3://backups', nowMs: 0, missingKeys: ['old'], backup: run, drill: run },
+    },
+    issues: [issue('site.failed', {}, 'The port is in use.'), issue('cache.failed', {}, 'Only a warning.')],
+  });
+  expect(lines).toContain('copyset_scrape_failures_total 0');
+  expect(lines).toContain('copyset_arbiter_up 0');
+  expect(lines).toContain('copyset_backup_missing_keys 1');
+  expect(lines).toContain('copyset_site_received_bytes{peer="paris"} 5');
+  expect(lines).toContain('copyset_problems 1');
+});
+
+test('a node that has not read the state of the site does not claim that there are no problems', async () => {
+  const lines = await scrapeWith({ fields: {} });
+  expect(lines).toContain('copyset_encryption_key_problems 0');
+  expect(lines).not.toContain('copyset_problems 0');
+});
