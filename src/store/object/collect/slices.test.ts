@@ -183,6 +183,29 @@ test.each(['usage', 'list', 'deleteToken', 'delete'] as const)(
     }),
 );
 
+describe('a full catalog whose reserve is nearly used up', () => {
+  /** From now on, it accepts only this many commits that add to the trash, and only essential ones. */
+  function limitTrash(commits: number): void {
+    const { kv } = storage;
+    const commit = kv.commit.bind(kv);
+    let left = commits;
+    kv.commit = async (asked, options) => {
+      const addsTrash = asked.put?.some(({ key }) => key[0] === allTrash.from[0]) === true;
+      if (addsTrash && (asked.isEssential !== true || left-- <= 0)) throw new CopysetError('disk.full', 'no space');
+      return commit(asked, options);
+    };
+  }
+
+  test('does not keep a pass from emptying the trash', () =>
+    live(async () => {
+      const garbage = await leaveGarbage(4_100, volumes.slice(0, 1));
+      await trashBlocks(storage.kv, garbage.slice(-10), 0);
+      limitTrash(0);
+      await expect(collect()).rejects.toMatchObject({ code: 'disk.full' });
+      expect(volumes[0]?.blocks).toBe(4_090);
+    }));
+});
+
 describe('a manifest that cannot be read', () => {
   const large = content(1, largeBytes);
 

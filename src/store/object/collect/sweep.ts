@@ -65,7 +65,8 @@ export class Sweep {
   readonly #call: CallOptions;
   /** Blocks for the trash, in ascending order. */
   readonly #candidates: BlockLocation[] = [];
-  #isCatalogFull = false;
+  /** The first candidates for which the catalog had no space. */
+  #refused: readonly BlockLocation[] | undefined;
 
   constructor(parts: SweepParts, rules: SweepRules, call: CallOptions) {
     this.#parts = parts;
@@ -84,6 +85,7 @@ export class Sweep {
       }
       for (const batch of running) await this.#propose(await batch);
       await this.#fillTrash();
+      await this.#useReserve();
     } finally {
       await Promise.allSettled(running);
     }
@@ -162,14 +164,23 @@ export class Sweep {
   async #fillTrash(): Promise<void> {
     const [{ kv, clock }, call] = [this.#parts, this.#call];
     const candidates = this.#candidates.splice(0);
-    if (this.#isCatalogFull) return;
-    const trashed = await trashBlocks(kv, candidates, clock.wallMs(), call).catch((error: unknown) => {
+    if (this.#refused !== undefined) return;
+    try {
+      this.counts.trashed += await trashBlocks(kv, candidates, clock.wallMs(), call);
+    } catch (error) {
       if (!isCopysetError(error, 'disk.full')) throw error;
-      // The reserved disk space is enough for a few trash records. Deleting their blocks makes room for the rest.
-      this.#isCatalogFull = true;
-      return trashBlocks(kv, candidates, clock.wallMs(), { ...call, isEssential: true });
-    });
-    this.counts.trashed += trashed;
+      this.#refused = candidates;
+    }
+  }
+
+  /**
+   * The reserved disk space is enough for a few trash records. Deleting their blocks makes room for the rest. This
+   * comes after all deletes, because it fails if the reserve is used up.
+   */
+  async #useReserve(): Promise<void> {
+    const { kv, clock } = this.#parts;
+    const essential = { ...this.#call, isEssential: true };
+    this.counts.trashed += await trashBlocks(kv, this.#refused ?? [], clock.wallMs(), essential);
   }
 }
 
