@@ -127,6 +127,8 @@ export class Collector {
     const { kv, inventory, clock, writes } = this.#options;
     const confirmCatalog = await this.#options.history?.guardPass(call);
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
+    // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
+    this.#barrier = undefined;
     const upTo = barrier.revision;
     const hasOldRepairs = (await this.#oldRepairs(slice, upTo, call).next()).done !== true;
     const hasTrash = (await readTrash(kv, { ...keysOf('trash', slice), limit: 1 }, call)).length > 0;

@@ -204,6 +204,18 @@ describe('a full catalog whose reserve is nearly used up', () => {
       await expect(collect()).rejects.toMatchObject({ code: 'disk.full' });
       expect(volumes[0]?.blocks).toBe(4_090);
     }));
+
+  test('gets back the space of the blocks that a failed pass has put into the trash', () =>
+    live(async () => {
+      await collect();
+      await leaveGarbage(200, volumes.slice(0, 1));
+      limitTrash(1);
+      await expect(collect()).rejects.toMatchObject({ code: 'disk.full' });
+      const trashed = (await trash()).length;
+      await expect(collect()).rejects.toMatchObject({ code: 'disk.full' });
+      expect(trashed).toBeGreaterThan(0);
+      expect(volumes[0]?.blocks).toBe(200 - trashed);
+    }));
 });
 
 describe('a manifest that cannot be read', () => {
