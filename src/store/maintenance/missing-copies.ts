@@ -69,7 +69,9 @@ export async function findMissingSince(
 ): Promise<RecentFindings | undefined> {
   const missing = new Map<string, RepairEntry>();
   let moved: Set<number> | undefined;
-  for (let from = after; ; ) {
+  // Stop at a fixed revision, because a busy site never runs out of changes.
+  const { revision: end } = await storage.repair.kv.status(options);
+  for (let from = after; from < end; ) {
     const changes = await storage.repair.kv.changes(from, changesPerPage, options);
     if (changes.some(movesPartitions)) await storage.layouts.refreshAll(options);
     for (const change of changes) {
@@ -84,9 +86,7 @@ export async function findMissingSince(
         if (lacking.length > 0) missing.set(`${address.classId} ${address.name}`, { ...address, volumes: lacking });
       }
     }
-    const last = changes.at(-1);
-    if (last === undefined) break;
-    from = last.revision;
+    from = changes.at(-1)?.revision ?? end;
   }
   return { missing: [...missing.values()], moved: moved === undefined ? new Set() : moving && moved };
 }

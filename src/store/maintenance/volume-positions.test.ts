@@ -72,6 +72,20 @@ test('a missing copy that was written after the last checkpoint is found without
   expect(queued).toMatchObject([{ name: address.name, volumes: [volume.id] }]);
 });
 
+test('the check ends although other nodes commit more often than this one reads the change log', async () => {
+  await startPositions().record();
+  await write('one');
+  const { kv } = storage;
+  const changes = kv.changes.bind(kv);
+  let reads = 0;
+  kv.changes = async (after, limit, options) => {
+    if (++reads < 100) await storage.store.createBucket(`other-${reads}`);
+    return changes(after, limit, options);
+  };
+  expect((await restart()).missing).toBe(0);
+  expect(reads).toBeLessThan(5);
+});
+
 test('a block that no volume has is reported, as after all its volumes were restored from old copies', async () => {
   await write('one');
   const [{ address }] = (await (volumes[0] as MemoryVolume).list({ limit: 1 })) as [BlockStat];
