@@ -123,6 +123,18 @@ describe('a former holder', () => {
     expect(copies()).toEqual(wantedCopies());
   });
 
+  test('removes them without a scrub, if its clock is a little behind those of the new holders', async () => {
+    const formerHolders = new FormerHolders(site.storage);
+    await formerHolders.round(signal);
+    await site.drain(1);
+    await site.finishMoves();
+    await formerHolders.round(signal);
+    passedMs += graceMs;
+    vi.spyOn(site.storage.repair.clock, 'wallMs').mockReturnValue(1e12 + passedMs - 30_000);
+    await formerHolders.round(signal);
+    expect(copies()).toEqual(wantedCopies());
+  });
+
   test('first restores the copies that only it has', async () => {
     const moved = site.blocksOn(1);
     await site.drain(1);

@@ -3,6 +3,7 @@
  * Each node does this for the volumes that it has open. A scrub finds the copies that are left over.
  */
 import { partitionCount } from '../../base/block-name.ts';
+import { maxNodeSkewMs } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
@@ -51,10 +52,12 @@ export class FormerHolders {
           this.#dueAtMs.set(id, repair.clock.monotonicMs() + repair.graceMs);
     }
     if (history?.isOld === true) return;
+    // The dates of the new copies come from other nodes, whose clocks may be ahead. A volume is listed only once.
+    const context = { ...repair, graceMs: repair.graceMs - maxNodeSkewMs };
     for (const [id, dueAtMs] of this.#dueAtMs) {
       if (repair.clock.monotonicMs() < dueAtMs) continue;
       const volume = registry.isOffline(id) ? undefined : registry.volume(id);
-      if (volume !== undefined) await removeExtraCopies(repair, volume, { signal });
+      if (volume !== undefined) await removeExtraCopies(context, volume, { signal });
       this.#dueAtMs.delete(id);
     }
   }
