@@ -6,7 +6,7 @@ import { quotaCheck, quotaUsage } from '../../src/store/catalog/quotas.ts';
 import { quotaShareCodec, quotaSharesOf } from '../../src/store/catalog/records/quota-share.ts';
 import type { Stamps } from '../../src/store/catalog/stamps.ts';
 import { collectRecords } from '../../src/store/catalog/stored.ts';
-import { putVersion } from '../../src/store/catalog/versions.ts';
+import { putVersion, removeVersion } from '../../src/store/catalog/versions.ts';
 import { bucketId, fits, guard, newVersion, type QuotaSite, startQuotaSite } from '../support/quota-site.ts';
 
 const sharesIn = (site: QuotaSite) => collectRecords(site.catalog, quotaShareCodec, quotaSharesOf(bucketId));
@@ -39,6 +39,25 @@ test('writers on 100 nodes fill a quota, and repeat fewer than a tenth of their 
 test('eight writers on one node use the pages of all idle nodes, and rarely conflict', async () => {
   const site = await startQuotaSite({ nodes: 16 });
   expect((await fill(site, Array(8).fill(site.stamps[5]), 2_000_000)).repeatedShare).toBeLessThan(0.15);
+});
+
+test('the space that one node frees, as lifecycle rules do, serves the writers on all nodes', async () => {
+  const site = await startQuotaSite({ nodes: 50 });
+  await site.run(site.limit(800_000));
+  const keysOf = (writer: number, count: number) => Array.from({ length: count }, (_, at) => `${writer}/${at}`);
+  const write = (count: number) =>
+    site.stamps.map(async (node, writer) => {
+      for (const key of keysOf(writer, count)) expect(await site.put(node, key, 1000)).toBe(true);
+    });
+  const expire = async (stamps: Stamps) => {
+    for (const key of site.stamps.flatMap((_, writer) => keysOf(writer, 16)))
+      await removeVersion(site.kv, await site.bucket(), key, { stamps });
+  };
+  await site.run(Promise.all(write(16)));
+  await site.run(expire(site.stamps[0] as Stamps));
+  Object.assign(site.counts, { commits: 0, failed: 0, entries: 0 });
+  await site.run(Promise.all(write(8)));
+  expect(site.counts.failed / site.counts.commits).toBeLessThan(0.1);
 });
 
 test('a write and the check before it read two pages each, however many nodes there are', async () => {

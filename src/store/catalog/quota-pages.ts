@@ -3,7 +3,8 @@
  * large site therefore has one *page* of 16 shares for each node. A small site has only the first page.
  *
  * 1. A writer reads the first page, which says how many pages there are and whether the quota is exceeded.
- * 2. It uses the page of its node. If that has too little space, it tries a few other pages at random.
+ * 2. It uses the page of its node. If that has too little space, it tries a few other pages at random. Space that is
+ *    given back goes to a random page. Otherwise it would all end up with the node that applies lifecycle rules.
  * 3. If those fail too, it reads all shares in one snapshot. Only such a snapshot can refuse a write.
  * 4. If the space is scattered over more shares than the writer's commit may change, the writer first gathers it.
  *
@@ -91,7 +92,8 @@ export async function findRoom(kv: Kv, need: Need, options: CallOptions): Promis
   if (excessBytesOf(first) === 0) {
     const random = randomFor(need);
     for (let tries = 0; tries <= triedPages; tries++) {
-      const page = tries === 0 ? (need.stamps?.nodeNumber ?? 0) % pages : random.integer(pages);
+      const isOwn = tries === 0 && need.bytes >= 0;
+      const page = isOwn ? (need.stamps?.nodeNumber ?? 0) % pages : random.integer(pages);
       const shares = page === 0 && tries === 0 ? first : await readPage(kv, need.bucket, page, options);
       if (shares.length > 0 && freeBytesOf(shares) >= need.bytes) return { shares, isAll: false };
     }
