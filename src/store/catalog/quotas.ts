@@ -201,16 +201,16 @@ function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
  */
 const pauseMs = 10_000;
 
-export async function endPause(
-  kv: Kv,
-  { name, pausedUntilMs }: BucketRecord,
-  nowMs: number,
-  options: CallOptions,
-): Promise<void> {
+export function refuseIfPaused({ name, pausedUntilMs }: BucketRecord, nowMs: number): void {
   const leftMs = (pausedUntilMs ?? nowMs) - nowMs;
   // A longer pause was begun by a clock that was ahead.
   if (leftMs > 0 && leftMs <= pauseMs + maxNodeSkewMs)
     throw new CopysetError('busy', `The objects of bucket ${name} are being counted for its new quota`);
+}
+
+export async function endPause(kv: Kv, bucket: BucketRecord, nowMs: number, options: CallOptions): Promise<void> {
+  refuseIfPaused(bucket, nowMs);
+  const { name, pausedUntilMs } = bucket;
   const change = (now: BucketRecord) => (now.pausedUntilMs === pausedUntilMs ? resumed(now) : now);
   await changeBucket(kv, name, change, options);
 }

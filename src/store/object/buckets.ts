@@ -17,6 +17,7 @@ import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
+import { refuseIfPaused } from '../catalog/quotas.ts';
 import { type BucketRecord, bucketKey, classOf } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
@@ -88,6 +89,8 @@ export async function changeBucket(
   if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
   if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
   const change = (bucket: BucketRecord) => {
+    // Setting a quota fails if the bucket changes meanwhile, so a client could otherwise prevent it.
+    refuseIfPaused(bucket, context.stamps.nowMs());
     const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
     const rules = checkpointRules && { checkpointRules: changedRules(bucket, checkpointRules) };
     const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners, ...rules });

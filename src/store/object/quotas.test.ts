@@ -9,6 +9,7 @@ import { seededRandom } from '../../base/random.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { countPartsInQuotas, quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { quotaShareCodec, quotaShareKeys } from '../catalog/records/quota-share.ts';
+import { withCommit } from '../kv/kv.ts';
 import type { UploadPath } from './store.ts';
 
 const exceeded = { details: { reason: 'quota' } };
@@ -39,6 +40,21 @@ test('unfinished uploads cannot exceed the quota together, and an abort makes ro
   await expect(store.put('models', 'c', { body: bodyOf(new Uint8Array(11)), headers })).rejects.toMatchObject(exceeded);
   for (const path of uploads) await store.abortUpload(path);
   expect(await used()).toBe(0);
+});
+
+test('a client that changes the settings of its bucket cannot keep a quota from being lowered', async () => {
+  const { kv, store, record, limit } = await startBucket();
+  await limit(100);
+  const refusals: unknown[] = [];
+  const contested = withCommit(kv, async (commit) => {
+    if ((await record()).pausedUntilMs !== undefined)
+      await store.changeBucket('models', { tags: { a: 'b' } }).catch((error) => refusals.push(error));
+    return kv.commit(commit);
+  });
+  await setQuota(contested, 'models', 10, { clock: systemClock });
+  expect((await record()).quotaBytes).toBe(10);
+  expect(refusals).toMatchObject([{ code: 'busy' }]);
+  await store.changeBucket('models', { tags: { a: 'b' } });
 });
 
 test('a part counts once if it is sent again or completed, and no longer if it is left out', async () => {
