@@ -16,6 +16,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import type { BlockName } from '../../../base/block-name.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -46,6 +47,7 @@ const changesPageSize = 500;
 const turnMs = 10_000;
 const manifestsAtOnce = 64;
 const maxQueuedManifests = 1_000;
+const rememberedManifests = 10_000;
 /** An unreadable manifest is tried again for as long as the scan has already taken, within these limits. */
 const retries = { pauseMs: 5_000, maxMs: 3_600_000 };
 /** Decodes only the fields that the scan needs, which is faster. */
@@ -68,6 +70,8 @@ export class Marking {
   readonly #queued: Reference[] = [];
   /** The objects whose manifests are being tried again. */
   readonly #awaited = new Map<Reference, string>();
+  /** The manifests that were read last. A client can change the tags of a large object faster than it can be marked. */
+  readonly #marked = new BoundedMap<string, true>(rememberedManifests);
   /** The changes up to this revision are marked or queued. */
   #followed: Revision = 0;
   #followAtMs: number;
@@ -156,7 +160,12 @@ export class Marking {
 
   #readManifests(): Promise<void> {
     const bounds = { atOnce: manifestsAtOnce, maxBytes: manifestsAtOnce, bytesOf: () => 1 };
-    return eachBounded(this.#queued.splice(0), bounds, (reference) => this.#readManifest(reference), this.#call);
+    const readOnce = async (reference: Reference) => {
+      const id = manifestIdOf(reference);
+      if (!this.#marked.has(id)) await this.#readManifest(reference);
+      this.#marked.set(id, true);
+    };
+    return eachBounded(this.#queued.splice(0), bounds, readOnce, this.#call);
   }
 
   async #readManifest(reference: Reference): Promise<void> {
@@ -182,6 +191,10 @@ export class Marking {
       this.#awaited.delete(reference);
     }
   }
+}
+
+function manifestIdOf({ record }: Reference): string {
+  return `${record.manifest?.name} ${record.classId}`;
 }
 
 async function isCurrent(kv: Kv, { key, value }: Reference, call: CallOptions): Promise<boolean> {

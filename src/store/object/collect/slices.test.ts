@@ -249,6 +249,22 @@ describe('the change log', () => {
       expect(storage.collector.referenced?.byClass.get(3)).toBe(sizes.reduce((sum, bytes) => sum + bytes));
     }));
 
+  test('does not make a pass read a manifest again for each change of its object', () =>
+    live(async () => {
+      await put('large', content(1, largeBytes));
+      delayScan(async () => {
+        for (let count = 0; count < 300; count++)
+          await storage.store.changeObject('models', 'large', { tags: { count: `${count}` } });
+      });
+      let reads = 0;
+      before = (call) => {
+        if (call === 'read') reads += 1;
+        return undefined;
+      };
+      expect(await collect()).toEqual({ trashed: 0, purged: 0, rescued: 0 });
+      expect(reads).toBeLessThan(100);
+    }));
+
   test('is not kept for a collector that has crashed', () =>
     live(async () => {
       const { kv, clock } = storage.repair;
