@@ -197,9 +197,12 @@ function manifestIdOf({ record }: Reference): string {
   return `${record.manifest?.name} ${record.classId}`;
 }
 
-async function isCurrent(kv: Kv, { key, value }: Reference, call: CallOptions): Promise<boolean> {
-  const entry = await kv.get(key, call);
-  return entry !== undefined && equalBytes(entry.value, value);
+/** Whether the entry still refers to the manifest. Its other fields, such as tags, may have changed. */
+async function isCurrent(kv: Kv, reference: Reference, call: CallOptions): Promise<boolean> {
+  const entry = await kv.get(reference.key, call);
+  if (entry === undefined) return false;
+  if (equalBytes(entry.value, reference.value)) return true;
+  return referencesOf(entry).map(manifestIdOf).includes(manifestIdOf(reference));
 }
 
 /** Returns `BUCKET/KEY`. The keys of versions and of log batches begin with the bucket's id. */

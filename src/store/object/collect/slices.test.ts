@@ -212,6 +212,17 @@ describe('a manifest that cannot be read', () => {
       expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
     }));
 
+  test('does not end a long pass when its object gets other tags', () =>
+    live(async () => {
+      delayScan(() => sleep(hourMs));
+      const collecting = collect().catch(String);
+      await sleep(1.1 * hourMs);
+      await storage.store.changeObject('models', 'large', { tags: { stage: 'final' } });
+      await sleep(60_000);
+      before = () => undefined;
+      expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
+    }));
+
   test('ends a long pass after an hour', () =>
     live(async () => {
       delayScan(() => sleep(5 * hourMs));
