@@ -17,13 +17,14 @@ beforeEach(() => {
   state = { nowMs: 0, wallMs: 0, isCoordinator: true, isFull: false, usedBytes: 0 };
 });
 
-function start(node: string | undefined): LogTrimmer {
+function start(node: string | undefined, { reportsSpace = true } = {}): LogTrimmer {
   const space = () => ({ usedBytes: state.usedBytes, fileBytes: state.usedBytes, quotaBytes });
   return new LogTrimmer({
     catalog: {
       kv,
+      hasQuota: true,
       isFull: () => state.isFull,
-      status: async () => ({ ...(await kv.status()), journals: [], space: space() }),
+      status: async () => ({ ...(await kv.status()), journals: [], ...(reportsSpace && { space: space() }) }),
     },
     clock: { ...systemClock, monotonicMs: () => state.nowMs, wallMs: () => state.wallMs },
     duties: { node, isCoordinator: () => state.isCoordinator },
@@ -70,6 +71,10 @@ test('the hour is given up if the catalog needs the space', async () => {
   expect(await run(trimmer, 1)).toBe(retained.atLeast);
   Object.assign(state, { usedBytes: 0, isFull: true });
   expect(await run(trimmer, 1)).toBe(retained.whenFull);
+});
+
+test('the hour is given up if a catalog with a quota does not say how full it is', async () => {
+  expect(await run(start('a', { reportsSpace: false }), 30)).toBe(retained.atLeast);
 });
 
 test('a store on one machine keeps only a number of revisions', async () => {

@@ -13,7 +13,7 @@ import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
 import type { Duties } from './duties.ts';
 
 export type LogTrimmerOptions = {
-  readonly catalog: Pick<OpenCatalog, 'kv' | 'status' | 'isFull'>;
+  readonly catalog: Pick<OpenCatalog, 'kv' | 'status' | 'isFull' | 'hasQuota'>;
   readonly clock: Clock;
   readonly duties: Pick<Duties, 'node' | 'isCoordinator'>;
   readonly retained?: typeof retainedRevisions;
@@ -49,7 +49,7 @@ export class LogTrimmer {
     await trimChanges(catalog.kv, retained.atLeast, { signal, keepAfter: hourAgo });
   }
 
-  /** Returns undefined if the catalog has no space for the changes of an hour. */
+  /** Returns undefined if the catalog may have no space for the changes of an hour. */
   async #revisionAnHourAgo(keptAfterStart: number, signal: AbortSignal): Promise<Revision | undefined> {
     const { catalog, clock, duties } = this.#options;
     const { revision } = await catalog.kv.status({ signal });
@@ -60,6 +60,8 @@ export class LogTrimmer {
     this.#noted = [...this.#noted.slice(Math.max(0, oldAt)), { revision, atMs: nowMs }];
     const space = duties.isCoordinator() ? (await catalog.status()).space : undefined;
     if (space !== undefined && space.usedBytes >= maxShareOfQuota * space.quotaBytes) return undefined;
+    // In the first round, the database may not have been asked yet.
+    if (space === undefined && catalog.hasQuota === true && this.#noted.length > 1) return undefined;
     return old?.revision ?? revision - keptAfterStart;
   }
 }

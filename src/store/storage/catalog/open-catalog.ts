@@ -53,6 +53,8 @@ export type OpenCatalog = CatalogService & {
   readonly kv: Kv;
   /** False if the catalog is in PostgreSQL or etcd. */
   readonly hasJournals: boolean;
+  /** True if the database limits its size, even if `status` cannot tell how full it is. */
+  readonly hasQuota?: boolean;
   status(): Promise<CatalogStatus>;
   /** Why writes are rejected; undefined if they are not. */
   readOnlyReason(): string | undefined;

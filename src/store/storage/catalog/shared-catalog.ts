@@ -98,6 +98,7 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
   return {
     kv,
     hasJournals: false,
+    hasQuota: database.space !== undefined,
     status: async () => {
       const { revision, incarnation } = await kv.status();
       return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
