@@ -5,6 +5,9 @@ import type { Kv, Revision } from '../kv/kv.ts';
 import { allCursors, cursorCodec, cursorKey } from './records/cursor.ts';
 import { scanRecords } from './stored.ts';
 
+/** PostgreSQL deletes them in one statement, which delays other calls and must end within a few seconds. */
+const revisionsPerTrim = 50_000;
+
 /**
  * Resolves with the current revision, or with `from` if that is given. The log retains all later changes until the
  * cursor is removed or opened again.
@@ -39,9 +42,10 @@ export async function trimChanges(
   }: CallOptions & { readonly keepAfter?: Revision | undefined } = {},
 ): Promise<void> {
   // The revision is read before the cursors, so that a cursor that is opened during the scan is not older than it.
-  const { revision } = await kv.status(options);
+  const { revision, trimmedTo } = await kv.status(options);
   let upTo = Math.min(revision - keep, keepAfter);
   for await (const { record } of scanRecords(kv, cursorCodec, allCursors, options))
     upTo = Math.min(upTo, record.revision);
+  for (let step = trimmedTo + revisionsPerTrim; step < upTo; step += revisionsPerTrim) await kv.trim(step, options);
   if (upTo > 0) await kv.trim(upTo, options);
 }

@@ -80,3 +80,16 @@ test('the hour is given up if a catalog with a quota does not say how full it is
 test('a store on one machine keeps only a number of revisions', async () => {
   expect(await run(start(undefined), 30)).toBe(retained.atLeast);
 });
+
+test('a long log is trimmed in steps, so that no call of the database runs into its timeout', async () => {
+  const steps: number[] = [];
+  const status = { ...(await kv.status()), revision: 1_000_000, trimmedTo: 1 };
+  kv.status = async () => status;
+  kv.trim = async (upTo) => {
+    steps.push(upTo - status.trimmedTo);
+    status.trimmedTo = upTo;
+  };
+  await start('a').round(signal);
+  expect(status.trimmedTo).toBe(status.revision - retained.afterStart);
+  expect(Math.max(...steps)).toBeLessThanOrEqual(50_000);
+});
