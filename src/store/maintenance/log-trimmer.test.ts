@@ -17,13 +17,14 @@ beforeEach(() => {
   state = { nowMs: 0, wallMs: 0, isCoordinator: true, isFull: false, usedBytes: 0 };
 });
 
-function start(node: string | undefined): LogTrimmer {
+function start(node: string | undefined, { reportsSpace = true } = {}): LogTrimmer {
   const space = () => ({ usedBytes: state.usedBytes, fileBytes: state.usedBytes, quotaBytes });
   return new LogTrimmer({
     catalog: {
       kv,
+      hasQuota: true,
       isFull: () => state.isFull,
-      status: async () => ({ ...(await kv.status()), journals: [], space: space() }),
+      status: async () => ({ ...(await kv.status()), journals: [], ...(reportsSpace && { space: space() }) }),
     },
     clock: { ...systemClock, monotonicMs: () => state.nowMs, wallMs: () => state.wallMs },
     duties: { node, isCoordinator: () => state.isCoordinator },
@@ -72,6 +73,23 @@ test('the hour is given up if the catalog needs the space', async () => {
   expect(await run(trimmer, 1)).toBe(retained.whenFull);
 });
 
+test('the hour is given up if a catalog with a quota does not say how full it is', async () => {
+  expect(await run(start('a', { reportsSpace: false }), 30)).toBe(retained.atLeast);
+});
+
 test('a store on one machine keeps only a number of revisions', async () => {
   expect(await run(start(undefined), 30)).toBe(retained.atLeast);
+});
+
+test('a long log is trimmed in steps, so that no call of the database runs into its timeout', async () => {
+  const steps: number[] = [];
+  const status = { ...(await kv.status()), revision: 1_000_000, trimmedTo: 1 };
+  kv.status = async () => status;
+  kv.trim = async (upTo) => {
+    steps.push(upTo - status.trimmedTo);
+    status.trimmedTo = upTo;
+  };
+  await start('a').round(signal);
+  expect(status.trimmedTo).toBe(status.revision - retained.afterStart);
+  expect(Math.max(...steps)).toBeLessThanOrEqual(50_000);
 });

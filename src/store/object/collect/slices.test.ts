@@ -247,6 +247,17 @@ describe('a manifest that cannot be read', () => {
       expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
     }));
 
+  test('does not end a long pass when its object gets other tags', () =>
+    live(async () => {
+      delayScan(() => sleep(hourMs));
+      const collecting = collect().catch(String);
+      await sleep(1.1 * hourMs);
+      await storage.store.changeObject('models', 'large', { tags: { stage: 'final' } });
+      await sleep(60_000);
+      before = () => undefined;
+      expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
+    }));
+
   test('ends a long pass after an hour', () =>
     live(async () => {
       delayScan(() => sleep(5 * hourMs));
@@ -282,6 +293,22 @@ describe('the change log', () => {
       expect((await storage.kv.status()).trimmedTo).toBeGreaterThanOrEqual(written);
       const sizes = (await Array.fromAsync(storage.repair.inventory.scan(allBlocks))).map((item) => item.storedBytes);
       expect(storage.collector.referenced?.byClass.get(3)).toBe(sizes.reduce((sum, bytes) => sum + bytes));
+    }));
+
+  test('does not make a pass read a manifest again for each change of its object', () =>
+    live(async () => {
+      await put('large', content(1, largeBytes));
+      delayScan(async () => {
+        for (let count = 0; count < 300; count++)
+          await storage.store.changeObject('models', 'large', { tags: { count: `${count}` } });
+      });
+      let reads = 0;
+      before = (call) => {
+        if (call === 'read') reads += 1;
+        return undefined;
+      };
+      expect(await collect()).toEqual({ trashed: 0, purged: 0, rescued: 0 });
+      expect(reads).toBeLessThan(100);
     }));
 
   test('is not kept for a collector that has crashed', () =>
