@@ -4,7 +4,7 @@ import { KiB, MiB } from '../../src/base/units.ts';
 import { run } from '../../test/store/cluster/machines/machine.ts';
 import type { Sample } from '../run/cells.ts';
 import { requestsOf } from '../run/requests.ts';
-import { named, untilCompiled, type Workload } from '../run/workload.ts';
+import { named, shapeOf, untilCompiled, type Workload } from '../run/workload.ts';
 import { type Cluster, endpointOf, send, upload } from './cluster.ts';
 import { type CatalogWork, catalogWorkOf, catalogWorkPer, cpuSecondsOf, memoryMiBOf, resetPeaks } from './meters.ts';
 
@@ -41,7 +41,8 @@ export async function compare(
   for (const workload of workloads) {
     console.error(`Measuring ${workload.name}`);
     const all = [...clusters].filter(([, { onlyWrites }]) => onlyWrites !== true || workload.kind === 'put');
-    const compiling = untilCompiled(workload, { cellMs, nodes: 3 });
+    const isFirstOfShape = workloads.find((each) => shapeOf(each) === shapeOf(workload)) === workload;
+    const compiling = isFirstOfShape && untilCompiled(workload, { cellMs, nodes: 3 });
     for (const [contender, cluster] of all)
       await warmUp(cluster, workload, (contender === 'copyset' && compiling) || { milliseconds: cellMs / 2 });
     for (let repeat = 0; repeat < repeats; repeat++) {

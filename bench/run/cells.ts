@@ -12,7 +12,7 @@ import { evictFromPageCache } from './evict-from-page-cache.ts';
 import { isAble, isServer, type Participant, type ParticipantServer, type Role } from './participant.ts';
 import { type LoadOptions, makePlan, noTimeLimitMs, putAll } from './preload.ts';
 import { objectsBeforeEach, type Requests, requestsOf } from './requests.ts';
-import { type Asked, untilCompiled, type Workload } from './workload.ts';
+import { type Asked, shapeOf, untilCompiled, type Workload } from './workload.ts';
 
 export type Sample = WorkOutcome & {
   readonly workload: Workload;
@@ -83,8 +83,8 @@ async function measureServer(
   const requests = requestsOf(running.endpoint, workload);
   await using plan = await makePlan(running.endpoint, requests, options);
   const run = { ...plan, connections: workload.connections, milliseconds: options.cellMs };
-  const compiles = participant.name.startsWith('copyset') && !participant.warmedUp.has(workload.name);
-  participant.warmedUp.add(workload.name);
+  const compiles = participant.name.startsWith('copyset') && !participant.warmedUp.has(shapeOf(workload));
+  participant.warmedUp.add(shapeOf(workload));
   for (const first of [warmUp(workload, requests, options), compiles ? untilCompiled(workload, options) : undefined])
     if (first !== undefined) await runPlan(options.program, { ...run, ...first }, options);
   await execute('sync'); // do not charge this contender for the writes of others

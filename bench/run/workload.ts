@@ -54,6 +54,11 @@ export function untilCompiled({ kind, bytes }: Workload, { cellMs, nodes = 1 }: 
   return { limit: nodes * requests, milliseconds: 14 * cellMs };
 }
 
+/** Workloads of one shape run the same code, however many connections they have. */
+export function shapeOf({ kind, bytes }: Workload): string {
+  return `${kind} ${bytes}`;
+}
+
 export const tlsPrefix = 'TLS: ';
 
 /** Renames a workload for servers with TLS, so that they are compared only with each other. */

@@ -23,7 +23,7 @@ for (const method of ['get', 'range', 'commit', 'changes', 'trim', 'status'] as 
   Object.assign(PostgresKv.prototype, { [method]: counted });
 }
 
-const { call } = SocketConnection.prototype;
+const call = Reflect.get(SocketConnection.prototype, 'call');
 SocketConnection.prototype.call = async function (this: SocketConnection, operation, request, options) {
   const count = meter.count(caller, 'node', operation);
   count.bytes += totalBytes(request);

@@ -324,6 +324,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetConflicts"}', value: 1 }
 
+  - name: scrapes that keep failing cause an alert, and a single one does not
+    interval: 1m
+    input_series:
+      - { series: 'copyset_scrape_failures_total{job="copyset", instance="a"}', values: "0x5 1x24 2+1x30" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetStatusUnreadable"}', value: 1 }
+
   - name: what a failover can leave behind
     interval: 1m
     input_series:

@@ -22,6 +22,14 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetserverdown
 
+      - alert: CopysetStatusUnreadable
+        expr: sum by (job) (increase(copyset_scrape_failures_total[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} cannot read its own status, so other alerts may be missing"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetstatusunreadable
+
       - alert: CopysetNodeDown
         expr: copyset:node_down unless on (job, node) (copyset_node_in_maintenance == 1 or copyset_node_lost == 1)
         for: 5m

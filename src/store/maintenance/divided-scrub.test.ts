@@ -45,7 +45,8 @@ test('each partition is compared by exactly one node, and none reads the objects
   const ranges = vi.spyOn(site.storage.kv, 'range');
   const shares: number[][] = [];
   for (const node of nodes) shares.push([...(await site.listedDuring(() => scrubOn(node)))]);
-  expect(shares.flat().toSorted()).toEqual([...partitionsOf(site.blocks)].toSorted());
+  const ascending = (left: number, right: number) => left - right;
+  expect(shares.flat().toSorted(ascending)).toEqual([...partitionsOf(site.blocks)].toSorted(ascending));
   for (const share of shares) expect(share.length).toBeLessThan(site.blocks.length / 2);
   // A node reads only the list of the classes.
   expect(ranges).toHaveBeenCalledTimes(nodes.length);
