@@ -23,7 +23,7 @@ test('each node exports its own volumes, and three nodes export the site, also w
       expect(named('copyset_encryption_key_problems')).toHaveLength(1);
     }
     const counts = scrapes.map(({ named }) => named('copyset_node_up').length);
-    expect(counts.toSorted()).toEqual([0, 4, 4, 4]);
+    expect(counts.toSorted((left, right) => left - right)).toEqual([0, 4, 4, 4]);
     return counts;
   }, patiently);
 
