@@ -24,7 +24,7 @@ import { type Links, linkShortcomings, linksOf, sentRateOf } from './links.ts';
 import { loadOf } from './load.ts';
 import { sumOf } from './model/math.ts';
 import { isCode, printRedundancy, type Redundancy, shareOfSlot, sparesOf } from './redundancy.ts';
-import { maxServersInSite, type SiteLimit, siteLimitsOf } from './site-limits.ts';
+import { maxServersInSite, maxSimulatedServers, type SiteLimit, siteLimitsOf } from './site-limits.ts';
 import { monthSec, plural, printBytes, printCount, printShare, type Unit } from './units.ts';
 
 export type Question = {
@@ -263,9 +263,13 @@ function tooManyObjects(site: Site, data: number): string[] {
 }
 
 function exceededLimits(site: Site, limits: readonly SiteLimit[]): string[] {
-  const tooMany = `${plural(serversOf(site), 'server')} are too many, because a site has at most ${maxServersInSite}`;
+  const servers = serversOf(site);
+  const tooMany =
+    servers > maxServersInSite
+      ? `are too many, because a site has at most ${maxServersInSite}`
+      : `are untried, because even the simulations of a site end at ${maxSimulatedServers}`;
   return [
-    ...(serversOf(site) > maxServersInSite ? [`${tooMany}; use larger servers, or several stores`] : []),
+    ...(servers > maxSimulatedServers ? [`${servers} servers ${tooMany}; use larger servers, or several stores`] : []),
     ...limits
       .filter(({ share }) => share > busyLimit)
       .map(({ what, share, remedy }) => `the site needs ${printShare(share)} of ${what}; ${remedy}`),

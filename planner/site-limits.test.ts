@@ -15,6 +15,11 @@ test('a site that needs more nodes than Copyset allows is reported', () => {
   expect(shortcomingsOf({ data: '5PB', 'disks-per-server': 2 })).toContain('a site has at most 256');
 });
 
+test('a site that is larger than the simulated ones gets a warning', () => {
+  expect(shortcomingsOf({ data: '1PB', servers: 100 })).toBe('');
+  expect(shortcomingsOf({ data: '1PB', servers: 110 })).toContain('110 servers are untried');
+});
+
 test('many small writes overload the catalog, although disks and networks are idle', () => {
   const load = { data: '50TB', write: '1GB/s' };
   expect(shortcomingsOf(load)).toBe('');

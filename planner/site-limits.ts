@@ -9,6 +9,9 @@ import { daySec } from './units.ts';
 /** A node's number is one byte of its version ids. */
 export const maxServersInSite = 256;
 
+/** The largest site whose work `npm run bench:scale` has counted, also during failures. */
+export const maxSimulatedServers = 100;
+
 /** CPU time in microseconds, as measured by `npm run bench:limits`. */
 const costsUs = {
   /** In the database: finding an object, storing one, and reading the lease and heartbeat of one node. */
@@ -18,16 +21,18 @@ const costsUs = {
   },
   /** On a node: reading the lease and heartbeat of one node. */
   heartbeat: 12,
-  /** On a node: one check of a volume that it sends, and one that it answers. */
-  check: 27,
-  /** On the coordinator and in the database, for each block. */
+  /** On a node: one small call that it sends, and one that it answers. */
+  call: 27,
+  /** On a collector and in the database, for each block. Slices do not divide this, because each reads all records. */
   collection: 9.2,
 } as const;
 
 /** `npm run bench:catalog -- --databases` measured this time for each commit of a large batch in PostgreSQL. */
 const batchedCommitUs = 40;
+/** `npm run bench:scale` has counted these for each node. The last two are for each of the other nodes. */
 const heartbeatsPerSec = 1.25;
-const membershipReadsPerSec = 2.5;
+const membershipReadsPerSec = 1.25;
+const pingsPerSec = 1;
 /** Stock clients transfer large objects in parts and ranges of this size, which is also the size of a block. */
 const requestBytes = 8 * MiB;
 
@@ -43,7 +48,7 @@ const divide = 'divide the data among several stores';
 /** Returns the limits of a site that holds `data` bytes. A single server has none of them. */
 export function siteLimitsOf(site: Site, catalog: 'SQLite' | keyof typeof costsUs.database, data: number): SiteLimit[] {
   if (catalog === 'SQLite') return [];
-  const { read, write, objectSize, disksPerServer, commitLatency, catalogCores } = site.values;
+  const { read, write, objectSize, commitLatency, catalogCores } = site.values;
   const nodes = serversOf(site);
   const unitBytes = Math.min(objectSize, requestBytes);
   const [reads, writes] = [read / unitBytes, write / unitBytes];
@@ -53,7 +58,7 @@ export function siteLimitsOf(site: Site, catalog: 'SQLite' | keyof typeof costsU
     reads * database.read +
     (writes + heartbeats) * database.write +
     membershipReadsPerSec * nodes ** 2 * database.heartbeat;
-  const watchingUs = nodes * ((disksPerServer + 1) * costsUs.check + membershipReadsPerSec * costsUs.heartbeat);
+  const watchingUs = nodes * (pingsPerSec * costsUs.call + membershipReadsPerSec * costsUs.heartbeat);
   // PostgreSQL runs one batch of commits at a time. etcd makes the commits of all nodes durable together.
   const lock = {
     what: 'the lock for commits',

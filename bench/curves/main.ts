@@ -33,7 +33,7 @@ const shapes = [
 ] as const;
 
 /** Every client finishes at least one upload, so more clients than this would write too much for a small disk. */
-const maxUploadedBytes = 2048 * MiB;
+const maxUploadedBytes = 1024 * MiB;
 
 function workloadsOf(shape: (typeof shapes)[number], quick: boolean): Workload[] {
   const limit = shape.kind === 'put' ? maxUploadedBytes / shape.bytes : Number.POSITIVE_INFINITY;
