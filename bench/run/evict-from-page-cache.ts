@@ -13,12 +13,21 @@ const dontNeed = 4;
 export async function evictFromPageCache(folder: string): Promise<void> {
   const koffi = createRequire(import.meta.url)('koffi') as Koffi;
   const advise = koffi.load(null).func('int posix_fadvise(int fd, int64_t offset, int64_t bytes, int advice)');
-  const entries = await readdir(folder, { recursive: true, withFileTypes: true });
-  for (const entry of entries.filter((each) => each.isFile())) {
-    await using file = await open(join(entry.parentPath, entry.name)).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOENT') throw error; // The server may delete files at any time.
-      return undefined;
-    });
+  for await (const path of filesIn(folder)) {
+    await using file = await open(path).catch(unlessDeleted);
     if (file !== undefined) advise(file.fd, 0, 0, dontNeed);
   }
+}
+
+async function* filesIn(folder: string): AsyncGenerator<string> {
+  for (const entry of (await readdir(folder, { withFileTypes: true }).catch(unlessDeleted)) ?? []) {
+    if (entry.isDirectory()) yield* filesIn(join(folder, entry.name));
+    else if (entry.isFile()) yield join(folder, entry.name);
+  }
+}
+
+/** The server may delete files and folders at any time. */
+function unlessDeleted(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== 'ENOENT') throw error;
+  return undefined;
 }

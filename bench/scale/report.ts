@@ -139,7 +139,7 @@ export function scaleChart(results: Results): string {
       label: 'per node, and per second while idle or under writes; before in gray, after in blue',
     },
     color: { domain: ['before', 'after'], range: ['#9ca3af', '#1d4ed8'] },
-    marks: [Plot.line(points, place), Plot.dot(points, { ...place, r: 2 })],
+    marks: [Plot.line(points, { ...place, z: 'code' }), Plot.dot(points, { ...place, r: 2 })],
   });
   svg.setAttribute('xmlns', 'http://www.w3.org/2000/svg');
   return `${svg.outerHTML}\n`;
