@@ -55,6 +55,8 @@ test('in a full bucket, the name of a repository stays taken until its files are
   const deleting = pause(hub.store, 'delete', '/a"');
   const removal = hub.remove();
   const resume = await deleting;
+  // A change of the quota refuses deletes for a moment, so those of the other objects must have ended.
+  await expect.poll(() => hub.api.keys()).toHaveLength(2);
   await limit(hub, MiB);
   expect((await hub.create()).status).toBe(409);
   resume();
