@@ -40,10 +40,9 @@ test.runIf(libc !== undefined)('a healthy download is one file range for each da
     expect(Buffer.concat(parts).equals(content)).toBe(true);
     return fileRanges;
   };
-  // The first download opens the segments, and the second one verifies the fragments in them.
-  await download();
-  await download();
-  expect(await download()).toBe(8);
+  // The first download opens the segments, and the second one verifies the fragments in them. That must be repeated if
+  // the kernel evicts them.
+  await expect.poll(download, { timeout: 20_000 }).toBe(8);
   for (const registered of registry.all().slice(0, 2)) registered.isOffline = true;
   expect(await download()).toBeLessThan(8);
   expect(equalBytes(await readAll(await store.get('bucket', 'key')), content)).toBe(true);
