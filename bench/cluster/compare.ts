@@ -42,8 +42,8 @@ export async function compare(
     console.error(`Measuring ${workload.name}`);
     const all = [...clusters].filter(([, { onlyWrites }]) => onlyWrites !== true || workload.kind === 'put');
     const isFirstOfShape = workloads.find((each) => shapeOf(each) === shapeOf(workload)) === workload;
-    const compiling = isFirstOfShape && untilCompiled(workload, { cellMs, nodes: 3 });
-    for (const [contender, cluster] of all)
+    const compiling = untilCompiled(workload, { cellMs, nodes: 3 });
+    for (const [contender, cluster] of isFirstOfShape ? all : [])
       await warmUp(cluster, workload, (contender === 'copyset' && compiling) || { milliseconds: cellMs / 2 });
     for (let repeat = 0; repeat < repeats; repeat++) {
       const first = repeat % all.length;

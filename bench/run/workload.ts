@@ -51,7 +51,7 @@ export function named({ what, ...rest }: Shape): Workload {
 export function untilCompiled({ kind, bytes }: Workload, { cellMs, nodes = 1 }: { cellMs: number; nodes?: number }) {
   if (cellMs < 1000 || bytes > MiB || !['get', 'put', 'list'].includes(kind)) return undefined;
   const requests = bytes < MiB && kind !== 'list' ? 15_000 : 1_000;
-  return { limit: nodes * requests, milliseconds: 14 * cellMs };
+  return { limit: nodes * requests, connections: 24, milliseconds: 14 * cellMs };
 }
 
 /** Workloads of one shape run the same code, however many connections they have. */
