@@ -9,7 +9,7 @@ import { daySec } from './units.ts';
 /** A node's number is one byte of its version ids. */
 export const maxServersInSite = 256;
 
-/** The largest site whose work `npm run bench:scale` has counted, also during failures. */
+/** The largest site whose work `npm run bench:scale` has counted. */
 export const maxSimulatedServers = 100;
 
 /** CPU time in microseconds, as measured by `npm run bench:limits`. */

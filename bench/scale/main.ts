@@ -24,7 +24,7 @@ import type { Task } from './simulated-site.ts';
 
 const chartFile = new URL('../../docs/benchmarks-scale.svg', import.meta.url);
 
-/** With this limit, the four default sizes take less than 15 minutes together. */
+/** With this limit, the four default sizes take about 15 minutes together. Large sites need more to finish. */
 const defaultCpuSeconds = 120;
 
 function readOptions(args: readonly string[]) {
