@@ -15,7 +15,7 @@ export type Participant = {
   readonly folder: string;
   /** Workloads that failed, with the reason. They are not tried again. */
   readonly unable: Map<string, string>;
-  /** The shapes of the workloads that it has run since it started. */
+  /** The shapes of the workloads that this contender has run since it started. */
   readonly warmedUp: Set<string>;
 };
 

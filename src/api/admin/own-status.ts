@@ -33,8 +33,8 @@ export async function ownStatus(parts: ServiceParts, options: CallOptions): Prom
 }
 
 /**
- * What a node that has read the whole status reports as its own. That includes the volumes of other nodes that are in
- * trouble, because their nodes may be unable to report them.
+ * Selects from the whole status the part that this node reports. That includes other nodes' volumes that are in
+ * trouble, because their owners may be unable to report them.
  */
 export function ownPartOf(status: StoreStatus): OwnStatus {
   const { node: self, nodes = [], slow = [], diskErrors = [] } = status;

@@ -25,7 +25,7 @@ export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefine
   return ranked.find(({ heartbeat }) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true) ?? first;
 }
 
-/** Of three reports, two outvote a node that is cut off. */
+/** Three nodes report the site's status, so that two can outvote one that is cut off. */
 const reporters = 3;
 
 /**

@@ -31,7 +31,7 @@ export type ComparisonScope = {
 /** Gets each batch of missing copies. Their partitions count as compared only after it has resolved. */
 export type OnMissing = (missing: readonly RepairEntry[]) => Promise<void>;
 
-/** What one run knows about each volume that it has asked. The value is undefined if the volume is silent. */
+/** Caches each volume's answer during one comparison. The value is undefined if the volume did not answer. */
 type Probes = Map<VolumeId, MayHaveBlocks | undefined>;
 
 const missingPerBatch = 1_000;

@@ -244,7 +244,7 @@ function listsAllOf({ stats, isLast }: ListedPage, block: BlockAddress): boolean
   return order < 0 || (order === 0 && !isCodedClass(block.classId));
 }
 
-/** Of the pages that are followed by another one, the one that ends first. */
+/** Returns the page that ends at the lowest address. The last page of a volume does not count. */
 function findShortest(lists: readonly ListedPage[]): ListedPage | undefined {
   let shortest: { readonly list: ListedPage; readonly end: BlockAddress } | undefined;
   for (const list of lists) {

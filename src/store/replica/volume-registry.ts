@@ -32,8 +32,8 @@ export type RegisteredVolume = {
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
   /**
-   * What the other node that owns the volume says about it. An owner that has missed a ping counts as saying `failing`.
-   * Undefined if no owner says anything.
+   * The state that the volume's owner reports, if that is another node. It is `failing` if the owner has missed a ping,
+   * and undefined if there is no report.
    */
   reported?: 'ok' | 'failing' | undefined;
   /** True if the owner has recently found that the volume is not nearly full. */

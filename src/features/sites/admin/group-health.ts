@@ -79,7 +79,7 @@ export async function groupHealth(
   };
 }
 
-/** What only this node knows: whether it can do its part in the group, and whether the arbiter answers it. */
+/** Reports whether this node can do its part in the group and reach the arbiter. No other node knows that. */
 export async function ownHealth({ sites, arbiter }: AdminParts, options: CallOptions): Promise<Report> {
   const group = await sites.group.status(options);
   return {

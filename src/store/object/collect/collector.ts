@@ -102,7 +102,7 @@ export class Collector {
     return this.#usage?.get(bucket);
   }
 
-  /** What the last complete pass over the first slice found. Undefined before the first one. */
+  /** The sizes that the last complete pass over the first slice measured. Undefined until such a pass has ended. */
   get referenced(): ReferencedBytes | undefined {
     return this.#referenced;
   }

@@ -1,4 +1,4 @@
-/** What garbage collection needs in a large site: slices, long scans, and volumes that do not answer. */
+/** Tests garbage collection in a large site: with slices, long scans, and volumes that do not answer. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';

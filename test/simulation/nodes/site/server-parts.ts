@@ -68,7 +68,7 @@ type Started = Opened & Pick<RuleJobOptions, 'storage' | 'duties' | 'date'> & { 
 const warnAfterMs = repairOptions.warnAfterMs.default;
 
 export class ServerParts {
-  /** What a node tells load balancers. Every heartbeat repeats it, so it has the length of real addresses. */
+  /** The node's addresses for load balancers. They have a realistic length, because every heartbeat repeats them. */
   readonly backend = { endpoint: 'http://192.0.2.100:9000', metrics: 'http://192.0.2.100:9101', weight: 100 };
   readonly history: CatalogHistory;
   /** Every volume that the node opens must pass through this. */
