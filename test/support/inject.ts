@@ -25,10 +25,13 @@ export type Injection = {
 /** `await using` ends the fault. */
 export class InjectedFault {
   readonly #strace: ChildProcess;
+  readonly #ended: Promise<unknown>;
   #injected = 0;
 
   private constructor(strace: ChildProcess) {
     this.#strace = strace;
+    // strace also ends by itself, when the traced process does.
+    this.#ended = once(strace, 'exit');
     strace.stderr?.on('data', (chunk: Buffer) => {
       this.#injected += chunk.toString().split('(INJECTED)').length - 1;
     });
@@ -53,6 +56,6 @@ export class InjectedFault {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#strace.kill('SIGINT');
-    await once(this.#strace, 'exit');
+    await this.#ended;
   }
 }

@@ -64,7 +64,8 @@ describe.skipIf(whyNoInjection !== undefined)(`failing system calls (${whyNoInje
   test("the database's sync fails: it is rebuilt from the journals", async () => {
     {
       const database = join(folder, 'catalog', 'catalog.sqlite');
-      await using fault = await inject('fsync,fdatasync', 'error=EIO', [database, `${database}-wal`]);
+      // Only one sync fails, because the server ends if the rebuilt database fails too.
+      await using fault = await inject('fsync,fdatasync', 'error=EIO:when=1', [database, `${database}-wal`]);
       while (fault.injected === 0) await objects.putWithin(20_000, 1000);
     }
     await objects.waitForStatus(({ state }) => state === 'serving');
