@@ -64,6 +64,31 @@ test('the forecast follows the growth of the last week, without garbage', () =>
     });
   }));
 
+test.each([
+  { down: 2, bytesPerDay: expect.closeTo(300_000, -4) },
+  { down: 5, bytesPerDay: undefined },
+])('growth is recorded only while each copyset has a volume that answers ($down of 6 down)', ({ down, bytesPerDay }) =>
+  withTimedSite({ disks: [6] }, async (site) => {
+    const setOffline = (isOffline: boolean) => {
+      for (const { registered } of site.disks.slice(0, down)) registered.isOffline = isOffline;
+    };
+    await site.store.createBucket('data');
+    const recorder = new GrowthRecorder(site.storage, allDuties);
+    for (const key of ['first', 'second', 'third']) {
+      setOffline(false);
+      await site.store.put('data', key, {
+        body: bodyOf(site.storage.context.random.bytes(100_000)),
+        headers: noHeaders,
+      });
+      await site.clock.sleep(dayMs);
+      setOffline(true);
+      await site.storage.collector.collect();
+      await recorder.round(new AbortController().signal);
+    }
+    expect((await warningsOf(site, {})).forecast?.bytesPerDay).toEqual(bytesPerDay);
+  }),
+);
+
 test('what several nodes have observed is one warning, and a slow node stands for its disks', () =>
   withTimedSite({ disks: [1, 1, 1, 1] }, async (site) => {
     const timing = { operation: 'read', bytes: 65_536, ms: 412, peersMs: 2.04, forMs: 900_000 } as const;

@@ -30,13 +30,12 @@ export class GrowthRecorder {
   }
 
   async round(signal: AbortSignal): Promise<void> {
-    const { collector, registry, repair } = this.#storage;
+    const { collector, repair } = this.#storage;
     const [measured, seen] = [collector.referenced, this.#seen];
     this.#seen = measured;
     if (!this.#duties.isCoordinator()) this.#baseline = undefined;
     else if (measured !== undefined && measured !== seen) {
-      // The measurement lacks the blocks whose copies are all offline.
-      if (registry.holding().some(({ volume, isOffline }) => volume === undefined || isOffline)) return;
+      if (await lacksBlocks(this.#storage, measured, { signal })) return;
       // Sizes that were extrapolated from different slices differ even without growth.
       const baseline = this.#baseline?.share === measured.share ? this.#baseline : measured;
       const isDue = measured.atMs - baseline.atMs >= minIntervalMs;
@@ -45,6 +44,15 @@ export class GrowthRecorder {
       if (isDue) await append(repair.kv, intervalBetween(baseline, measured), { signal });
     }
   }
+}
+
+/** A large site always has some volume down. A measurement is useless only if a whole copyset with data was down. */
+async function lacksBlocks({ registry, layouts }: Storage, measured: ReferencedBytes, call: CallOptions) {
+  const listed = registry.holding().filter(({ volume, isOffline }) => volume !== undefined && !isOffline);
+  const answered = new Set(listed.map(({ entry }) => entry.id)).difference(measured.leftOut);
+  const used = (await layouts.loadAll(call)).filter(({ classId }) => measured.byClass.has(classId));
+  const copysets = used.flatMap(({ copysets, moving }) => [...copysets, ...moving.values()]);
+  return copysets.some((copyset) => !copyset.some((id) => answered.has(id)));
 }
 
 function intervalBetween(from: ReferencedBytes, to: ReferencedBytes): GrowthInterval {
