@@ -118,6 +118,7 @@ export class Deployment {
       arbiter,
       replicas: 3,
       differences: this.plan.differences,
+      threads: this.plan.threads,
       'block-bytes': '1MiB',
       'master-key-file': this.shared('master.key'),
       'backup-url': this.shared(`backups-${name}`),

@@ -38,6 +38,8 @@ export type DeploymentPlan = {
   readonly checkpointBucket?: string;
   /** Whether one of the tenants has limits. */
   readonly hasLimits: boolean;
+  /** The number of extra threads for the S3 API in every node. By default, it depends on the machine. */
+  readonly threads?: number;
 };
 
 /** The number of nodes in each site. */
@@ -136,6 +138,7 @@ export function planDeployment(random: Random, seed: number): DeploymentPlan {
     mayForce: chance(random, 0.5),
     ...planServing(seed),
     ...planTenants(seed, buckets),
+    ...(chance(seededRandom(seed + 2 ** 24), 0.4) && { threads: 2 }),
   };
 }
 
@@ -182,7 +185,7 @@ function planBucket(random: Random, name: string, sites: readonly string[]): Buc
 
 /** Returns a sentence for each site and each bucket. */
 export function describeDeployment(plan: DeploymentPlan): string[] {
-  const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits } = plan;
+  const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits, threads } = plan;
   const list = (...parts: unknown[]) => parts.filter(Boolean).join(', ');
   const describeSite = ({ name, nodes, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
     const volumes = hasS3Volumes
@@ -208,6 +211,7 @@ export function describeDeployment(plan: DeploymentPlan): string[] {
     differences && `A trainer saves similar files, and the sites have --differences ${differences}.`,
     checkpointBucket && `A rule deletes old checkpoints in ${checkpointBucket}.`,
     hasLimits ? 'One tenant has limits.' : undefined,
+    threads === undefined ? undefined : `Each node has ${threads} threads for the S3 API.`,
   ].filter((sentence) => sentence !== undefined);
   return [...sites.map(describeSite), ...buckets.map(describeBucket), ...serving, operator];
 }
