@@ -5,7 +5,7 @@ import { parse } from 'yaml';
 import { describeClient, findProgram, output } from '../../api/s3/stock-clients/support/presence.ts';
 
 const folder = fileURLToPath(new URL('../../../deploy/compose/', import.meta.url));
-const secrets = { POSTGRES_PASSWORD: 'password', COPYSET_ROOT_SECRET_KEY: 'root-secret', COPYSET_SITE_KEY: 'site-key' };
+const secrets = { COPYSET_ROOT_SECRET_KEY: 'root-secret', COPYSET_SITE_KEY: 'site-key' };
 
 describeClient(
   { name: 'docker-compose', debianPackage: 'docker-compose' },
@@ -14,7 +14,6 @@ describeClient(
     test.each([
       ['one-machine.yaml', ['copyset']],
       ['site.yaml', ['copyset1', 'copyset2', 'copyset3', 'haproxy']],
-      ['three-nodes.yaml', ['copyset1', 'copyset2', 'copyset3', 'haproxy', 'postgres']],
     ])('accepts %s', async (file, services) => {
       const environment = { ...process.env, ...secrets };
       const text = await output(path, ['-f', `${folder}${file}`, 'config'], environment);
