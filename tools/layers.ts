@@ -426,12 +426,13 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/kv',
       'store/storage',
       'api/s3',
+      'api/admin',
       'features/hub',
       'server',
     ],
     purpose: [
       'The program behind `copyset doctor`.',
-      'It checks a machine and its configuration, and says how to fix what is wrong.',
+      'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
     ],
   },
   'cli/scheduling': {

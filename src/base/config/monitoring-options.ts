@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for metrics and logs. */
-import { option } from './option.ts';
-import { address, oneOf } from './value.ts';
+import { option, optional } from './option.ts';
+import { address, oneOf, path } from './value.ts';
 
 export const monitoringOptions = {
   metricsListen: option(
@@ -14,4 +14,6 @@ export const monitoringOptions = {
     'lowest level to log; the log is written to stderr as JSON lines',
   ),
   auditWrites: option(oneOf('on', 'off'), 'off', 'also record writes and deletes of objects in the audit log'),
+  report: optional(path, 'for `doctor`: write a bug report to this new file, without secrets or names of objects'),
+  reportLog: optional(path, "for `doctor --report`: a file with the server's log, which the report summarizes"),
 };

@@ -19,13 +19,20 @@ const enoughFiles = 65_536;
 type Options = Pick<ServerOptions, 'directory' | 'listen' | 'metricsListen' | 'catalog' | 'nodeListen'> &
   Partial<Pick<ServerOptions, 'adminListen'>>;
 
+const silentServer: Diagnosis = {
+  check: 'server',
+  state: 'problem',
+  message: 'A server has locked the data directory, but does not answer.',
+  fix: 'It may be starting, or waiting for a disk. Its log says why.',
+};
+
 /** `status` is undefined if the server is stopped or starting. */
 export async function checkServer(options: Options, status: StoreStatus | undefined): Promise<readonly Diagnosis[]> {
   if (status === undefined && !(await isLocked(options.directory))) return checkStopped(options);
   const url = status?.metrics ?? urlOf(options.metricsListen);
   const metrics = await read(`${url}/metrics`);
   const isCopyset = metrics?.includes('\ncopyset_ready ') ?? false;
-  if (!isCopyset) return checkStopped(options);
+  if (!isCopyset) return status === undefined ? [silentServer] : checkStopped(options);
   const [, limit] = /^process_max_fds (\d+)$/m.exec(metrics ?? '') ?? [];
   const reasons = ((await read(`${url}/readyz`)) ?? '').trimEnd().split('\n');
   const found = [

@@ -50,6 +50,7 @@ const lines: Readonly<Record<string, string>> = {
   undo: 's3://models --since 1h',
   'cache set': 'models/a /dev/null',
   balancer: 'nginx',
+  doctor: '--report /dev/null/none',
   shards: 's3://models --workers 2',
   'catalog migrate': 'sqlite',
 };
