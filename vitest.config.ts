@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 import { isFullRun } from './tools/long-share.ts';
+import { notQuick } from './tools/quick-tests.ts';
 import { omittedFiles } from './tools/slow-tests.ts';
 
 /** Tests that `npm test` leaves out, but `.ci/run` runs: they need installed programs, or take minutes. */
@@ -14,6 +15,9 @@ const onlyInCi = [
   'test/store/{catalog,clock,disks,durability,engines,faults,models}/**/*.test.ts',
   'test/{planted,simulation,project/bench,project/deploy}/**/*.test.ts',
 ];
+
+/** tools/test.ts sets this variable for a plain `npm test`. */
+const leftToCi = process.env.COPYSET_QUICK_TESTS === undefined ? [] : notQuick;
 
 /** These seeds check that nodes answer in time, so they run after all other tests, with the machine to themselves. */
 const chaosSeeds = 'test/chaos/seeds.ci.test.ts';
@@ -47,7 +51,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['{src,planner,console,tools}/**/*.test.ts'],
-          exclude: ['**/*.{process,ci,long}.test.ts'],
+          exclude: ['**/*.{process,ci,long}.test.ts', ...leftToCi],
           pool: 'threads',
           isolate: false,
           testTimeout: 60_000,
@@ -59,7 +63,7 @@ export default defineConfig({
         test: {
           name: 'process',
           include: ['{src,planner,tools}/**/*.process.test.ts', 'test/**/*.test.ts'],
-          exclude: [...onlyInCi, '**/*.long.test.ts'],
+          exclude: [...onlyInCi, '**/*.long.test.ts', ...leftToCi],
           ...processTests,
         },
       },

@@ -1,4 +1,7 @@
+import { existsSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { root } from './process.ts';
+import { notQuick } from './quick-tests.ts';
 import { countReport } from './test.ts';
 import { budgetTable } from './time-budgets.ts';
 
@@ -28,4 +31,8 @@ test('an area that takes too long is reported', () => {
   ]);
   expect(table).toMatch(/clients and packages \| 30.0 \| \d+, exceeded/);
   expect(table).toMatch(/everything else \| 1.0 \| \d+ \|/);
+});
+
+test('the files that `npm test` leaves out exist', () => {
+  expect(notQuick.filter((file) => !existsSync(root + file))).toEqual([]);
 });

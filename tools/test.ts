@@ -1,6 +1,6 @@
 /**
- * `npm test`: runs the tests that need only npm, and lists the skipped ones with the reason. Each check of
- * tools/check.ts counts as one test. The last line is meant for scripts: `N passed, N failed, N skipped`.
+ * `npm test`: runs the fast tests that need only npm (see quick-tests.ts), and lists the skipped ones with the reason.
+ * Each check of tools/check.ts counts as one test. The last line is for scripts: `N passed, N failed, N skipped`.
  *
  * Usage: `tools/test.ts quick|ci|long [vitest arguments]`. With arguments the static checks are left out. `ci` runs all
  * tests that this machine can run, and the share COPYSET_LONG_SHARE of the long ones (see long-share.ts).
@@ -89,6 +89,7 @@ if (import.meta.main) {
   const [mode = 'quick', ...args] = process.argv.slice(2);
   // The quick tests leave out the same variants as CI.
   if (mode === 'quick') process.env.COPYSET_LONG_SHARE ??= '2%';
+  if (mode === 'quick' && args.length === 0) process.env.COPYSET_QUICK_TESTS = 'true';
   const checks = mode !== 'long' && args.length === 0 ? await runChecks() : { passed: 0, failed: 0 };
   const tests = await runVitest(mode, args);
   const failed = checks.failed + tests.failed;

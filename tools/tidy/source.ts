@@ -26,7 +26,9 @@ export type Violation = { readonly path: string; readonly line: number; readonly
 export type Rule = (sources: readonly Source[]) => Violation[];
 
 export function parseSource(path: string, text: string): Source {
-  const { program, comments, module } = parseSync(path, text);
+  // Reading `program` builds the syntax tree, which is slow. The rules about imports do not need it.
+  const parsed = parseSync(path, text);
+  const { comments, module } = parsed;
   const lineOf = (offset: number) => text.slice(0, offset).split('\n').length;
   const importOf = (specifier: string, start: number, typeOnly: boolean): Import => {
     return { specifier, file: resolveFile(path, specifier), typeOnly, line: lineOf(start) };
@@ -51,7 +53,7 @@ export function parseSource(path: string, text: string): Source {
     comments,
     imports,
     lineOf,
-    visit: (handlers) => new Visitor(handlers).visit(program),
+    visit: (handlers) => new Visitor(handlers).visit(parsed.program),
   };
 }
 
