@@ -43,7 +43,8 @@ function withoutSecrets(text: string): unknown {
 async function report(...args: readonly string[]): Promise<unknown> {
   const file = join(folder, `report-${++reports}`);
   const variables = { ...environment, COPYSET_ZONE: 'canary-zone', HF_TOKEN: 'hf_canary', CANARY: 'canary' };
-  expect(await runCommand(['doctor', '--report', file, ...args], variables)).toMatchObject({ code: 0, err: '' });
+  const result = await runCommand(['doctor', '--report', file, ...args], variables);
+  expect(result).toMatchObject({ code: 0, err: '' });
   return withoutSecrets(await readFile(file, 'utf8'));
 }
 
@@ -85,7 +86,7 @@ async function fill(): Promise<void> {
   secrets.push(hub.token);
   const repository = { organization: 'canary', name: 'canary-model' };
   expect(await hub.send('POST', '/api/repos/create', repository)).toMatchObject({ status: 200 });
-  const lock = { method: 'POST', target: '/canary-bucket/canary-lock?copyset-lock&ttl=60&holder=canary' } as const;
+  const lock = { method: 'POST', target: '/canary-bucket/canary-lock?copyset-lock=&holder=canary&ttl=60' };
   expect(await client.ask(lock)).toMatchObject({ status: 200 });
 
   await client.put('canary-bucket', 'canary/lost', new Uint8Array(100_000));
@@ -128,7 +129,8 @@ test('a store on another machine is described without this machine', async () =>
 test('mistakes in the call are explained, and no file is overwritten', async () => {
   const doctor = async (...args: readonly string[]) => (await runCommand(['doctor', ...args])).err;
   expect(await doctor('--admin-url', dev.ready.admin)).toContain('--admin-url needs --report');
-  expect(await doctor('--admin-url', dev.ready.admin, '--report', join(folder, 'new'))).toContain('access.denied');
+  const withWrongKey = await doctor('--admin-url', dev.ready.admin, '--report', join(folder, 'new'), '--json');
+  expect(withWrongKey).toContain('access.denied');
   expect(await doctor('--admin-url', 'http://127.0.0.1:1', '--report', config)).toContain('already exists');
 });
 

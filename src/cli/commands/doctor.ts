@@ -4,7 +4,13 @@ import { open, writeFile } from 'node:fs/promises';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import {
+  type Call,
+  type CommandContext,
+  defineCommand,
+  type ExitCode,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import type { Diagnosis } from '../doctor/diagnosis.ts';
 import { serveDefaults } from './serve.ts';

@@ -92,7 +92,9 @@ async function runChecks(context: Context, { values }: Configuration, status: St
     for (;;) {
       const { done, value } = await inTime(context, () => diagnoses.next());
       if (done) return found;
-      found.push({ check: value.check, state: value.state, message: program.beginningOf(value.message) });
+      // Many messages begin with a path, and then only the advice shows what was found.
+      const { check, state, message, fix } = value;
+      found.push({ check, state, message: program.beginningOf(message), fix: program.beginningOf(fix) });
     }
   } catch (error) {
     return [...found, { failed: allowedError(error, program) }];
