@@ -22,6 +22,7 @@ const environment = { AWS_ACCESS_KEY_ID: key.accessKeyId, AWS_SECRET_ACCESS_KEY:
 const webhookSecret = Buffer.from('canary'.repeat(6)).toString('base64');
 const secrets = ['canary', webhookSecret];
 let dev: DevProcess;
+let journals: readonly string[];
 let reports = 0;
 
 async function write(name: string, content: string): Promise<string> {
@@ -71,6 +72,7 @@ beforeAll(async () => {
   ];
   await writeFile(config, settings.join('\n'));
   dev = await startDev(dir, '--config', config);
+  journals = (await dev.status()).catalog.journals.map(({ path }) => path);
   await fill();
 });
 
@@ -156,7 +158,7 @@ test('a store that is down is described by its options and checks', async () => 
 });
 
 test('a start that is blocked is described by the log', async () => {
-  for (const { path } of dev.ready.volumes) await rm(path, { recursive: true });
+  for (const path of journals.slice(0, 2)) await rm(path, { recursive: true });
   const blocked = launchDev(dir, ['--config', config]);
   try {
     await expect.poll(() => blocked.err, { timeout: 60_000 }).toContain('Startup blocked');
