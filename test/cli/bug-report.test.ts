@@ -13,6 +13,7 @@ import { S3Client } from '../support/client.ts';
 import { type DevProcess, launchDev, startDev } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
+import { until } from '../support/until.ts';
 
 const folder = await mkdtemp(join(tmpdir(), 'copyset-canary-'));
 const dir = join(folder, 'store');
@@ -97,7 +98,7 @@ async function fill(): Promise<void> {
   await mkdir(join(folder, 'target'));
   await run(`target add canary-target s3://canary-bucket/canary/ ${join(folder, 'target')}`);
   await runCommand(['scrub', '--dir', dir]);
-  await expect.poll(async () => (await dev.status()).lost?.examples[0]?.key).toBe('canary/lost');
+  await until('the lost object', async () => (await dev.status()).lost?.examples[0]?.key === 'canary/lost');
 }
 
 afterAll(async () => {
