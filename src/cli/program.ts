@@ -12,6 +12,7 @@ import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';
 import { backupCommands } from './commands/backup/commands.ts';
 import { balancerCommand } from './commands/balancer.ts';
+import { bench } from './commands/bench.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
@@ -71,6 +72,7 @@ export const commands: readonly Command[] = [
   ...lockCommands,
   warmup,
   ...schedulingCommands,
+  bench,
   importCommand,
   exportCommand,
   ...targetCommands,

@@ -6,6 +6,7 @@
 
 import { backupOptions } from './backup-options.ts';
 import { balancerOptions } from './balancer-options.ts';
+import { benchOptions } from './bench-options.ts';
 import { bucketOptions } from './bucket-options.ts';
 import { cacheOptions } from './cache-options.ts';
 import { checkpointOptions } from './checkpoint-options.ts';
@@ -52,6 +53,7 @@ export const options = {
   ...inTopic('Machine learning', hubOptions),
   ...inTopic('Machine learning', hubCommandOptions),
   ...inTopic('Machine learning', schedulingOptions),
+  ...inTopic('Machine learning', benchOptions),
   ...inTopic('Objects', objectOptions),
   ...inTopic('Buckets', bucketOptions),
   ...inTopic('Import, export and targets', targetOptions),

@@ -100,6 +100,8 @@ export type S3ObjectInfo = WithChecksum & {
   readonly tagCount: number;
   /** The server-side encryption, such as `AES256` or `aws:kms`. The ETag of an encrypted object may not be its MD5. */
   readonly encryption?: string;
+  /** Set if the response has a version id, which means that the bucket has or has had versioning. */
+  readonly hasVersionId?: true;
   /** In a replicated bucket of Copyset: the sites that are known to have the version, and the number of all sites. */
   readonly durableIn?: readonly string[];
   readonly siteCount?: number;

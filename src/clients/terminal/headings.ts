@@ -70,6 +70,7 @@ export const headings = {
     locate: single,
     shards: single,
     extender: single,
+    bench: single,
   },
 } as const;
 

@@ -210,6 +210,7 @@ export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
     'lock ls',
     'import',
     'export',
+    'bench',
     'cache get',
     'cache set',
     'cache rm',

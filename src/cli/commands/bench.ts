@@ -1,0 +1,131 @@
+/** `copyset bench`. docs/decisions/bench.md says why it is not a wrapper around warp or elbencho. */
+import { deadline, systemClock } from '../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { systemRandom } from '../../base/random.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { printReport, reportOf } from '../bench/report.ts';
+import { RunFolder } from '../bench/run-folder.ts';
+import { inspect, readHasVersions, rehearse } from '../bench/safety.ts';
+import { runWorkloads } from '../bench/workloads.ts';
+import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint, statusAt } from '../connect-s3.ts';
+import { parseS3Location } from '../s3-location.ts';
+import { bar } from '../transfer/transfer-progress.ts';
+
+const statusTimeoutMs = 10_000;
+/** Signals within this time count as one, because npm forwards a Ctrl-C that the command has already received. */
+const echoMs = 1_000;
+
+export const bench = defineCommand({
+  name: 'bench',
+  text: 'measure saving a checkpoint, loading a model and reading a data set, and print a report for an issue',
+  arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX, below which a temporary folder is made' }],
+  options: ['checkpointBytes', 'samples', 'sampleBytes', 'parallel', 'partBytes', 'force', 'cleanUp', ...endpointOptionNames],
+  defaults: { parallel: 16 },
+  run: async (call, context) => {
+    const { checkpointBytes, partBytes, samples, sampleBytes, parallel, force } = call.options;
+    const { output } = context;
+    const location = parseS3Location(call.args[0] ?? '');
+    using client = await connectS3(call, context, Math.max(16, parallel));
+    if (call.options.cleanUp) {
+      const folder = new RunFolder(client, location);
+      folder.hasVersions = (await readHasVersions(folder)) ?? (await mayListVersions(folder));
+      await folder.empty();
+      output.value({ state: 'done' }, () => `No objects of the run are left in ${folder.url}\n`);
+      return exitCodes.ok;
+    }
+    const folder = RunFolder.below(client, location, systemRandom);
+    const before = await findStatus(client.endpoint, call, context);
+    await inspect(folder, before, force);
+    using stop = catchInterrupts(context);
+    output.note(`Writing to ${folder.url}, which is deleted afterwards.`);
+    let isClean = false;
+    try {
+      const bucket = await rehearse(folder, force);
+      const sizes = { checkpointBytes, partBytes, samples, sampleBytes, parallel };
+      const results = await runWorkloads({ ...sizes, folder, signal: stop.signal, onProgress: progressOn(context) });
+      const after = await findStatus(client.endpoint, call, context);
+      const report = reportOf({ endpoint: client.endpoint, sizes, bucket, statuses: [before, after], results });
+      output.progress('');
+      output.value(report, () => printReport(report));
+    } finally {
+      isClean = await cleanUp(folder, context);
+    }
+    return isClean ? exitCodes.ok : exitCodes.notMet;
+  },
+});
+
+/** Reports a failure instead of throwing it, so that it does not hide the error that has ended the run. */
+async function cleanUp(folder: RunFolder, { output }: CommandContext): Promise<boolean> {
+  output.progress('Deleting the objects of this run');
+  try {
+    await folder.empty();
+    output.progress('');
+    return true;
+  } catch (error) {
+    throwIfBug(error);
+    output.note(`The clean-up failed: ${(error as Error).message}`);
+    output.note(`To repeat it, run \`copyset bench ${shellWord(folder.url)} --clean-up\` against the same store.`);
+    return false;
+  }
+}
+
+async function mayListVersions({ client, bucket, prefix }: RunFolder): Promise<boolean> {
+  const page = await client.listVersions(bucket, { prefix })[Symbol.asyncIterator]().next().catch(unlessDenied);
+  return page !== undefined;
+}
+
+/** Returns the status of the store at the endpoint, if the command can reach its admin API. */
+async function findStatus(endpoint: string, call: EndpointCall, context: CommandContext): Promise<StoreStatus | undefined> {
+  const { dir } = call.options;
+  using limit = deadline(systemClock, statusTimeoutMs, 'asking for the status');
+  const options = { signal: limit.signal };
+  if (context.adminUrls.length === 0 && givenEndpoint(call, context) !== undefined)
+    return await statusAt(endpoint, dir, context, options);
+  try {
+    return await context.connect(dir).status({}, options);
+  } catch (error) {
+    throwIfBug(error);
+    return undefined;
+  }
+}
+
+/** The first signal stops the run, so that it can clean up. A later one ends the process as usual. */
+function catchInterrupts({ output }: CommandContext): Disposable & { readonly signal: AbortSignal } {
+  const names = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+  const stop = new AbortController();
+  const ignore = () => undefined;
+  let cancelTimer: (() => void) | undefined;
+  const release = () => {
+    for (const name of names) process.off(name, interrupt);
+  };
+  const interrupt = () => {
+    if (stop.signal.aborted) return;
+    const details = { hint: 'run the command again for a report' };
+    stop.abort(new CopysetError('request.aborted', 'the benchmark was interrupted', { details }));
+    cancelTimer = systemClock.timer(echoMs, release);
+    output.note('Waiting for the running writes, and then cleaning up. Another Ctrl-C leaves the objects behind.');
+  };
+  for (const name of names) process.on(name, interrupt);
+  // After a hang-up, writes to the terminal fail. That must not end the process.
+  process.stderr.on('error', ignore);
+  return {
+    signal: stop.signal,
+    [Symbol.dispose]: () => {
+      cancelTimer?.();
+      release();
+      process.stderr.off('error', ignore);
+    },
+  };
+}
+
+function progressOn({ output }: CommandContext): (name: string, part: number) => void {
+  let shown = '';
+  return (name, part) => {
+    const line = `${bar(part)}  ${name}`;
+    if (line !== shown) output.progress(line);
+    shown = line;
+  };
+}
