@@ -52,6 +52,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'store/catalog/migrate.test.ts': [/^copyset catalog migrate /],
   'store/engines/secure-hdfs.long.test.ts': [/^curl .*op=GETDELEGATIONTOKEN/],
   'store/disks/replace-a-disk.test.ts': [/^copyset volume [a-z]+ \/mnt/],
+  'cli/dlio.long.test.ts': [/^uv venv .* dlio\n/, /^export S3_ENDPOINT=/],
   'cli/move-from-minio.ci.test.ts': [/^cat > (minio-key|photos-policy.json) /],
   'cli/commands/minio.ci.test.ts': [/^find \/mnt\/minio-disk /],
   'features/hub/guide.ci.test.ts': ['eval "$(copyset hub token hub --export)"'],
@@ -185,6 +186,9 @@ test('roles', async () => {
   await shell('openssl req -x509 -newkey ed25519 -nodes -subj /CN=cluster -keyout /dev/null -out cluster-ca.pem');
   await runPage('single-sign-on');
 });
+
+test('measure', () =>
+  runPage('measure', (command) => command.replace(/^copyset bench .*/, '$& --checkpoint-bytes 8MiB --samples 20')));
 
 test('cache', async () => {
   await shell('copyset bucket create datasets && copyset cp llama/weights s3://datasets/imagenet/1');

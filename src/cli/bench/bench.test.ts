@@ -53,7 +53,7 @@ test.each([undefined, 'Enabled', 'Suspended'] as const)('a run leaves nothing, w
 });
 
 test('parts and ranges at odd offsets fit together', async () => {
-  const { code, err, last } = await bench('--checkpoint-bytes', '33MiB', '--part-bytes', '5.3MB');
+  const { code, err, last } = await bench('--checkpoint-bytes', '33MiB', '--part-bytes', '5300001B');
   expect(code, err).toBe(0);
   expect(last.results).toMatchObject([8, 3, 8, 8, 3, 3].map((requests) => ({ requests })));
 });

@@ -6,7 +6,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { S3Client, S3ObjectVersion, S3Path, S3UploadPath } from '../../clients/s3/client.ts';
-import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
 import { prefixBelow, printS3Location } from '../s3-location.ts';
 
 const folderName = /(^|\/)copyset-bench-[a-z]{16}\/$/;
@@ -54,7 +54,7 @@ export class RunFolder {
     const abort = (upload: S3UploadPath) => client.abortUpload(upload).catch(unlessMissing);
     for (const upload of this.openUploads) await abort(upload);
     this.openUploads.clear();
-    for (const upload of (await this.#listUploads().catch(unlessDenied)) ?? []) await abort(upload);
+    for (const upload of await this.#listUploads().catch(unlessUnlistable)) await abort(upload);
     const bounds = { atOnce: parallelDeletes, maxBytes: parallelDeletes, bytesOf: () => 1 };
     for (let round = 0; round < maxRounds; round++) {
       const objects = await this.listObjects();
@@ -87,4 +87,9 @@ export class RunFolder {
 
 function unlessMissing(error: unknown): void {
   if (!isCopysetError(error, 'not_found')) throw error;
+}
+
+function unlessUnlistable(error: unknown): readonly never[] {
+  if (!isDenied(error) && !isCopysetError(error, 'unsupported')) throw error;
+  return [];
 }

@@ -64,7 +64,7 @@ function isUnknownRequest(error: unknown): boolean {
   return isCopysetError(error, 'unsupported') || (isCopysetError(error) && [400, 405].includes(Number(error.details.status)));
 }
 
-/** A new file in a checkpoint's folder makes that checkpoint `changed`, and a job would then resume from an older one. */
+/** A new file in a checkpoint makes it `changed`, and a job would then resume from an older one. */
 async function refuseCheckpoints(folder: RunFolder): Promise<void> {
   // The name of every checkpoint contains its step.
   if (!/\d/.test(folder.prefix)) return;
@@ -96,7 +96,7 @@ async function tryPermissions(folder: RunFolder): Promise<void> {
   const { client, hasVersions } = folder;
   const path = folder.path('probe');
   const [list, remove] = hasVersions ? ['ListBucketVersions', 'DeleteObjectVersion'] : ['ListBucket', 'DeleteObject'];
-  const attempts = {
+  const attempts: Record<string, () => Promise<unknown>> = {
     [list]: () => folder.listObjects(),
     AbortMultipartUpload: () => client.abortUpload({ ...path, uploadId: 'none' }),
     [remove]: () => client.delete(path, hasVersions || !knowsVersioning ? { versionId: 'null' } : {}),

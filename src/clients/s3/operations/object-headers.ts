@@ -62,7 +62,7 @@ export function objectInfo(response: S3Response): S3ObjectInfo {
     headers: headersOf(response),
     tagCount: Number(response.header('x-amz-tagging-count') ?? 0),
     ...(encryption !== undefined && { encryption }),
-    ...(response.header('x-amz-version-id') !== undefined && { hasVersionId: true }),
+    ...(response.header('x-amz-version-id') !== undefined && { hasVersionId: true as const }),
     ...(durableIn !== undefined && { durableIn, siteCount: Number(response.header('x-copyset-site-count')) }),
   };
 }
