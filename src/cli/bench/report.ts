@@ -70,7 +70,9 @@ function notesOf({ results, statuses }: Observed): readonly string[] {
   );
   const [before, after] = statuses.map((status) => status?.cacheTiers?.reduce((sum, { hits }) => sum + hits, 0));
   if (before !== undefined && after !== undefined && after > before)
-    notes.push(`Redis or Memcached served ${counted(after - before, 'block')} during the run, to this or other clients.`);
+    notes.push(
+      `Redis or Memcached served ${counted(after - before, 'block')} during the run, to this or other clients.`,
+    );
   notes.push(
     "Reads measure the disks only if the data is larger than the servers' memory. Otherwise the second read comes " +
       'from memory or a cache, and the first may, because the data was just written.',
@@ -93,7 +95,15 @@ const columns: readonly Column<Measurement>[] = [
 /** The fence keeps the columns aligned in an issue. */
 export function printReport(report: ReturnType<typeof reportOf>): string {
   const { client, connection, store, bucket, sizes } = report;
-  const server = store === undefined ? ['an S3 endpoint', 'no admin API was reached'] : [`Copyset ${store.version}`, counted(store.nodes, 'node'), counted(store.volumes, 'volume'), counted(store.problems, 'problem')];
+  const server =
+    store === undefined
+      ? ['an S3 endpoint', 'no admin API was reached']
+      : [
+          `Copyset ${store.version}`,
+          counted(store.nodes, 'node'),
+          counted(store.volumes, 'volume'),
+          counted(store.problems, 'problem'),
+        ];
   const having = (has: boolean, what: string) => `${has ? 'with' : 'without'} ${what}`;
   const path = `${connection.isLoopback ? 'loopback' : 'network'}, ${having(connection.hasTls, 'TLS')}`;
   const settings = `${having(bucket.hasVersions, 'versions')}, ${having(bucket.isEncrypted, 'encryption')}`;

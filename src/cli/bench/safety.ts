@@ -7,8 +7,9 @@
  *
  * `--force` overrides side effects and unreadable settings. It never overrides object lock or a checkpoint rule.
  */
-import { matchKey, parsePattern } from '../../base/checkpoints/pattern.ts';
+
 import { emptyBytes } from '../../base/bytes.ts';
+import { matchKey, parsePattern } from '../../base/checkpoints/pattern.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { S3BucketSetting } from '../../clients/s3/client.ts';
@@ -61,7 +62,9 @@ async function readSetting({ client, bucket }: RunFolder, name: S3BucketSetting)
 
 /** Other S3 services answer in one of these ways to a request that they do not implement. */
 function isUnknownRequest(error: unknown): boolean {
-  return isCopysetError(error, 'unsupported') || (isCopysetError(error) && [400, 405].includes(Number(error.details.status)));
+  return (
+    isCopysetError(error, 'unsupported') || (isCopysetError(error) && [400, 405].includes(Number(error.details.status)))
+  );
 }
 
 /** A new file in a checkpoint makes it `changed`, and a job would then resume from an older one. */
@@ -99,7 +102,7 @@ async function tryPermissions(folder: RunFolder): Promise<void> {
   const attempts: Record<string, () => Promise<unknown>> = {
     [list]: () => folder.listObjects(),
     AbortMultipartUpload: () => client.abortUpload({ ...path, uploadId: 'none' }),
-    [remove]: () => client.delete(path, hasVersions || !knowsVersioning ? { versionId: 'null' } : {}),
+    [remove]: () => client.delete(path, hasVersions ? { versionId: 'null' } : {}),
   };
   for (const [action, attempt] of Object.entries(attempts)) {
     await attempt().catch((error: unknown) => {

@@ -22,7 +22,16 @@ export const bench = defineCommand({
   name: 'bench',
   text: 'measure saving a checkpoint, loading a model and reading a data set, and print a report for an issue',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX, below which a temporary folder is made' }],
-  options: ['checkpointBytes', 'samples', 'sampleBytes', 'parallel', 'partBytes', 'force', 'cleanUp', ...endpointOptionNames],
+  options: [
+    'checkpointBytes',
+    'samples',
+    'sampleBytes',
+    'parallel',
+    'partBytes',
+    'force',
+    'cleanUp',
+    ...endpointOptionNames,
+  ],
   defaults: { parallel: 16 },
   run: async (call, context) => {
     const { checkpointBytes, partBytes, samples, sampleBytes, parallel, force } = call.options;
@@ -78,7 +87,11 @@ async function mayListVersions({ client, bucket, prefix }: RunFolder): Promise<b
 }
 
 /** Returns the status of the store at the endpoint, if the command can reach its admin API. */
-async function findStatus(endpoint: string, call: EndpointCall, context: CommandContext): Promise<StoreStatus | undefined> {
+async function findStatus(
+  endpoint: string,
+  call: EndpointCall,
+  context: CommandContext,
+): Promise<StoreStatus | undefined> {
   const { dir } = call.options;
   using limit = deadline(systemClock, statusTimeoutMs, 'asking for the status');
   const options = { signal: limit.signal };
