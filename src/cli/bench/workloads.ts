@@ -47,7 +47,7 @@ export type Measurement = {
   readonly machineBusy: number;
 };
 
-export type Run = Sizes & {
+type Run = Sizes & {
   readonly folder: RunFolder;
   /**
    * Stops new requests and running reads. Running writes are awaited, because a cancelled one could take effect after
