@@ -9,8 +9,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
 spec:
   maxUnavailable: 1
   selector:
@@ -27,8 +27,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
 
 ---
 # Source: copyset/templates/configmap.yaml
@@ -39,8 +39,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
 data:
   copyset.yaml: |
     volumes:
@@ -59,8 +59,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -80,8 +80,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
     app.kubernetes.io/component: pods
 spec:
   clusterIP: None
@@ -101,8 +101,8 @@ metadata:
   labels:
     app.kubernetes.io/name: copyset
     app.kubernetes.io/instance: copyset
-    app.kubernetes.io/version: "0.2.0"
-    helm.sh/chart: copyset-0.2.0
+    app.kubernetes.io/version: "0.3.0"
+    helm.sh/chart: copyset-0.3.0
 spec:
   replicas: 1
   serviceName: copyset-pods
@@ -117,8 +117,8 @@ spec:
       labels:
         app.kubernetes.io/instance: copyset
         app.kubernetes.io/name: copyset
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: copyset-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: copyset-0.3.0
       annotations:
         checksum/config: aa2426cdce8a1d9f9315c0b28e9cd761ca1b22cd3060f15d785996d34fc78757
     spec:
@@ -136,7 +136,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: copyset
-          image: copyset:0.2.0
+          image: copyset:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -81,6 +81,6 @@ describe.skipIf(reason !== undefined)(title, () => {
     expect([existsSync(program), existsSync('/etc/copyset.yaml')]).toEqual([false, true]);
     const [installed = ''] = (await execute('sh', ['-c', `ls ${folder}/*.deb`])).stdout.split('\n');
     await execute('dpkg', ['--force-unsafe-io', '-i', installed]);
-    expect((await execute('/usr/bin/copyset', ['--version'])).stdout).toBe('0.2.0\n');
+    expect((await execute('/usr/bin/copyset', ['--version'])).stdout).toBe('0.3.0\n');
   });
 });

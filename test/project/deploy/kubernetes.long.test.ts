@@ -57,7 +57,7 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
     const env = { ...process.env, KUBECTL: kubectl };
     await promisify(execFile)(join(scripts, 'start.sh'), [cluster, bin, namespace], { env });
     await using docker = await DockerDaemon.start(join(folder, 'docker'));
-    const image = await docker.archiveCopyset('copyset:0.2.0');
+    const image = await docker.archiveCopyset('copyset:0.3.0');
     await run('ctr', '-a', join(cluster, 'containerd.sock'), '-n', 'k8s.io', 'images', 'import', image);
   });
 
