@@ -23,7 +23,7 @@ import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
+import { asReported, isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';
 
 /** The outcome of this node's latest greetings to one site. */
@@ -138,7 +138,7 @@ export class Greetings {
     const isMember = peer.number !== 0;
     if (isMember && isLater(request.term, termOf(before.group)) && (await adoptTerm(records, request.term, options)))
       wake();
-    const reported = { addresses: request.addresses, formatLevel: request.site.formatLevel };
+    const reported = { addresses: request.addresses, formatLevel: asReported(request.site, request).formatLevel };
     const own = { formatLevel: await readSiteSupport(records.parts.kv, options) };
     await records.change(({ group }) => {
       if (!isHome(group)) return isMember ? withSite(group, id, reported) : group;
@@ -240,6 +240,7 @@ export class Greetings {
       site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.parts.kv, options) },
       addresses,
       nonce: position.record.latest.nonce,
+      knowsLevels: true,
       ...leaving,
       term: termOf(group),
     };

@@ -54,6 +54,8 @@ const greetingFields = {
   term: required(5, recordField(termCodec)),
   /** The caller is leaving with `--force`. */
   isForced: optional(6, flagField),
+  /** Without this flag, the format level in `site` may date from before a rollback. */
+  knowsLevels: optional(20, flagField),
 };
 
 const greetingAnswerFields = {
@@ -91,6 +93,8 @@ const pageFields = {
   keys: required(4, sharedKeysField),
   /** The last access key id that the page covers. It is absent in the last page. */
   last: optional(5, textField),
+  /** Without this flag, the format levels in `sites` may date from before a rollback. */
+  knowsLevels: optional(20, flagField),
 };
 
 export type PageRequest = RecordOf<typeof pageRequestFields>;
