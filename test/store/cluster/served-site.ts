@@ -30,16 +30,17 @@ export type ServedNode = {
 
 export class ServedSite {
   readonly folder: string;
-  readonly #catalog: string;
+  readonly #catalog: string | undefined;
   readonly #programs: CopysetProgram[] = [];
   key = { accessKeyId: 'NODES', secretAccessKey: 'secret-of-the-site' };
 
-  private constructor(folder: string, catalog: string) {
+  private constructor(folder: string, catalog: string | undefined) {
     this.folder = folder;
     this.#catalog = catalog;
   }
 
-  static async create(catalog: string): Promise<ServedSite> {
+  /** Without a catalog, each node is a single server. */
+  static async create(catalog?: string): Promise<ServedSite> {
     return new ServedSite(await mkdtemp(join(tmpdir(), 'copyset-site-')), catalog);
   }
 
@@ -48,7 +49,8 @@ export class ServedSite {
     const { args = [], catalog = this.#catalog, secret = this.key.secretAccessKey, ...launch } = choices;
     const secretFile = join(this.folder, `${name}-secret`);
     await writeFile(secretFile, secret);
-    const own = ['--dir', join(this.folder, name), '--node-name', name, '--catalog', catalog, '--log-level', 'warn'];
+    const own = ['--dir', join(this.folder, name), '--node-name', name, '--log-level', 'warn'];
+    if (catalog !== undefined) own.push('--catalog', catalog);
     const ports = ['--listen', '127.0.0.1:0', '--metrics-listen', '127.0.0.1:0'];
     const key = ['--root-access-key-id', this.key.accessKeyId, '--root-secret-key-file', secretFile];
     const program = new CopysetProgram(['serve', '--json', ...own, ...ports, ...key, ...args], launch);
