@@ -44,9 +44,13 @@ export function currentNames(directory = root): Name[] {
       return spellingsOf(usage).flatMap((name) => under(`command ${name}`, all));
     }),
     ...options.flatMap(([flag, variable]) => under(`option ${wordsOf(variable)}`, ['exists', ...wordsOf(flag)])),
-    ...rows('admin-api').flatMap(([name, , input]) => under(`operation ${wordsOf(name)}`, ['exists', ...wordsOf(input)])),
+    ...rows('admin-api').flatMap(([name, , input]) =>
+      under(`operation ${wordsOf(name)}`, ['exists', ...wordsOf(input)]),
+    ),
     ...Object.entries(results).flatMap(([name, schema]) => fieldsOf(name, schema, schemas)),
-    ...rows('errors').flatMap(([code, kind = '']) => (kind.includes(' ') ? [] : under(`error ${wordsOf(code)}`, [kind]))),
+    ...rows('errors').flatMap(([code, kind = '']) =>
+      kind.includes(' ') ? [] : under(`error ${wordsOf(code)}`, [kind]),
+    ),
     ...rows('status-codes').flatMap(([code, severity = '']) =>
       /^(problem|warning)$/.test(severity) ? under(`status code ${wordsOf(code)}`, ['exists']) : [],
     ),

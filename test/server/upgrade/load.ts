@@ -68,7 +68,8 @@ export class Load {
     const running = writers.map((route, at) =>
       run(route, (send, turn) => this.#write(send, `${route.bucket}/${phase}-${at}`, turn)),
     );
-    if (kept.length > 0) running.push(run(edgeReader, (send, turn) => read(send, present(kept[turn % kept.length], 'an object'))));
+    if (kept.length > 0)
+      running.push(run(edgeReader, (send, turn) => read(send, present(kept[turn % kept.length], 'an object'))));
     try {
       await work();
       const enough = counts.requests + finalRequests;

@@ -94,7 +94,9 @@ async function contentOf(all: Installation, catalog: string): Promise<Record<str
     for (const file of await readdir(all.path(member), { recursive: true, withFileTypes: true })) {
       const path = join(file.parentPath, file.name);
       if (file.isFile() && !/^lock|-shm$/.test(file.name))
-        content[path] = createHash('sha256').update(await readFile(path)).digest('hex');
+        content[path] = createHash('sha256')
+          .update(await readFile(path))
+          .digest('hex');
     }
   const kv = await openCatalogAt(catalog);
   try {
@@ -137,7 +139,9 @@ describe.skipIf(missing !== undefined)(`two sites and an edge${missing ? `, skip
     await phase('format enable', async () => {
       const enable = () => all.admin('node0').formatLevel({ enable: true });
       await expect.poll(enable, waiting).toMatchObject({ enabled: supportedFormatLevel });
-      await expect.poll(() => all.admin('west').formatLevel({}), waiting).toMatchObject({ enabled: supportedFormatLevel });
+      await expect
+        .poll(() => all.admin('west').formatLevel({}), waiting)
+        .toMatchObject({ enabled: supportedFormatLevel });
     });
 
     for (const member of members.toReversed()) await all.stop(member);

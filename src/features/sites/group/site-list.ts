@@ -84,7 +84,10 @@ export function isOutdated({ formatLevel = featureFormatLevel }: SiteEntry): boo
  * Returns an entry from a message as far as it can be believed. Version 0.2 keeps fields that it does not know, so
  * after a rollback it goes on sending the format levels that a newer version has stored.
  */
-export function asReported(site: SiteEntry, { knowsLevels }: { readonly knowsLevels?: boolean | undefined }): SiteEntry {
+export function asReported(
+  site: SiteEntry,
+  { knowsLevels }: { readonly knowsLevels?: boolean | undefined },
+): SiteEntry {
   return knowsLevels === true || isOutdated(site) ? site : { ...site, formatLevel: featureFormatLevel };
 }
 
