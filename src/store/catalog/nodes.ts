@@ -1,6 +1,6 @@
 /** The nodes of a site, as the catalog knows them. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { hex } from '../../base/bytes.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Entry, Kv, Revision } from '../kv/kv.ts';
 import { expulsion, type LeaseOptions, waitUntilFree } from './lease.ts';
@@ -13,7 +13,7 @@ import {
   leaseCodec,
   maintenanceKey,
   nodeKeys,
-  nodeOfLeaseKey,
+  nodeOfKey,
   settingsKey,
 } from './records/lease.ts';
 
@@ -39,20 +39,37 @@ export type SiteState = {
   readonly barrier: Revision;
 };
 
-/** Reads one snapshot. */
-export async function readSiteState(kv: Kv, options: CallOptions = {}): Promise<SiteState> {
+/** Reads one snapshot. The records that are the same as in `known`, an earlier result, are not decoded again. */
+export async function readSiteState(
+  kv: Kv,
+  { known = [], ...options }: CallOptions & { readonly known?: readonly NodeState[] } = {},
+): Promise<SiteState> {
   const { entries } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16 }, options);
-  const byKey = new Map(entries.map((entry) => [hex(entry.key), entry]));
-  const nodes = entries.flatMap((entry): NodeState[] => {
-    const name = nodeOfLeaseKey(entry.key);
-    if (name === undefined) return [];
-    const lease = leaseCodec.decode(entry.value);
-    const beat = byKey.get(hex(nodeKeys(name).heartbeat));
-    const heartbeat = beat === undefined ? { count: 0 } : heartbeatCodec.decode(beat.value);
-    const flags = { isLive: lease.isReleased !== true, isInMaintenance: byKey.has(hex(maintenanceKey(name))) };
-    return [{ name, ...flags, lease, heartbeat, entries: { lease: entry, heartbeat: beat } }];
+  const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
+    const found = new Map<string, Entry>();
+    for (const entry of entries) {
+      const name = nodeOfKey(entry.key, kind);
+      if (name !== undefined) found.set(name, entry);
+    }
+    return found;
+  };
+  const [beats, inMaintenance] = [byNode('nodeHeartbeat'), byNode('maintenance')];
+  const before = new Map(known.map((node) => [node.name, node]));
+  const nodes = Array.from(byNode('nodeLease'), ([name, entry]): NodeState => {
+    const [old, beat] = [before.get(name), beats.get(name)];
+    const lease = old && hasSameValue(old.entries.lease, entry) ? old.lease : leaseCodec.decode(entry.value);
+    const kept = old && hasSameValue(old.entries.heartbeat, beat) ? old.heartbeat : undefined;
+    const heartbeat = beat === undefined ? { count: 0 } : (kept ?? heartbeatCodec.decode(beat.value));
+    const [isLive, isInMaintenance] = [lease.isReleased !== true, inMaintenance.has(name)];
+    return { name, isLive, isInMaintenance, lease, heartbeat, entries: { lease: entry, heartbeat: beat } };
   });
-  return { nodes, settings: byKey.get(hex(settingsKey)), barrier: byKey.get(hex(barrierKey))?.revision ?? 0 };
+  // These two keys come after those of all leases and heartbeats.
+  const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
+  return { nodes, settings: find(settingsKey), barrier: find(barrierKey)?.revision ?? 0 };
+}
+
+function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolean {
+  return left !== undefined && right !== undefined && equalBytes(left.value, right.value);
 }
 
 export async function setMaintenance(kv: Kv, name: string, isOn: boolean, options: CallOptions = {}): Promise<void> {

@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Commit, Expectation, Kv, Revision } from '../kv/kv.ts';
+import type { Commit, Entry, Expectation, Kv, Revision } from '../kv/kv.ts';
 import type { RecordCodec, RecordDecoder } from './codec/record.ts';
 
 /** A record with its exact bytes, which a commit can expect to be unchanged. */
@@ -50,10 +50,20 @@ export async function* scanRecords<R>(
   range: KeyRange & { readonly pageSize?: number },
   options: CallOptions = {},
 ): AsyncGenerator<Scanned<R>> {
+  for await (const entries of scanPages(kv, range, options))
+    for (const { key, value, revision } of entries) yield { key, value, revision, record: codec.decode(value) };
+}
+
+/** Works like `scanRecords`, but yields the pages without decoding them. */
+export async function* scanPages(
+  kv: Kv,
+  range: KeyRange & { readonly pageSize?: number },
+  options: CallOptions = {},
+): AsyncGenerator<readonly Entry[]> {
   const limit = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
   for (let from = range.from; ; ) {
     const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
-    for (const { key, value, revision } of entries) yield { key, value, revision, record: codec.decode(value) };
+    yield entries;
     const last = entries.at(-1);
     if (!more || last === undefined) return;
     from = successor(last.key);

@@ -14,8 +14,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
-import { type Scanned, scanRecords } from '../catalog/stored.ts';
+import { allVolumes, idOfVolumeKey, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
+import { type Scanned, scanPages } from '../catalog/stored.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { byAge } from '../storage/prepare-store.ts';
@@ -155,7 +155,11 @@ export class ClusterVolumes implements Duties {
     const { database, storage, directory } = this.#parts;
     const { registry, layouts } = storage;
     const before = this.#loaded;
-    const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
+    // Most changes of the settings leave all volumes as they were, so only a new revision is decoded.
+    const entries = (await Array.fromAsync(scanPages(database, allVolumes, call))).flat().map((entry) => {
+      const known = before.get(idOfVolumeKey(entry.key));
+      return known?.revision === entry.revision ? known : { ...entry, record: volumeCodec.decode(entry.value) };
+    });
     assert(this.#loaded === before, 'loads of the volume registry never overlap');
     this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
     const changed = entries.filter(({ record, revision }) => before.get(record.id)?.revision !== revision);

@@ -22,6 +22,7 @@ import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
 import { codeObstacle } from '../replica/core/code-fit.ts';
 import { haveLastCopies } from '../replica/core/last-copies.ts';
+import { LayoutPlanner } from '../replica/layout-planner.ts';
 import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -142,7 +143,8 @@ export class LostNodes {
   ): Promise<string | undefined> {
     const { storage, membership, log } = this.#parts;
     assert(node !== membership.name, 'a node never gives up itself');
-    if ((await planRemoval(storage, ids, call)).overfull.length > 0)
+    const planning = { ...call, planner: new LayoutPlanner() };
+    if ((await planRemoval(storage, ids, planning)).overfull.length > 0)
       return 'the other nodes lack the space for its data';
     const { nodes } = await membership.refresh(call);
     if (nodes.some(({ name, isLive, isInMaintenance }) => name === node && (isLive || isInMaintenance)))
@@ -157,7 +159,7 @@ export class LostNodes {
       return this.#isUp(node) ? [] : holding.map(asLost);
     };
     try {
-      await changeManyVolumes(storage.repair.kv, change, call);
+      await changeManyVolumes(storage.repair.kv, change, planning);
     } catch (error) {
       if (error === lastCopiesError) return lastCopiesError.message;
       throw error;

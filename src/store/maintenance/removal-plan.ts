@@ -8,7 +8,7 @@ import { readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
-import { previewLayouts } from '../replica/change-volumes.ts';
+import { type PlanOptions, previewLayouts } from '../replica/change-volumes.ts';
 import { estimateSizes, type PartitionSize } from '../replica/partition-sizes.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -29,14 +29,14 @@ const usableShare = 0.9;
 export async function planRemoval(
   storage: Storage,
   ids: readonly VolumeId[],
-  { returns, ...call }: CallOptions & { readonly returns?: boolean | undefined },
+  { returns, planner, ...call }: PlanOptions & { readonly returns?: boolean | undefined },
 ): Promise<RemovalPlan> {
   const { registry, repair } = storage;
   const before = await readPlacement(repair.kv, call);
   const leaving = before.volumes.flatMap(({ record }): VolumeEntry[] =>
     ids.includes(record.id) ? [{ ...record, state: returns === true ? 'active' : 'draining' }] : [],
   );
-  const planned = await previewLayouts(before, leaving, call);
+  const planned = await previewLayouts(before, leaving, { ...call, planner });
   const sizes = await estimateSizes(repair.inventory, call);
   const incoming = new Map<VolumeId, { blocks: number; bytes: number }>();
   for (const layout of planned) {

@@ -38,6 +38,9 @@ export const volumesPerChange = 25;
 
 export type VolumeChange = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]) => readonly VolumeEntry[];
 
+/** With the `planner` of a preview, the same change is not planned a second time. */
+export type PlanOptions = CallOptions & { readonly planner?: LayoutPlanner | undefined };
+
 /**
  * Adds or replaces the volume entries that `change` returns, and resolves with the new layouts. If `change` throws,
  * nothing is committed.
@@ -45,9 +48,8 @@ export type VolumeChange = (volumes: readonly VolumeEntry[], layouts: readonly C
 export function changeVolumes(
   kv: Kv,
   change: VolumeChange,
-  options: CallOptions = {},
+  { planner = new LayoutPlanner(), ...options }: PlanOptions = {},
 ): Promise<readonly ClassLayout[]> {
-  const planner = new LayoutPlanner();
   return retryOnConflict(async () => {
     const before = await readPlacement(kv, options);
     const changed = change(
@@ -64,16 +66,16 @@ export function changeVolumes(
 export function previewLayouts(
   before: Placement,
   changed: readonly VolumeEntry[],
-  options: CallOptions,
+  { planner = new LayoutPlanner(), ...options }: PlanOptions,
 ): Promise<readonly ClassLayout[]> {
-  return new LayoutPlanner().plan(planInputs(before, changed), options);
+  return planner.plan(planInputs(before, changed), options);
 }
 
 /**
  * Changes any number of volumes, with as few layout changes as the size of a commit allows. `change` returns the
  * entries that still have to be changed, so it must return none in the end.
  */
-export async function changeManyVolumes(kv: Kv, change: VolumeChange, options: CallOptions = {}): Promise<void> {
+export async function changeManyVolumes(kv: Kv, change: VolumeChange, options: PlanOptions = {}): Promise<void> {
   const done = new CopysetError('already_exists', 'no volume has to be changed');
   const nextBatch: VolumeChange = (volumes, layouts) => {
     const changed = change(volumes, layouts);

@@ -2,7 +2,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type BlockName, blockNameBytes, decodeBlockName } from '../../../base/block-name.ts';
 import { ByteReader, type ByteWriter, decodeVarint } from '../../../base/byte-stream.ts';
-import { fromUtf8, hex } from '../../../base/bytes.ts';
+import { equalBytes, fromUtf8, hex } from '../../../base/bytes.ts';
 import { checksumKinds, checksumTypes, type ObjectChecksum } from '../../../base/checksum.ts';
 import { CopysetError } from '../../../base/errors.ts';
 
@@ -75,6 +75,28 @@ export function listField<T>(item: FieldCodec<T>): FieldCodec<readonly T[]> {
       const values: T[] = [];
       while (reader.at < reader.end) values.push(item.decode(reader.block()));
       return values;
+    },
+  };
+}
+
+/**
+ * For a large field that is read again and again with the same bytes. It keeps the last `capacity` values that it has
+ * decoded, and neither decodes nor encodes those again. Their readers share them, so `T` must be read-only.
+ */
+export function cachedField<T>(field: FieldCodec<T>, capacity: number): FieldCodec<T> {
+  const recent: { readonly bytes: Uint8Array; readonly value: T }[] = [];
+  return {
+    write: (writer, value) => {
+      const known = recent.find((each) => each.value === value);
+      if (known === undefined) field.write(writer, value);
+      else writer.bytes(known.bytes);
+    },
+    decode: (bytes) => {
+      const known = recent.find((each) => equalBytes(each.bytes, bytes));
+      if (known !== undefined) return known.value;
+      const value = field.decode(bytes);
+      if (recent.unshift({ bytes: new Uint8Array(bytes), value }) > capacity) recent.pop();
+      return value;
     },
   };
 }

@@ -5,6 +5,7 @@ import { ByteWriter } from '../../../base/byte-stream.ts';
 import {
   blockRefField,
   bytesField,
+  cachedField,
   enumField,
   flagField,
   floatField,
@@ -179,4 +180,17 @@ describe('decodeOnce', () => {
     for (const _ of [1, 2])
       expect(() => codec.decode(cut)).toThrow(expect.objectContaining({ code: 'format.damaged' }));
   });
+});
+
+test('a cached field shares its recent values, and is not misled by a buffer that is used again', () => {
+  const codec = defineRecord('test', 1, { texts: required(1, cachedField(listField(textField), 2)) });
+  const read = (...texts: string[]) => codec.decode(codec.encode({ texts })).texts;
+  const buffer = Buffer.from(codec.encode({ texts: ['a'] }));
+  const first = codec.decode(buffer).texts;
+  buffer.set(codec.encode({ texts: ['b'] }));
+  expect(codec.decode(buffer).texts).toEqual(['b']);
+  expect(read('a')).toBe(first);
+  expect(codec.encode({ texts: first })).toEqual(codec.encode({ texts: ['a'] }));
+  expect(read('c')).toEqual(['c']);
+  expect(read('a')).not.toBe(first);
 });

@@ -7,7 +7,7 @@ import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { ClassLayout, Copyset, PlacementRule } from '../../layout/layout.ts';
-import { type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { cachedField, type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordCodec, required } from '../codec/record.ts';
 import { codedLayoutVersion, decodeCodedLayout, encodeCodedLayout } from './coded-layout.ts';
@@ -66,13 +66,19 @@ const ruleField: FieldCodec<PlacementRule> = {
   },
 };
 
+/**
+ * Every node reads the layouts again whenever another one has finished its moves, which leaves the copysets as they
+ * were. In a large site, decoding them would be most of a node's work during a repair. A store has at most 15 classes.
+ */
+const cachedLayouts = 16;
+
 const fields = {
   classId: required(1, uintField),
   copies: required(2, uintField),
   epoch: required(3, uintField),
-  copysets: required(4, listField(copysetField)),
+  copysets: required(4, cachedField(listField(copysetField), cachedLayouts)),
   partitions: required(5, partitionsField),
-  moving: required(6, movingField),
+  moving: required(6, cachedField(movingField, cachedLayouts)),
   rule: optional(7, ruleField),
   plannedEpoch: optional(8, uintField),
 };

@@ -112,9 +112,9 @@ export function maintenanceKey(name: string): Uint8Array {
   return keyOf('lease', Uint8Array.of(tags.maintenance), utf8(name));
 }
 
-/** The name of the node whose lease has this key; undefined for all other keys. */
-export function nodeOfLeaseKey(key: Uint8Array): string | undefined {
-  return key[1] === tags.nodeLease ? fromUtf8(key.subarray(2)) : undefined;
+/** The name of the node whose record of this kind has the key; undefined for all other keys. */
+export function nodeOfKey(key: Uint8Array, kind: 'nodeLease' | 'nodeHeartbeat' | 'maintenance'): string | undefined {
+  return key[1] === tags[kind] ? fromUtf8(key.subarray(2)) : undefined;
 }
 
 /** Every commit that changes a record which nodes keep in memory also writes this key. */

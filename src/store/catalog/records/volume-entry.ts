@@ -1,4 +1,5 @@
 /** A volume: its location and its state. */
+import { hex } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { DomainPath } from '../../layout/layout.ts';
 import {
@@ -59,6 +60,10 @@ export function kindOf({ kind, path }: Pick<VolumeEntry, 'kind' | 'path'>): stri
 
 export function volumeKey(id: VolumeId): Uint8Array {
   return keyOf('volume', idKey(id));
+}
+
+export function idOfVolumeKey(key: Uint8Array): VolumeId {
+  return hex(key.subarray(1)) as VolumeId;
 }
 
 export const allVolumes = rangeOf('volume');

@@ -77,6 +77,8 @@ export class BlockIndex {
     const last = query.partition ?? partitionCount - 1;
     for (let partition = first; partition <= last; partition++) {
       const leaves = this.#partitions[partition] as Partition;
+      // A disk of a large site has only a few partitions.
+      if (leaves.length === 1 && leaves[0]?.end === 0) continue;
       for (let number = after === undefined ? 0 : findLeaf(leaves, after); number < leaves.length; number++)
         yield* recordsAfter(leaves[number] as Leaf, after);
     }
