@@ -27,6 +27,15 @@ const chartFile = new URL('../../docs/benchmarks-scale.svg', import.meta.url);
 /** With this limit, the four default sizes take about 15 minutes together. Large sites need more to finish. */
 const defaultCpuSeconds = 120;
 
+/** One heap holds all nodes. With the default limits, collecting it would take much of the CPU time. */
+const heapOptions = [
+  '--min-semi-space-size=64',
+  '--max-semi-space-size=64',
+  '--initial-old-space-size=3000',
+  '--max-old-space-size=12000',
+  '--external-memory-accounted-in-global-limit',
+];
+
 function readOptions(args: readonly string[]) {
   const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] as const;
   const own = { nodes: text, only: text, 'cpu-seconds': text, before: flag, real: flag };
@@ -52,7 +61,8 @@ const options = optionsOrExit(readOptions);
 async function* simulate(nodes: number, wanted: Task['scenarios']): AsyncGenerator<Result> {
   const { cellMs: steadyMs, cpuSeconds } = options;
   const task: Task = { nodes, scenarios: wanted, steadyMs, cpuSeconds };
-  const child = fork(new URL('./simulated-site.ts', import.meta.url), [JSON.stringify(task)]);
+  const execArgv = [...process.execArgv, ...heapOptions];
+  const child = fork(new URL('./simulated-site.ts', import.meta.url), [JSON.stringify(task)], { execArgv });
   const closed = once(child, 'close');
   let finished = 0;
   for await (const [result] of on(child, 'message', { close: ['close'] })) {

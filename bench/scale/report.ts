@@ -112,34 +112,43 @@ export function ratioTable(real: Result, simulated: Result): string {
 export function scaleChart(results: Results): string {
   const measures = [calls, ...others];
   const all = labelled(results);
+  // A logarithmic scale cannot show zero. Such a point is kept without a value, so that its chart keeps its axes.
   const points = all.flatMap((result) =>
-    measures.flatMap((measure) => {
-      const value = perNode(measure, result);
-      return value ? { ...result, scenario: titles[result.scenario], measure: measure.name, value } : [];
+    measures.map((measure) => {
+      const value = perNode(measure, result) || undefined;
+      return { ...result, scenario: titles[result.scenario], measure: measure.name, value };
     }),
   );
-  const place = { fx: 'measure', fy: 'scenario', x: 'nodes', y: 'value', stroke: 'code' };
+  const place = { fx: 'scenario', fy: 'measure', x: 'nodes', y: 'value', stroke: 'code' };
+  const ticks = [0.1, 1, 10, 100, 1_000, 10_000, 100_000];
+  const shown = [...ticks, ...points.flatMap(({ value }) => value ?? [])];
   const svg = Plot.plot({
     document: parseHTML('<html></html>').document,
-    width: 1100,
-    height: 900,
-    marginTop: 60,
-    marginLeft: 50,
+    width: 1000,
+    height: 1300,
+    marginTop: 56,
+    marginLeft: 64,
     marginRight: 110,
     marginBottom: 44,
     style: { fontSize: '12px', background: 'white', color: '#1f2937' },
-    fx: { label: null, domain: measures.map(({ name }) => name), padding: 0.2 },
-    fy: { label: null, domain: scenarios.map((scenario) => titles[scenario]), padding: 0.15 },
-    x: { type: 'log', ticks: [...new Set(all.map(({ nodes }) => nodes))], tickFormat: String, label: 'nodes' },
+    fx: { label: null, domain: scenarios.map((scenario) => titles[scenario]), padding: 0.08 },
+    fy: { label: null, domain: measures.map(({ name }) => name), padding: 0.08 },
+    x: { type: 'log', ticks: [...new Set(all.map(({ nodes }) => nodes))], tickFormat: String, inset: 12 },
     y: {
       type: 'log',
-      ticks: [0.1, 1, 10, 100, 1_000, 10_000, 100_000],
+      domain: [Math.min(...shown), Math.max(...shown)],
+      ticks,
       tickFormat: formatTick,
       grid: true,
-      label: 'per node, and per second while idle or under writes; before in gray, after in blue',
+      inset: 6,
+      label: 'per node, and per second while idle or under writes; before in gray, after in blue; zero is not drawn',
     },
     color: { domain: ['before', 'after'], range: ['#9ca3af', '#1d4ed8'] },
-    marks: [Plot.line(points, { ...place, z: 'code' }), Plot.dot(points, { ...place, r: 2 })],
+    marks: [
+      Plot.frame({ stroke: '#d1d5db' }),
+      Plot.line(points, { ...place, z: 'code' }),
+      Plot.dot(points, { ...place, r: 2 }),
+    ],
   });
   svg.setAttribute('xmlns', 'http://www.w3.org/2000/svg');
   return `${svg.outerHTML}\n`;

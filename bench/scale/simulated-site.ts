@@ -60,6 +60,7 @@ const watch = setInterval(() => {
   const { user, system } = process.cpuUsage();
   if ((user + system) / 1e6 > task.cpuSeconds || !process.connected) process.exit(0);
 }, 500);
-const site = new LargeSite({ nodes: task.nodes, nodeLostAfterMs });
+// Nodes join one after the other, and the last ones must not be given up meanwhile.
+const site = new LargeSite({ nodes: task.nodes, ...(!task.scenarios.includes('start') && { nodeLostAfterMs }) });
 await site.run(() => runScenarios(site, task));
 clearInterval(watch);
