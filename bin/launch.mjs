@@ -10,6 +10,7 @@ const programs = {
   test: ['tools/test.ts', 'quick'],
   'test:ci': ['tools/test.ts', 'ci'],
   'test:long': ['tools/test.ts', 'long'],
+  'test:release': ['tools/test.ts', 'release'],
   'test:chaos': ['test/chaos/main.ts'],
   check: ['tools/check.ts'],
   bench: ['bench/main.ts'],
@@ -40,6 +41,7 @@ const programs = {
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],
   'package:debian': ['deploy/debian/build.ts'],
+  release: ['deploy/release/main.ts'],
 };
 
 checkMachine();

@@ -2,15 +2,16 @@
  * `npm test`: runs the tests that need only npm, and lists the skipped ones with the reason. Each check of
  * tools/check.ts counts as one test. The last line is meant for scripts: `N passed, N failed, N skipped`.
  *
- * Usage: `tools/test.ts quick|ci|long [vitest arguments]`. With arguments the static checks are left out. `ci` runs all
- * tests that this machine can run, and the share COPYSET_LONG_SHARE of the long ones (see long-share.ts).
- * `long` runs the same without the static checks, because files of every kind leave variants to full runs.
+ * Usage: `tools/test.ts quick|ci|long|release [vitest arguments]`. With arguments the static checks are left out. `ci`
+ * runs all tests that this machine can run, and the share COPYSET_LONG_SHARE of the long ones (see long-share.ts).
+ * `long` runs the same without the static checks, because files of every kind leave variants to full runs. `release`
+ * tests the files in dist/, and fails if a test is skipped. Its arguments replace the list of test files.
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { runChecks } from './check.ts';
-import { packaged, run } from './process.ts';
+import { packaged, root, run } from './process.ts';
 import { omittedFiles } from './slow-tests.ts';
 import { budgetTable } from './time-budgets.ts';
 
@@ -30,6 +31,16 @@ type Report = {
     }[];
   }[];
 };
+
+/** These tests take their packages from test/project/deploy/release-files.ts. */
+const releaseTests = [
+  'npm-package',
+  'helm-chart',
+  'empty-system',
+  'docker-image',
+  'debian-package.long',
+  'debian-site',
+];
 
 function projectsOf(mode: string): readonly string[] {
   return mode === 'quick' ? ['unit', 'process'] : ['unit', 'process', 'ci', 'long', 'chaos'];
@@ -89,9 +100,13 @@ if (import.meta.main) {
   const [mode = 'quick', ...args] = process.argv.slice(2);
   // The quick tests leave out the same variants as CI.
   if (mode === 'quick') process.env.COPYSET_LONG_SHARE ??= '2%';
+  if (mode === 'release') {
+    process.env.COPYSET_RELEASE ??= join(root, 'dist');
+    if (args.length === 0) args.push(...releaseTests.map((name) => `test/project/deploy/${name}`));
+  }
   const checks = mode !== 'long' && args.length === 0 ? await runChecks() : { passed: 0, failed: 0 };
   const tests = await runVitest(mode, args);
   const failed = checks.failed + tests.failed;
   console.log(`${checks.passed + tests.passed} passed, ${failed} failed, ${tests.skipped.length} skipped`);
-  process.exitCode = failed === 0 ? 0 : 1;
+  process.exitCode = failed === 0 && (mode !== 'release' || tests.skipped.length === 0) ? 0 : 1;
 }

@@ -36,6 +36,14 @@ Description: replicated S3 object store
 `;
 }
 
+/** Copies the Node that the tests use. Its license is in the npm package for this platform. */
+async function addNode(tree: string): Promise<void> {
+  const node = join(root, 'node_modules/node');
+  await cp(join(node, 'bin/node'), join(tree, 'usr/lib/copyset/node_modules/node/bin/node'));
+  const license = join(node, `node_modules/node-linux-${process.arch}/LICENSE`);
+  await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.node'));
+}
+
 /**
  * Copies etcd and its license from Debian's package. A dependency on that package would start a second etcd as a
  * service, and would let an upgrade of the system change the version under a running site.
@@ -47,14 +55,14 @@ async function addEtcd(tree: string): Promise<void> {
   await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.etcd'));
 }
 
-async function writeTree(tree: string): Promise<void> {
+async function writeTree(tree: string, content: string | undefined): Promise<void> {
   const program = join(tree, 'usr/lib/copyset');
-  await buildPackage(program);
-  await cp(join(root, 'node_modules/node/bin/node'), join(program, 'node_modules/node/bin/node'));
+  await (content === undefined ? buildPackage(program) : cp(content, program, { recursive: true }));
   await mkdir(join(tree, 'usr/share/doc/copyset'), { recursive: true });
   for (const name of ['docs', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE']) {
     await rename(join(program, name), join(tree, 'usr/share/doc/copyset', name));
   }
+  await addNode(tree);
   await addEtcd(tree);
   await mkdir(join(tree, 'usr/bin'));
   await writeFile(join(tree, 'usr/bin/copyset'), command, { mode: 0o755 });
@@ -67,13 +75,13 @@ async function writeTree(tree: string): Promise<void> {
   await writeFile(join(tree, 'DEBIAN/control'), await control(tree));
 }
 
-/** Returns the path of the package. */
-export async function buildDebianPackage(folder: string): Promise<string> {
+/** Returns the path of the package. `content` is a folder that `buildPackage` has already written. */
+export async function buildDebianPackage(folder: string, content?: string): Promise<string> {
   process.umask(0o022); // the service's user must be able to read the files
   const tree = await mkdtemp(join(tmpdir(), 'copyset-debian-'));
   try {
     await chmod(tree, 0o755);
-    await writeTree(tree);
+    await writeTree(tree, content);
     await mkdir(folder, { recursive: true });
     const { stdout } = await execute('dpkg-deb', ['--root-owner-group', '-Zgzip', '--build', tree, folder]);
     return /'([^']+\.deb)'/.exec(stdout)?.[1] ?? stdout;

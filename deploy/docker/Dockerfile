@@ -1,5 +1,5 @@
-# Build the Debian package first, then the image:
-#   npm run package:debian && docker build -t copyset -f deploy/docker/Dockerfile dist
+# `npm run release` builds this image. To build it on a base of your own, put the Debian package into a folder:
+#   docker build -t copyset -f deploy/docker/Dockerfile FOLDER
 FROM debian:12-slim AS unpacked
 COPY copyset_*.deb /tmp/copyset.deb
 RUN dpkg-deb --extract /tmp/copyset.deb /copyset

@@ -23,7 +23,7 @@ const copied = [
   'planner/model/vectors.json',
   'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',
-  'deploy/{proxy,monitoring}',
+  'deploy/{compose,kubernetes,monitoring}/*.{yaml,json,cfg}',
 ];
 
 /** The compiler changes `.ts` to `.js` only in imports. These files name a module in another way. */

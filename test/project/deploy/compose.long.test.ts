@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { DockerDaemon, whyNoDocker } from './docker.ts';
+import { releaseFile } from './release-files.ts';
 
 const missing = whyNoDocker() ?? installIfPossible('docker-compose', 'docker-compose');
 const title = 'three containers form a site, which survives their replacement';
@@ -17,7 +18,7 @@ test.skipIf(missing !== undefined)(missing === undefined ? title : `${title}, sk
   const folder = await mkdtemp(join(tmpdir(), 'copyset-compose-'));
   onTestFinished(() => rm(folder, { recursive: true }));
   await using daemon = await DockerDaemon.start(join(folder, 'docker'));
-  await daemon.buildCopyset('copyset');
+  await daemon.docker('load', '--input', await releaseFile('image', folder));
   const file = await readFile(new URL('../../../deploy/compose/site.yaml', import.meta.url), 'utf8');
   await writeFile(join(folder, 'compose.yaml'), file.replaceAll('/mnt/', './'));
   await writeFile(join(folder, '.env'), variables);

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { output } from '../../api/s3/stock-clients/support/presence.ts';
 import { DockerDaemon, whyNoDocker } from './docker.ts';
+import { releaseFile } from './release-files.ts';
 
 const page = fileURLToPath(new URL('../../../docs/operating/install.md', import.meta.url));
 const missing = whyNoDocker();
@@ -23,13 +24,13 @@ describe.skipIf(missing !== undefined)(title, () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-systemd-'));
     daemon = await DockerDaemon.start(join(folder, 'docker'));
     await daemon.bootDebian(['server']);
-    await output('npm', ['run', 'package:debian', '--', join(folder, 'dist')], process.env);
+    const released = await releaseFile('debian', join(folder, 'dist'));
     const tree = join(folder, 'tree');
-    await output('bash', ['-c', `dpkg-deb --raw-extract ${folder}/dist/copyset_*.deb ${tree}`], process.env);
+    await output('dpkg-deb', ['--raw-extract', released, tree], process.env);
     await output('sed', ['-i', 's/^Version: .*/Version: 9.0.0/', join(tree, 'DEBIAN/control')], process.env);
     await output('dpkg-deb', ['--root-owner-group', '-Znone', '--build', tree, join(folder, 'dist')], process.env);
     await daemon.docker('cp', join(folder, 'dist'), 'server:/dist');
-    await inside('mkdir /old /new && mv /dist/copyset_9* /new && mv /dist /old/dist');
+    await inside('mkdir /new && mv /dist/copyset_9* /new');
   });
 
   afterAll(async () => {
@@ -43,7 +44,7 @@ describe.skipIf(missing !== undefined)(title, () => {
     expect(commands).toHaveLength(3);
     const [install = '', makeDirectories = '', start = ''] = commands;
     const [, configuration = ''] = /`\/etc\/copyset.yaml`:\n\n```yaml\n(.*?)```/s.exec(text) ?? [];
-    await inside(`cd /old && ${install}`);
+    await inside(`cd /dist && ${install}`);
     await inside(`${makeDirectories}\ncat > /etc/copyset.yaml <<'END'\n${configuration}END\n${start}`);
     await waitFor('copyset status || true', '"state":"serving"');
     await inside('copyset bucket create models && copyset cp /etc/hostname s3://models/key');
@@ -52,7 +53,7 @@ describe.skipIf(missing !== undefined)(title, () => {
     await waitFor('copyset cat s3://models/key || true', await inside('hostname'));
     expect(await inside('dpkg --status copyset')).toContain('Version: 9.0.0');
     expect(await inside('cat /etc/copyset.yaml')).toBe(configuration.trimEnd());
-    await inside('apt install --yes --allow-downgrades /old/dist/copyset_*.deb');
+    await inside('apt install --yes --allow-downgrades /dist/copyset_*.deb');
     await waitFor('copyset cat s3://models/key || true', await inside('hostname'));
 
     await inside('apt remove --yes copyset');

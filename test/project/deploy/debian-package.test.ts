@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { buildDebianPackage } from '../../../deploy/debian/build.ts';
+import { version } from '../../../deploy/release/files.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import type { Ready } from '../../support/dev-process.ts';
 
@@ -81,6 +82,6 @@ describe.skipIf(reason !== undefined)(title, () => {
     expect([existsSync(program), existsSync('/etc/copyset.yaml')]).toEqual([false, true]);
     const [installed = ''] = (await execute('sh', ['-c', `ls ${folder}/*.deb`])).stdout.split('\n');
     await execute('dpkg', ['--force-unsafe-io', '-i', installed]);
-    expect((await execute('/usr/bin/copyset', ['--version'])).stdout).toBe('0.3.0\n');
+    expect((await execute('/usr/bin/copyset', ['--version'])).stdout).toBe(`${version}\n`);
   });
 });

@@ -3,10 +3,10 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { buildDebianPackage } from '../../../deploy/debian/build.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { awsEnvironment } from '../../api/s3/stock-clients/python-tool.ts';
+import { awsEnvironment, pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { DockerDaemon, whyNoDocker } from './docker.ts';
+import { releaseFile } from './release-files.ts';
 
 const page = await readFile(new URL('../../../docs/operating/build-a-site.md', import.meta.url), 'utf8');
 const missing = whyNoDocker();
@@ -30,7 +30,10 @@ describe.skipIf(missing !== undefined)(
 
     async function aws(machine: string, scheme: string, ...args: readonly string[]): Promise<string> {
       const endpoint = `${scheme}://${await on(machine, 'hostname -I')}:9000`;
-      return daemon.run('aws', ['--endpoint-url', endpoint, ...args], awsEnvironment({ ...site, endpoint }));
+      const client = await pythonTool('awscli');
+      if ('missing' in client) throw new Error(client.missing);
+      const command = ['-m', 'awscli', '--endpoint-url', endpoint, ...args];
+      return daemon.run(client.python, command, awsEnvironment({ ...site, endpoint }));
     }
 
     async function expectSafe(): Promise<void> {
@@ -42,13 +45,13 @@ describe.skipIf(missing !== undefined)(
     beforeAll(async () => {
       folder = await mkdtemp(join(tmpdir(), 'copyset-site-'));
       daemon = await DockerDaemon.start(join(folder, 'docker'));
-      await buildDebianPackage(join(folder, 'dist'));
+      await releaseFile('debian', join(folder, 'dist'));
       await daemon.bootDebian(machines, [
         '--volume=/mnt/disk1',
         '--volume=/mnt/disk2',
         `--volume=${folder}/dist:/dist`,
       ]);
-      await Promise.all(machines.map((machine) => on(machine, documented('apt install'))));
+      await Promise.all(machines.map((machine) => on(machine, `cd /dist && ${documented('apt install')}`)));
     });
 
     afterAll(async () => {

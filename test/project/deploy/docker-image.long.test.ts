@@ -1,12 +1,12 @@
-/** Builds and runs the image with the commands of docs/operating/install.md, and uses it with boto3. */
-import { mkdtemp, readFile, rm, symlink } from 'node:fs/promises';
+/** Loads and runs the image with the commands of docs/operating/install.md, and uses it with boto3. */
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { buildDebianPackage } from '../../../deploy/debian/build.ts';
 import { awsEnvironment, pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { DockerDaemon, whyNoDocker } from './docker.ts';
+import { releaseFile } from './release-files.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const missing = whyNoDocker();
@@ -19,9 +19,7 @@ describe.skipIf(missing !== undefined)(title, () => {
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-docker-'));
     daemon = await DockerDaemon.start(join(folder, 'docker'));
-    await daemon.makeDebian('debian:12-slim');
-    await symlink(join(root, 'deploy'), join(folder, 'deploy'));
-    await buildDebianPackage(join(folder, 'dist'));
+    await releaseFile('image', folder);
   });
 
   afterAll(async () => {
@@ -29,13 +27,14 @@ describe.skipIf(missing !== undefined)(title, () => {
     await rm(folder, { recursive: true });
   });
 
-  test('is built and started by the documented commands', async () => {
+  test('is loaded and started by the documented commands', async () => {
     const page = await readFile(join(root, 'docs/operating/install.md'), 'utf8');
     const commands = [...page.matchAll(/^ {4}(docker .*)$/gm)].map(([, command = '']) => command);
-    expect(commands.map((command) => command.split(' ')[1])).toEqual(['build', 'run', 'exec', 'tag']);
-    const [build = '', run = '', showKey = ''] = commands;
+    expect(commands.map((command) => command.split(' ')[1])).toEqual(['load', 'run', 'exec', 'tag', 'push']);
+    const [load = '', run = '', showKey = '', tag = ''] = commands;
     const shell = (command: string) => daemon.run('bash', ['-c', `cd '${folder}' && ${command}`]);
-    await shell(build);
+    await shell(load);
+    await shell(tag);
     const startedMs = performance.now();
     await shell(run);
     const endpoint = 'http://127.0.0.1:9000';

@@ -1,7 +1,8 @@
-/** A Docker daemon of its own, with images made from Debian's packages, because tests cannot pull any. */
+/** A Docker daemon of its own, with images made from Debian's packages, so that no registry is needed. */
+import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { buildDebianPackage } from '../../../deploy/debian/build.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { shareOf } from '../../../tools/long-share.ts';
 import { installOnce } from '../../api/s3/stock-clients/support/install.ts';
@@ -13,31 +14,66 @@ const needed = {
   dockerd: 'docker.io',
   iptables: 'iptables',
   ip: 'iproute2',
-  debootstrap: 'debootstrap',
+  mmdebstrap: 'mmdebstrap',
   etcd: 'etcd-server',
 };
+/** The packages that each system has beyond the minimum. Neither has a compiler. */
+const systems = {
+  'debian:12-slim': ['ca-certificates'],
+  'debian:server': ['adduser', 'ca-certificates', 'dbus', 'python3-venv', 'systemd', 'systemd-sysv'],
+};
+const hasCgroupV1 = existsSync('/sys/fs/cgroup/systemd');
+const boot = `${hasCgroupV1 ? '' : 'mount -o remount,rw /sys/fs/cgroup && '}exec /sbin/init`;
 /** systemd needs these flags to run in a container. */
 const forSystemd = [
   '--cap-add=SYS_ADMIN',
   '--security-opt=seccomp=unconfined',
   '--tmpfs=/run',
   '--tmpfs=/run/lock',
-  '--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd',
+  hasCgroupV1 ? '--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd' : '--security-opt=apparmor=unconfined',
   '--env=container=docker',
 ];
 
-/** Why there can be no daemon; undefined if there can be one. */
+/** Why the tests that need Docker are skipped; undefined if they can run. */
 export function whyNoDocker(): string | undefined {
-  if (shareOf(100) < 10) return 'this takes minutes: npm run test:long';
+  return shareOf(100) < 10 ? 'this takes minutes: npm run test:long' : whyNoDaemon();
+}
+
+/** Installs what a daemon and its images need. Returns why there can be no daemon, or undefined. */
+export function whyNoDaemon(): string | undefined {
   if (process.getuid?.() !== 0) return 'only root can start a Docker daemon';
   return Object.entries(needed)
     .flatMap(([program, name]) => installIfPossible(program, name) ?? [])
     .at(0);
 }
 
+/**
+ * Returns an archive of Debian 12 with its security updates. It has the licenses of its packages, but no manuals. An
+ * archive is used for one day.
+ */
+export async function debianSystem(image: keyof typeof systems): Promise<string> {
+  const args = [
+    '--quiet',
+    '--mode=unshare',
+    '--variant=minbase',
+    `--include=${systems[image].join()}`,
+    ...['doc', 'info', 'locale', 'man'].map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`),
+    '--dpkgopt=path-include=/usr/share/doc/*/copyright',
+    // These files would be copies of those on this machine.
+    '--customize-hook=rm "$1/etc/hostname" "$1/etc/resolv.conf"',
+    'bookworm',
+  ];
+  const recipe = [new Date().toDateString(), ...args].join(' ');
+  const made = await installOnce(image.replace(':', '-'), recipe, async (folder) => {
+    await output('mmdebstrap', [...args, join(folder, 'image.tar')], process.env);
+  });
+  if ('missing' in made) throw new Error(made.missing);
+  return join(made.folder, 'image.tar');
+}
+
 export class DockerDaemon implements AsyncDisposable {
   readonly #folder: string;
-  readonly #namespace = `docker-${process.pid}`;
+  readonly #namespace = `docker-${randomUUID()}`;
 
   private constructor(folder: string) {
     this.#folder = folder;
@@ -63,43 +99,17 @@ export class DockerDaemon implements AsyncDisposable {
     return this.run('docker', args);
   }
 
-  /** Makes an image of Debian 12 with these packages. */
-  async makeDebian(image: string, packages: readonly string[] = []): Promise<void> {
-    const include = ['ca-certificates', ...packages].join();
-    const made = await installOnce(image.replace(':', '-'), include, async (folder) => {
-      const root = join(folder, 'root');
-      await output('debootstrap', ['--variant=minbase', `--include=${include}`, 'bookworm', root], process.env);
-      const unused = ['var/cache/apt/archives/*.deb', 'var/lib/apt/lists/*', 'usr/share/{doc,locale,man}/*'];
-      await output('bash', ['-c', `cd ${root} && rm -rf ${unused.join(' ')} && tar cf ../image.tar .`], process.env);
-      await output('rm', ['-rf', root], process.env);
-    });
-    if ('missing' in made) throw new Error(made.missing);
-    await this.docker('import', join(made.folder, 'image.tar'), image);
+  async loadDebian(image: keyof typeof systems): Promise<void> {
+    await this.docker('import', await debianSystem(image), image);
   }
 
   /** Boots a minimal Debian with systemd for each name. `flags` are for `docker run`. */
   async bootDebian(names: readonly string[], flags: readonly string[] = []): Promise<void> {
-    await this.makeDebian('debian:systemd', ['adduser', 'dbus', 'libstdc++6', 'systemd', 'systemd-sysv']);
+    await this.loadDebian('debian:server');
     for (const name of names) {
       const own = [`--name=${name}`, `--hostname=${name}`];
-      await this.docker('run', '--detach', ...own, ...forSystemd, ...flags, 'debian:systemd', '/sbin/init');
+      await this.docker('run', '--detach', ...own, ...flags, ...forSystemd, 'debian:server', 'sh', '-c', boot);
     }
-  }
-
-  /** Builds the image of this source tree. */
-  async buildCopyset(image: string): Promise<void> {
-    await this.makeDebian('debian:12-slim');
-    const packages = join(this.#folder, 'dist');
-    await buildDebianPackage(packages);
-    await this.docker('build', '--quiet', '--tag', image, '--file', `${root}deploy/docker/Dockerfile`, packages);
-  }
-
-  /** Builds the image, and returns an archive with it. */
-  async archiveCopyset(image: string): Promise<string> {
-    await this.buildCopyset(image);
-    const archive = join(this.#folder, 'image.tar');
-    await this.docker('save', '--output', archive, image);
-    return archive;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,24 +1,27 @@
-/** The Helm chart renders valid manifests, and rejects values that cannot work. */
+/** The packaged Helm chart renders valid manifests, and rejects values that cannot work. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
+import { version } from '../../../deploy/release/files.ts';
 import { pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
 import { clients, programsOf } from './conda.ts';
+import { releaseFile } from './release-files.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
-const chart = join(root, 'deploy/helm/copyset');
 const withoutDisks = ['--values', join(root, 'test/project/deploy/all-values.yaml')];
 const withDisks = ['--set', 'replicaCount=3,catalog.existingSecret=catalog,rootKey.existingSecret=root'];
 const withAdmin = 'adminService.enabled=true,adminService.tlsSecret=tls';
 const programs = await programsOf('helm', clients);
 let folder: string;
+let chart: string;
 
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-helm-'));
+  if ('bin' in programs) chart = await releaseFile('chart', folder);
 });
 
 afterAll(() => rm(folder, { recursive: true }));
@@ -30,6 +33,14 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
   test('accepts the chart', async () => {
     for (const values of [[], withDisks, withoutDisks])
       await output(helm, ['lint', '--strict', chart, ...values], process.env);
+  });
+
+  test('the command of the install page asks for the image that the page has pushed', async () => {
+    const page = await readFile(join(root, 'docs/operating/install.md'), 'utf8');
+    const [, args] = /^ {4}helm install (.*)$/m.exec(page) ?? [];
+    const text = await output('bash', ['-c', `cd ${folder} && ${helm} template ${args}`], process.env);
+    expect(page).toContain(`docker push registry.example.com/copyset:${version}\n`);
+    expect(text).toContain(`image: registry.example.com/copyset:${version}\n`);
   });
 
   const byKind = async (...values: readonly string[]) =>
@@ -129,9 +140,9 @@ const tools = { ...programs, ...(await pythonTool('kubernetes-validate', ['kuber
 describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv' }, tools, (found) => {
   const { bin, python } = found as { bin: string; python: string };
 
-  test.each(['1.25', '1.37'])('version %s accepts the manifests', async (version) => {
+  test.each(['1.25', '1.37'])('version %s accepts the manifests', async (kubernetes) => {
     // Version 1.25 does not have this field.
-    const newer = version === '1.25' ? [] : ['--set', 'service.trafficDistribution=PreferSameNode'];
+    const newer = kubernetes === '1.25' ? [] : ['--set', 'service.trafficDistribution=PreferSameNode'];
     for (const [name, values] of Object.entries({ managed: [], withDisks, withoutDisks })) {
       const text = await output(join(bin, 'helm'), ['template', 'copyset', chart, ...values, ...newer], process.env);
       expect(text.includes('trafficDistribution: PreferSameNode')).toBe(newer.length > 0);
@@ -139,9 +150,9 @@ describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv
         .split(/^---$/m)
         .filter((part) => part.trim() !== '' && !part.includes('kind: ServiceMonitor'));
       expect(builtIn.length).toBeGreaterThan(5);
-      const path = join(folder, `${name}-${version}.yaml`);
+      const path = join(folder, `${name}-${kubernetes}.yaml`);
       await writeFile(path, builtIn.join('---'));
-      await output(`${dirname(python)}/kubernetes-validate`, ['-k', version, '--strict', path], process.env);
+      await output(`${dirname(python)}/kubernetes-validate`, ['-k', kubernetes, '--strict', path], process.env);
     }
   });
 });

@@ -12,7 +12,8 @@ import { stringify } from 'yaml';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { clients, programsOf, servers } from './conda.ts';
-import { DockerDaemon, whyNoDocker } from './docker.ts';
+import { whyNoDocker } from './docker.ts';
+import { releaseFile } from './release-files.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const scripts = join(root, 'tools/engines/kubernetes');
@@ -44,6 +45,7 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
   const namespace = `copyset-${process.pid}`;
   let folder: string;
   let cluster: string;
+  let chart: string;
 
   async function run(program: string, ...args: readonly string[]): Promise<string> {
     const env = { ...process.env, KUBECONFIG: join(cluster, 'kubeconfig'), KUBECTL: kubectl, HOME: folder };
@@ -56,8 +58,11 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
     cluster = join(folder, 'cluster');
     const env = { ...process.env, KUBECTL: kubectl };
     await promisify(execFile)(join(scripts, 'start.sh'), [cluster, bin, namespace], { env });
-    await using docker = await DockerDaemon.start(join(folder, 'docker'));
-    const image = await docker.archiveCopyset('copyset:0.3.0');
+    chart = await releaseFile('chart', folder);
+    // The ctr of Debian 12 does not read compressed archives.
+    const archive = await releaseFile('image', folder);
+    await run('gunzip', archive);
+    const image = archive.replace(/\.gz$/, '');
     await run('ctr', '-a', join(cluster, 'containerd.sock'), '-n', 'k8s.io', 'images', 'import', image);
   });
 
@@ -93,18 +98,7 @@ describe.skipIf(reason !== undefined)(`Kubernetes${reason === undefined ? '' : `
     const path = join(folder, `${name}.yaml`);
     const small = { resources: { requests: { cpu: '10m', memory: '64Mi' } }, image: { pullPolicy: 'Never' } };
     await writeFile(path, stringify({ ...small, fullnameOverride: name, ...values }));
-    await run(
-      helm,
-      'upgrade',
-      '--install',
-      name,
-      join(root, 'deploy/helm/copyset'),
-      '--values',
-      path,
-      '--wait',
-      '--timeout',
-      '5m',
-    );
+    await run(helm, 'upgrade', '--install', name, chart, '--values', path, '--wait', '--timeout', '5m');
     const address = await run(kubectl, 'get', 'service', name, '-o', 'jsonpath={.spec.clusterIP}');
     return `http://${address}:9000`;
   }

@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { packPackage } from '../../../deploy/npm/build.ts';
 import { packaged, root } from '../../../tools/process.ts';
 import { parseSource } from '../../../tools/tidy/source.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, whenReady } from '../../support/dev-process.ts';
+import { releaseFile } from './release-files.ts';
 
 type LockedPackages = Readonly<Record<string, { readonly version: string; readonly dev?: true }>>;
 
@@ -54,7 +54,7 @@ function packagedFiles(pattern: string): Promise<string[]> {
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-npm-'));
   installed = join(folder, 'node_modules/copyset');
-  const tarball = await packPackage(folder);
+  const tarball = await releaseFile('npm', folder);
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }');
   await npm('install', tarball);
   dependencies = JSON.parse((await npm('query', '#copyset *')).stdout) as typeof dependencies;
@@ -80,8 +80,9 @@ test('npx finds the command, and copyset dev serves the console and uses a worke
   expect(await dev.end()).toBe(0);
 });
 
-test('the planner finds its test vectors', async () => {
-  await execute(process.execPath, [join(installed, 'bin/copyset.mjs'), 'plan', 'verify'], { cwd: folder });
+test('the planner finds its test vectors, and its solver in WebAssembly', async () => {
+  for (const argument of ['verify', join(installed, 'docs/planner/two-sites.yaml')])
+    await execute(process.execPath, [join(installed, 'bin/copyset.mjs'), 'plan', argument], { cwd: folder });
 });
 
 test('a TypeScript program starts a store, uploads an object with the AWS SDK, and ends by itself', async () => {

@@ -16,7 +16,7 @@ export const config = defineConfig({
   head: [['link', { rel: 'icon', href: 'data:,' }]],
   ignoreDeadLinks: 'localhostLinks',
   // The search index is one large file, which browsers load only for a search.
-  vite: { build: { chunkSizeWarningLimit: 2000 } },
+  vite: { build: { chunkSizeWarningLimit: 2000, license: { fileName: 'licenses.md' } } },
   markdown: {
     anchor: { slugify: (heading) => slug(heading) },
     // In plain Markdown, braces are text.

@@ -1,0 +1,27 @@
+name: Whole-system test
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  whole-system:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --cgroupns=host --volume /tmp --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      # The first seed is random. A failed run prints the command that repeats it.
+      - run: npm run test:chaos -- --minutes 120 --keep-going --shrink 0 --results results.jsonl
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: results
+          path: results.jsonl
