@@ -84,3 +84,20 @@ test('the search for lost data is a problem until it has ended', async () => {
   const status = async () => ({ issues: storeProblems({ storage, lost: await search.current(), ...others }) });
   await remedyByHand('data.searching', status, earlier.resolve);
 });
+
+test('a search that found no loss stays valid until another block is unreadable', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  await memory.store.createBucket('models');
+  const [jobs, slowSearch] = [new Jobs(systemClock), Promise.withResolvers<void>()];
+  const search = new LossSearch(storage, jobs);
+  const lostWith = (...unreadable: string[]) => {
+    storage.unreadable.own = new Set(unreadable);
+    return search.current();
+  };
+  expect(await lostWith('3 first', '3 second')).toMatchObject({ objects: 0 });
+  jobs.start({ kind: 'loss-search', unit: 'records' }, () => slowSearch.promise);
+  expect(await lostWith('3 first')).toMatchObject({ objects: 0 });
+  expect(await lostWith('3 first', '3 third')).toBeUndefined();
+  slowSearch.resolve();
+});

@@ -95,10 +95,17 @@ const waitMs = 2_000;
  */
 const restFactor = 10;
 
+/** The reasons why data may be lost. */
+type Cause = {
+  /** Names the volumes that are unavailable, and whether the catalog is an old copy. */
+  readonly state: string;
+  readonly unreadable: ReadonlySet<string>;
+};
+
 type Result = {
   readonly lost: LostData;
-  /** The volumes that were unavailable and the number of unreadable blocks when the search began. */
-  readonly cause: string;
+  /** The cause when the search began. */
+  readonly cause: Cause;
   readonly revision: Revision;
   readonly validUntilMs: number;
 };
@@ -118,21 +125,33 @@ export class LossSearch {
   async current(options: CallOptions = {}): Promise<LostData | undefined> {
     const { kv, clock } = this.#storage.repair;
     if ((await bucketsAtRisk(this.#storage, options)).length === 0) return nothingLost;
-    const last = this.#last;
+    const last = this.#applicable();
     const { revision } = await kv.status(options);
-    const isFresh =
-      last?.cause === this.#cause() && (last.revision === revision || clock.monotonicMs() < last.validUntilMs);
+    const isFresh = last !== undefined && (last.revision === revision || clock.monotonicMs() < last.validUntilMs);
     if (!isFresh) {
       const id = this.#jobs.start({ kind: 'loss-search', unit: 'records' }, (job) => this.#search(job));
       using limit = deadline(clock, waitMs, 'the search for lost objects', options);
       // After a timeout, the search continues in the background. After a failure, the next caller repeats it.
       await this.#jobs.finished(id, limit).catch(throwIfBug);
     }
-    return this.#last?.cause === this.#cause() ? this.#last.lost : undefined;
+    return this.#applicable()?.lost;
   }
 
-  #cause(): string {
-    return `${volumesAway(this.#storage).join()} ${countUnreadable(this.#storage)} ${this.#storage.history?.isOld}`;
+  /**
+   * The last result, unless its cause has changed. If nothing was lost, fewer unreadable blocks cannot change that.
+   * This is common, because the remains of aborted uploads are unreadable until they are collected.
+   */
+  #applicable(): Result | undefined {
+    const last = this.#last;
+    const { state, unreadable } = this.#cause();
+    if (last?.cause.state !== state || !unreadable.isSubsetOf(last.cause.unreadable)) return undefined;
+    return last.lost.objects === 0 || unreadable.size === last.cause.unreadable.size ? last : undefined;
+  }
+
+  #cause(): Cause {
+    const { unreadable, history } = this.#storage;
+    const state = `${volumesAway(this.#storage).join()} ${history?.isOld}`;
+    return { state, unreadable: unreadable.own.union(unreadable.elsewhere) };
   }
 
   async #search(job: JobControl): Promise<void> {
