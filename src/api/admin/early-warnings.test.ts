@@ -7,7 +7,7 @@ import { dayMs } from '../../base/units.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import { withIssues } from '../../clients/admin/issues.ts';
 import { allDuties } from '../../store/maintenance/duties.ts';
-import { GrowthRecorder } from '../../store/maintenance/growth.ts';
+import { GrowthRecorder, readGrowth } from '../../store/maintenance/growth.ts';
 import { SlowWatch } from '../../store/maintenance/slow-watch.ts';
 import { earlyWarnings, type WarningSources } from './early-warnings.ts';
 
@@ -86,6 +86,29 @@ test.each([
       await recorder.round(new AbortController().signal);
     }
     expect((await warningsOf(site, {})).forecast?.bytesPerDay).toEqual(bytesPerDay);
+  }),
+);
+
+test.each([
+  { down: 5, returns: 'before the measurement is recorded' },
+  { down: 6, returns: 'afterwards' },
+])('data is no growth when its volumes return ($down of 6, $returns)', ({ down, returns }) =>
+  withTimedSite({ disks: [6] }, async ({ store, storage, disks, clock }) => {
+    const setOffline = (isOffline: boolean) => {
+      for (const { registered } of disks.slice(0, down)) registered.isOffline = isOffline;
+    };
+    await store.createBucket('data');
+    for (let at = 0; at < 10; at++)
+      await store.put('data', `${at}`, { body: bodyOf(storage.context.random.bytes(100_000)), headers: noHeaders });
+    const recorder = new GrowthRecorder(storage, allDuties);
+    for (const isDown of [true, false, false]) {
+      await clock.sleep(dayMs);
+      setOffline(isDown);
+      await storage.collector.collect();
+      if (returns !== 'afterwards') setOffline(false);
+      await recorder.round(new AbortController().signal);
+    }
+    expect([...((await readGrowth(storage.repair.kv))?.bytesPerMs.values() ?? [])]).toEqual([0]);
   }),
 );
 

@@ -47,12 +47,12 @@ export class GrowthRecorder {
 }
 
 /** A large site always has some volume down. A measurement is useless only if a whole copyset with data was down. */
-async function lacksBlocks({ registry, layouts }: Storage, measured: ReferencedBytes, call: CallOptions) {
-  const listed = registry.holding().filter(({ volume, isOffline }) => volume !== undefined && !isOffline);
-  const answered = new Set(listed.map(({ entry }) => entry.id)).difference(measured.leftOut);
-  const used = (await layouts.loadAll(call)).filter(({ classId }) => measured.byClass.has(classId));
+async function lacksBlocks({ layouts }: Storage, { byClass, listed }: ReferencedBytes, call: CallOptions) {
+  // Without any listing, every class seems to be unused.
+  if (listed.size === 0) return true;
+  const used = (await layouts.loadAll(call)).filter(({ classId }) => byClass.has(classId));
   const copysets = used.flatMap(({ copysets, moving }) => [...copysets, ...moving.values()]);
-  return copysets.some((copyset) => !copyset.some((id) => answered.has(id)));
+  return copysets.some((copyset) => !copyset.some((id) => listed.has(id)));
 }
 
 function intervalBetween(from: ReferencedBytes, to: ReferencedBytes): GrowthInterval {

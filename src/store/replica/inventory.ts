@@ -45,6 +45,11 @@ export class BlockInventory {
     this.#clock = clock;
   }
 
+  /** The volumes that a scan would list if it began now. */
+  answering(): Set<VolumeId> {
+    return new Set(this.#registry.answering().map(({ id }) => id));
+  }
+
   /** Number of copies on the volumes that answer. */
   async countCopies(options: CallOptions = {}): Promise<number> {
     const usages = await Promise.all(

@@ -72,8 +72,8 @@ export type ReferencedBytes = {
   readonly atMs: number;
   /** The part of the blocks that was measured. The sizes are extrapolated from it. */
   readonly share: number;
-  /** The volumes that stopped answering during the pass. A block that only they store was not measured. */
-  readonly leftOut: ReadonlySet<VolumeId>;
+  /** The volumes that answered during the whole sweep. A block that none of them stores may not have been measured. */
+  readonly listed: ReadonlySet<VolumeId>;
 };
 
 /** How long a finished upload is remembered, so that a repeated completion request gets the same answer. */
@@ -148,12 +148,13 @@ export class Collector {
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
     const sweep = new Sweep(this.#options, { marks, isDue, writtenBeforeMs, confirmCatalog }, call);
+    const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
     if (slice.from === 0) {
       const share = shareOf(slice);
       const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
-      this.#referenced = { byClass, atMs: markedMs, share, leftOut: new Set(sweep.leftOut.keys()) };
+      this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
     if (hasOldRepairs) await this.#dropStaleRepairs(marks, upTo, call);
     this.#barrier = await this.#newBarrier(call);
