@@ -26,18 +26,26 @@ const silentServer: Diagnosis = {
   fix: 'It may be starting, or waiting for a disk. Its log says why.',
 };
 
+const noMetrics: Diagnosis = {
+  check: 'server',
+  state: 'warning',
+  message: 'The server runs, but its metrics could not be read, so its readiness and its limits were not checked.',
+  fix: 'It may be overloaded, or waiting for a disk. Its log says why.',
+};
+
 /** `status` is undefined if the server is stopped or starting. */
 export async function checkServer(options: Options, status: StoreStatus | undefined): Promise<readonly Diagnosis[]> {
   if (status === undefined && !(await isLocked(options.directory))) return checkStopped(options);
   const url = status?.metrics ?? urlOf(options.metricsListen);
   const metrics = await read(`${url}/metrics`);
   const isCopyset = metrics?.includes('\ncopyset_ready ') ?? false;
-  if (!isCopyset) return status === undefined ? [silentServer] : checkStopped(options);
+  const problems = problemsOf(status).map((problem): Diagnosis => ({ check: 'store', state: 'problem', ...problem }));
+  if (!isCopyset) return status === undefined ? [silentServer] : [noMetrics, ...problems, checkVersion(status)];
   const [, limit] = /^process_max_fds (\d+)$/m.exec(metrics ?? '') ?? [];
   const reasons = ((await read(`${url}/readyz`)) ?? '').trimEnd().split('\n');
   const found = [
     ...reasons.map(readiness),
-    ...problemsOf(status).map((problem): Diagnosis => ({ check: 'store', state: 'problem', ...problem })),
+    ...problems,
     status && checkVersion(status),
     limit && checkFiles(Number(limit)),
   ];
