@@ -22,10 +22,14 @@ import { checkManagedEtcd } from './managed-etcd.ts';
 import { checkServer } from './server.ts';
 import { checkSite } from './site.ts';
 
-type Check = { readonly name: string; readonly run: () => Promise<readonly Diagnosis[]> };
+export type Check = { readonly name: string; readonly run: () => Promise<readonly Diagnosis[]> };
 
-/** `status` is undefined if no server is running in the data directory. */
-export async function* diagnose(options: ServerOptions, status: StoreStatus | undefined): AsyncGenerator<Diagnosis> {
+/** `status` is undefined if no server is running in the data directory. `perform` can limit the time of each check. */
+export async function* diagnose(
+  options: ServerOptions,
+  status: StoreStatus | undefined,
+  perform = ({ run }: Check) => run(),
+): AsyncGenerator<Diagnosis> {
   const isManaged = options.catalog === managedCatalog;
   // A stopped node signs a new certificate when it starts.
   const tls = options.siteTls !== undefined && status === undefined ? undefined : options.tls;
@@ -46,7 +50,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
   ];
   for (const { name, run } of checks) {
     try {
-      yield* await run();
+      yield* await perform({ name, run });
     } catch (error) {
       const { message, hint } = toCopysetError(error);
       yield { check: name, state: 'problem', message, fix: hint };

@@ -14,7 +14,8 @@ import type { AdminService, StoreStatus } from '../../../clients/admin/contract.
 import { isEdgeDirectory } from '../../../clients/admin/edge-directory.ts';
 import { serverOptions } from '../../../server/server-options.ts';
 import { version } from '../../../server/version.ts';
-import { diagnose } from '../doctor.ts';
+import type { Diagnosis } from '../diagnosis.ts';
+import { type Check, diagnose } from '../doctor.ts';
 import { allowedError, allowedLog } from './allowed-log.ts';
 import { allowedOptions, type Configuration } from './allowed-options.ts';
 import { AllowedResults } from './allowed-results.ts';
@@ -88,16 +89,24 @@ async function runChecks(context: Context, { values }: Configuration, status: St
   const { program } = context;
   const found: unknown[] = [];
   try {
-    const diagnoses = diagnose(await inTime(context, () => serverOptions(values)), status);
-    for (;;) {
-      const { done, value } = await inTime(context, () => diagnoses.next());
-      if (done) return found;
-      // Many messages begin with a path, and then only the advice shows what was found.
-      const { check, state, message, fix } = value;
+    const options = await inTime(context, () => serverOptions(values));
+    const perform = (check: Check) => checkInTime(context, check);
+    // Many messages begin with a path, and then only the advice shows what was found.
+    for await (const { check, state, message, fix } of diagnose(options, status, perform))
       found.push({ check, state, message: program.beginningOf(message), fix: program.beginningOf(fix) });
-    }
+    return found;
   } catch (error) {
     return [...found, { failed: allowedError(error, program) }];
+  }
+}
+
+async function checkInTime(context: Context, { name, run }: Check): Promise<readonly Diagnosis[]> {
+  try {
+    return await inTime(context, run);
+  } catch (error) {
+    if (!isCopysetError(error, 'timeout')) throw error;
+    const fix = 'Look for a disk or a service that does not answer.';
+    return [{ check: name, state: 'problem', message: 'The check did not finish in time.', fix }];
   }
 }
 
