@@ -13,6 +13,7 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { jsonLine } from '../../base/json-line.ts';
 import type { SourceObject } from '../../clients/transfer/source.ts';
 
 const compression = { level: 1 };
@@ -32,7 +33,7 @@ export class ListingFile {
     const lines = async function* () {
       for await (const object of objects) {
         onObject(object);
-        yield `${lineOf(object)}\n`;
+        yield `${jsonLine(object)}\n`;
       }
     };
     await pipeline(Readable.from(lines()), createGzip(compression), createWriteStream(this.#path));
@@ -47,11 +48,6 @@ export class ListingFile {
   async [Symbol.asyncDispose](): Promise<void> {
     await rm(this.#folder, { recursive: true, force: true });
   }
-}
-
-/** Serializes an object as one line. Unicode line separators are escaped, because `readline` would split at them. */
-function lineOf(object: SourceObject): string {
-  return JSON.stringify(object).replace(/[\u2028\u2029]/g, (end) => (end === '\u2028' ? '\\u2028' : '\\u2029'));
 }
 
 export async function createListingFile(): Promise<ListingFile> {

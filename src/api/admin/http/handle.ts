@@ -9,6 +9,7 @@ import { getRequestListener, type HttpBindings } from '@hono/node-server';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { Hono } from 'hono';
 import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
+import { jsonLine } from '../../../base/json-line.ts';
 import type { AuditLog } from '../../../base/observe/audit.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Gate } from '../../../clients/admin/caller.ts';
@@ -130,7 +131,7 @@ async function stream(
   const headers = { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
   const write = (line: Line) => {
     if (!response.headersSent) response.writeHead(200, headers);
-    return response.write(`${JSON.stringify(line)}\n`);
+    return response.write(`${jsonLine(line)}\n`);
   };
   try {
     for await (const item of values) {

@@ -18,6 +18,7 @@ import type { TargetService } from '../../../clients/admin/target-service.ts';
 import { type AdminServer, startAdmin } from './server.ts';
 
 const status = { storeId: 'a', state: 'serving', problems: [] } as unknown as StoreStatus;
+const lost = { bucket: 'b', key: 'a\u2028b\u2029c', versionId: 'null', bytes: 1 };
 const progress = (done: number): JobProgress => ({
   id: 'j',
   kind: 'scrub',
@@ -69,7 +70,9 @@ function farEnd(): FarEnd {
     cutTensors: async function* () {},
     measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
     explainLifecycle: async function* () {},
-    lostObjects: async function* () {},
+    lostObjects: async function* () {
+      yield lost;
+    },
     objectLocations: async function* () {
       yield* [];
       throw new CopysetError('not_found', 'no such object');
@@ -151,6 +154,10 @@ describe('over the socket', () => {
 
   test('transfers a complete stream', async () => {
     await expect(Array.fromAsync(connectAdmin(folder).scrub({}))).resolves.toEqual([progress(1), progress(2)]);
+  });
+
+  test('a key with Unicode line separators does not break a stream', async () => {
+    await expect(Array.fromAsync(connectAdmin(folder).lostObjects({}))).resolves.toEqual([lost]);
   });
 
   test('an error keeps its code, message and details', async () => {
