@@ -1,5 +1,6 @@
 /** The audit log: one line of JSON for each denied request and each change, regardless of the log level. */
 import type { Clock } from '../clock.ts';
+import { jsonLine } from '../json-line.ts';
 
 export type AuditEntry = {
   readonly request_id?: string;
@@ -41,6 +42,5 @@ const maxLengths: Readonly<Record<string, number>> = {
 export function createAuditLog(clock: Clock, write: (line: string) => void): AuditLog {
   const shorten = (name: string, value: unknown) =>
     typeof value === 'string' ? value.slice(0, maxLengths[name]) : value;
-  return (entry) =>
-    write(JSON.stringify({ time: new Date(clock.wallMs()).toISOString(), kind: 'audit', ...entry }, shorten));
+  return (entry) => write(jsonLine({ time: new Date(clock.wallMs()).toISOString(), kind: 'audit', ...entry }, shorten));
 }

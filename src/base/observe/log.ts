@@ -4,6 +4,7 @@
  */
 import type { Clock } from '../clock.ts';
 import { isCopysetError } from '../errors.ts';
+import { jsonLine } from '../json-line.ts';
 import { withoutPasswords } from '../without-passwords.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const;
@@ -41,7 +42,7 @@ export function createLog(options: LogOptions, fields: LogFields = {}): Log {
     (message: string, own: LogFields = {}) => {
       if (logLevels.indexOf(level) < threshold) return;
       const time = new Date(options.clock.wallMs()).toISOString();
-      options.write(JSON.stringify({ time, level, message, ...fields, ...own }, toJson));
+      options.write(jsonLine({ time, level, message, ...fields, ...own }, toJson));
     };
   return {
     isDebugEnabled: threshold <= logLevels.indexOf('debug'),
