@@ -18,6 +18,8 @@ jobs:
     container:
       image: node:24-bookworm
       options: --privileged --init --cgroupns=host --volume /tmp
+    outputs:
+      artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -35,12 +37,15 @@ jobs:
           npm audit --omit=dev
           npm audit --workspace console --audit-level=high
       - run: npm run release
-      - run: npm run test:release
-      - uses: actions/upload-artifact@v4
+      # Tests install unpinned programs of others, and any job can replace an upload of the same name. So the upload
+      # comes before the tests, and the other jobs take it by its id.
+      - id: upload
+        uses: actions/upload-artifact@v4
         with:
           name: release
           path: dist
           if-no-files-found: error
+      - run: npm run test:release
 
   # Each destination has a job of its own, so that one that fails can be repeated alone.
   github:
@@ -56,7 +61,7 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
-          name: release
+          artifact-ids: ${{ needs.build.outputs.artifact }}
           path: dist
       - env:
           GH_TOKEN: ${{ github.token }}
@@ -67,13 +72,13 @@ jobs:
 
   npm:
     if: vars.PUBLISH_NPM == 'true'
-    needs: github
+    needs: [build, github]
     runs-on: ubuntu-24.04
     environment: release
     steps:
       - uses: actions/download-artifact@v5
         with:
-          name: release
+          artifact-ids: ${{ needs.build.outputs.artifact }}
       - env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
@@ -83,7 +88,7 @@ jobs:
 
   pypi:
     if: vars.PUBLISH_PYPI == 'true'
-    needs: github
+    needs: [build, github]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -91,19 +96,19 @@ jobs:
     steps:
       - uses: actions/download-artifact@v5
         with:
-          name: release
+          artifact-ids: ${{ needs.build.outputs.artifact }}
       - run: mkdir dist && mv ./*.whl "copyset-${GITHUB_REF_NAME#v}.tar.gz" dist
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   registry:
     if: vars.REGISTRY != ''
-    needs: github
+    needs: [build, github]
     runs-on: ubuntu-24.04
     environment: release
     steps:
       - uses: actions/download-artifact@v5
         with:
-          name: release
+          artifact-ids: ${{ needs.build.outputs.artifact }}
       - env:
           REGISTRY: ${{ vars.REGISTRY }}
           REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
