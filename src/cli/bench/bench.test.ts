@@ -160,6 +160,20 @@ test('a failed clean-up prints the command that repeats it, which deletes nothin
   expect((await contents()).toSorted()).toEqual([...atStart, foreign].toSorted());
 });
 
+test('the command that repeats a clean-up names the same store', async () => {
+  box.proxy.decide = ({ method, target }) => (method === 'DELETE' && target.includes('shard') ? 'deny' : undefined);
+  const { err } = await bench('--endpoint', box.proxy.endpoint);
+  expect(err).toContain(`--clean-up --endpoint ${box.proxy.endpoint}\``);
+});
+
+test('--clean-up does not report success if the key cannot see the uploads of a killed run', async () => {
+  const folder = 'copyset-bench-ponmlkjihgfedcba/';
+  await box.client.createUpload({ bucket: 'bucket', key: `home/${folder}shard-a` });
+  await box.allowOnly(...onObjects);
+  const cleanUp = await box.run('bench', box.url(folder), '--clean-up');
+  expect(cleanUp).toMatchObject({ code: 3, err: expect.stringContaining('s3:ListBucketMultipartUploads') });
+});
+
 test('the report names the steps in which the client was the limit', () => {
   const step = { bytes: 1, requests: 1, ms: 9000, bytesPerSecond: 1, medianMs: 1, p99Ms: 1, machineBusy: 0.2 };
   const { notes } = reportOf({

@@ -6,7 +6,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { S3Client, S3ObjectVersion, S3Path, S3UploadPath } from '../../clients/s3/client.ts';
-import { isDenied } from '../../clients/transfer/denied.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { prefixBelow, printS3Location } from '../s3-location.ts';
 
 const folderName = /(^|\/)copyset-bench-[a-z]{16}\/$/;
@@ -54,7 +54,7 @@ export class RunFolder {
     const abort = (upload: S3UploadPath) => client.abortUpload(upload).catch(unlessMissing);
     for (const upload of this.openUploads) await abort(upload);
     this.openUploads.clear();
-    for (const upload of await this.#listUploads().catch(unlessUnlistable)) await abort(upload);
+    for (const upload of (await this.#listUploads().catch(unlessUnlistable)) ?? []) await abort(upload);
     const bounds = { atOnce: parallelDeletes, maxBytes: parallelDeletes, bytesOf: () => 1 };
     for (let round = 0; round < maxRounds; round++) {
       const objects = await this.listObjects();
@@ -74,6 +74,10 @@ export class RunFolder {
     return found.filter(({ key }) => this.#owns(key));
   }
 
+  async mayListUploads(): Promise<boolean> {
+    return (await this.#listUploads().catch(unlessUnlistable)) !== undefined;
+  }
+
   async #listUploads(): Promise<readonly S3UploadPath[]> {
     const { client, bucket, prefix } = this;
     const pages = await Array.fromAsync(client.listUploads(bucket, { prefix }));
@@ -89,7 +93,7 @@ function unlessMissing(error: unknown): void {
   if (!isCopysetError(error, 'not_found')) throw error;
 }
 
-function unlessUnlistable(error: unknown): readonly never[] {
-  if (!isDenied(error) && !isCopysetError(error, 'unsupported')) throw error;
-  return [];
+/** Returns undefined if the key may not list uploads. */
+function unlessUnlistable(error: unknown): readonly never[] | undefined {
+  return isCopysetError(error, 'unsupported') ? [] : unlessDenied(error);
 }

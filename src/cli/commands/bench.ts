@@ -4,12 +4,13 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { printReport, reportOf } from '../bench/report.ts';
 import { RunFolder } from '../bench/run-folder.ts';
 import { inspect, readHasVersions, rehearse } from '../bench/safety.ts';
 import { runWorkloads } from '../bench/workloads.ts';
+import { storeFlags } from '../connect-admin.ts';
 import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint, statusAt } from '../connect-s3.ts';
 import { parseS3Location } from '../s3-location.ts';
 import { bar } from '../transfer/transfer-progress.ts';
@@ -38,13 +39,7 @@ export const bench = defineCommand({
     const { output } = context;
     const location = parseS3Location(call.args[0] ?? '');
     using client = await connectS3(call, context, Math.max(16, parallel));
-    if (call.options.cleanUp) {
-      const folder = new RunFolder(client, location);
-      folder.hasVersions = (await readHasVersions(folder)) ?? (await mayListVersions(folder));
-      await folder.empty();
-      output.value({ state: 'done' }, () => `No objects of the run are left in ${folder.url}\n`);
-      return exitCodes.ok;
-    }
+    if (call.options.cleanUp) return await cleanUpEarlierRun(new RunFolder(client, location), context);
     const folder = RunFolder.below(client, location, systemRandom);
     const before = await findStatus(client.endpoint, call, context);
     await inspect(folder, before, force);
@@ -60,14 +55,14 @@ export const bench = defineCommand({
       output.progress('');
       output.value(report, () => printReport(report));
     } finally {
-      isClean = await cleanUp(folder, context);
+      isClean = await cleanUp(folder, call, context);
     }
     return isClean ? exitCodes.ok : exitCodes.notMet;
   },
 });
 
 /** Reports a failure instead of throwing it, so that it does not hide the error that has ended the run. */
-async function cleanUp(folder: RunFolder, { output }: CommandContext): Promise<boolean> {
+async function cleanUp(folder: RunFolder, call: EndpointCall, { output }: CommandContext): Promise<boolean> {
   output.progress('Deleting the objects of this run');
   try {
     await folder.empty();
@@ -76,9 +71,23 @@ async function cleanUp(folder: RunFolder, { output }: CommandContext): Promise<b
   } catch (error) {
     throwIfBug(error);
     output.note(`The clean-up failed: ${(error as Error).message}`);
-    output.note(`To repeat it, run \`copyset bench ${shellWord(folder.url)} --clean-up\` against the same store.`);
+    const { options, origins } = call;
+    const endpoint = origins.endpoint === '--endpoint' ? ['--endpoint', shellWord(options.endpoint ?? '')] : [];
+    const words = [shellWord(folder.url), '--clean-up', ...endpoint, ...storeFlags(call)];
+    output.note(`To repeat it, run \`copyset bench ${words.join(' ')}\` against the same store.`);
     return false;
   }
+}
+
+async function cleanUpEarlierRun(folder: RunFolder, { output }: CommandContext): Promise<ExitCode> {
+  folder.hasVersions = (await readHasVersions(folder)) ?? (await mayListVersions(folder));
+  await folder.empty();
+  if (!(await folder.mayListUploads())) {
+    output.note('The objects are deleted, but uploads may be left. Use a key with s3:ListBucketMultipartUploads.');
+    return exitCodes.notMet;
+  }
+  output.value({ state: 'done' }, () => `No objects of the run are left in ${folder.url}\n`);
+  return exitCodes.ok;
 }
 
 async function mayListVersions({ client, bucket, prefix }: RunFolder): Promise<boolean> {
