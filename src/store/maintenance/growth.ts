@@ -6,6 +6,7 @@
  * between a restart or a change of the coordinator and the next measurement is left out.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import { type GrowthInterval, growthCodec, growthKey } from '../catalog/records/growth.ts';
 import { asRead, readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -48,11 +49,12 @@ export class GrowthRecorder {
 
 /** A large site always has some volume down. A measurement is useless only if a whole copyset with data was down. */
 async function lacksBlocks({ layouts }: Storage, { byClass, listed }: ReferencedBytes, call: CallOptions) {
-  // Without any listing, every class seems to be unused.
-  if (listed.size === 0) return true;
-  const used = (await layouts.loadAll(call)).filter(({ classId }) => byClass.has(classId));
-  const copysets = used.flatMap(({ copysets, moving }) => [...copysets, ...moving.values()]);
-  return copysets.some((copyset) => !copyset.some((id) => listed.has(id)));
+  const isDown = (volumes: readonly VolumeId[]) => volumes.length > 0 && !volumes.some((id) => listed.has(id));
+  return (await layouts.loadAll(call)).some(({ classId, copysets, moving }) => {
+    const all = [...copysets, ...moving.values()];
+    // A class whose volumes were all down only looks empty.
+    return byClass.has(classId) ? all.some(isDown) : isDown(all.flat());
+  });
 }
 
 function intervalBetween(from: ReferencedBytes, to: ReferencedBytes): GrowthInterval {
