@@ -61,7 +61,7 @@ test('the level rises only when all sites support it, even those that are down, 
   for (const { kv } of [a, c]) await expect.poll(() => readFormatLevel(kv)).toBe(featureFormatLevel);
 });
 
-test('a site that was rolled back keeps the level down, although it repeats what its newer version stored', async () => {
+test('a site that was rolled back keeps the level down, although it repeats its earlier report', async () => {
   await using group = await startGroup();
   const { a, c } = group;
   await untilAvailable(a, supportedFormatLevel);
