@@ -120,7 +120,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
         helm.sh/chart: copyset-0.3.0
       annotations:
-        checksum/config: aa2426cdce8a1d9f9315c0b28e9cd761ca1b22cd3060f15d785996d34fc78757
+        checksum/config: 65a862afafd04b4a41e106f417741137abefadb65946ddb980ed7a4962aca424
     spec:
       serviceAccountName: copyset
       automountServiceAccountToken: false
