@@ -43,16 +43,16 @@ export function currentNames(directory = root): Name[] {
       const all = [...wordsOf(flags), ...(flags.includes('options of the server') ? serverFlags : [])];
       return spellingsOf(usage).flatMap((name) => under(`command ${name}`, all));
     }),
-    ...options.flatMap(([flag, variable]) => under(`option ${wordsOf(variable)}`, ['exists', ...wordsOf(flag)])),
+    ...options.flatMap(([flag, variable]) => under(`option ${wordsOf(variable).join()}`, ['exists', ...wordsOf(flag)])),
     ...rows('admin-api').flatMap(([name, , input]) =>
-      under(`operation ${wordsOf(name)}`, ['exists', ...wordsOf(input)]),
+      under(`operation ${wordsOf(name).join()}`, ['exists', ...wordsOf(input)]),
     ),
     ...Object.entries(results).flatMap(([name, schema]) => fieldsOf(name, schema, schemas)),
     ...rows('errors').flatMap(([code, kind = '']) =>
-      kind.includes(' ') ? [] : under(`error ${wordsOf(code)}`, [kind]),
+      kind.includes(' ') ? [] : under(`error ${wordsOf(code).join()}`, [kind]),
     ),
     ...rows('status-codes').flatMap(([code, severity = '']) =>
-      /^(problem|warning)$/.test(severity) ? under(`status code ${wordsOf(code)}`, ['exists']) : [],
+      /^(problem|warning)$/.test(severity) ? under(`status code ${wordsOf(code).join()}`, ['exists']) : [],
     ),
     ...rows('metrics').flatMap(([names, type = '']) => {
       // The labels precede the values that the page lists for some of them.

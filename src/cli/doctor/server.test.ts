@@ -7,7 +7,8 @@ test('a server whose metrics cannot be read is not taken for stopped, and its pr
   const issues = [{ severity: 'problem', code: 'data.lost', message: '1 object is lost.' }];
   const status = { version, metrics: 'http://127.0.0.1:1', issues } as unknown as StoreStatus;
   const anyPort = { host: '127.0.0.1', port: 0 };
-  expect(await checkServer({ directory: 'unused', listen: anyPort, metricsListen: anyPort }, status)).toMatchObject([
+  const options = { directory: 'unused', catalog: undefined, listen: anyPort, metricsListen: anyPort };
+  expect(await checkServer(options, status)).toMatchObject([
     { check: 'server', state: 'warning' },
     { check: 'store', state: 'problem', code: 'data.lost' },
     { check: 'version', state: 'ok' },
