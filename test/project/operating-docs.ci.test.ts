@@ -49,6 +49,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'store/engines/secure-hdfs.long.test.ts': [/^curl .*op=GETDELEGATIONTOKEN/],
   'store/disks/replace-a-disk.test.ts': [/^copyset volume [a-z]+ \/mnt/],
   'cli/dlio.long.test.ts': [/^uv venv .* dlio\n/, /^export S3_ENDPOINT=/],
+  'server/upgrade/under-load.long.test.ts': [/^npm run test:long -- test\/server\/upgrade/],
   'cli/move-from-minio.ci.test.ts': [/^cat > (minio-key|photos-policy.json) /],
   'cli/commands/minio.ci.test.ts': [/^find \/mnt\/minio-disk /],
   'features/hub/guide.ci.test.ts': ['eval "$(copyset hub token hub --export)"'],
