@@ -24,7 +24,9 @@ beforeAll(async () => {
 afterAll(() => rm(folder, { recursive: true }));
 
 function resolve(name: string, given: Given, environment: Environment = {}, serviceFile = '/nowhere') {
-  return optionsOf(withDirectory.find((each) => each.name === name) as Command, given, environment, { serviceFile });
+  const command = withDirectory.find((each) => each.name === name) as Command;
+  // The current directory has a store if `npm start` has run there.
+  return optionsOf(command, given, environment, { serviceFile, localStore: '/nowhere' });
 }
 
 test('every command that takes --dir finds the store with --config, too', async () => {

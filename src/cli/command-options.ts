@@ -32,7 +32,7 @@ export async function optionsOf(
   command: Command,
   given: Given,
   environment: Environment,
-  { serviceFile = '/etc/copyset.yaml' } = {},
+  { serviceFile = '/etc/copyset.yaml', localStore = 'copyset-data' } = {},
 ): Promise<CommandOptions> {
   const { options: names, inFile, defaults } = command;
   const path = names.includes('config') ? resolveOptions(['config'], given, environment).config : undefined;
@@ -44,7 +44,7 @@ export async function optionsOf(
     return { ...resolved, configuredKey: async () => undefined };
   }
   const isChosen = path !== undefined || given.dir !== undefined || environment.COPYSET_DIR !== undefined;
-  const usesService = !isChosen && names.includes('dir') && (await shouldUseService(serviceFile));
+  const usesService = !isChosen && names.includes('dir') && (await shouldUseService(serviceFile, localStore));
   const whole = await readFileAt(usesService ? serviceFile : path, devOptionNames);
   const wanted: readonly OptionName[] = ['dir', ...(command.fromServerFile ?? [])];
   const file = only(wanted, whole);
@@ -81,8 +81,8 @@ async function readFileAt(path: string | undefined, names: readonly OptionName[]
 }
 
 /** Whether to use the store of the installed service. A store in the current directory takes precedence. */
-async function shouldUseService(serviceFile: string): Promise<boolean> {
-  return !(await isReadable('copyset-data')) && (await isReadable(serviceFile));
+async function shouldUseService(serviceFile: string, localStore: string): Promise<boolean> {
+  return !(await isReadable(localStore)) && (await isReadable(serviceFile));
 }
 
 async function isReadable(path: string): Promise<boolean> {
