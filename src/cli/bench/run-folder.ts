@@ -1,6 +1,6 @@
 /**
- * The folder into which one run of the benchmark writes, and its removal. The folder has a random name, so it belongs
- * to nobody else. No name contains a digit, so no checkpoint rule can take one for a step.
+ * The folder into which one run of the benchmark writes, and its removal. The folder has a random name, so no other
+ * client uses it. The names contain no digits, which a checkpoint rule could mistake for a step number.
  */
 import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';

@@ -1,6 +1,6 @@
 /**
- * What the benchmark measures. Each object is an AES-CTR key stream with a key of its own. So no store can deduplicate
- * or compress it, and every byte that is read can be compared without keeping a copy.
+ * What the benchmark measures. Each object is an AES-CTR key stream with a unique key. A store cannot deduplicate or
+ * compress such data, and the client can verify every byte without keeping a copy.
  */
 import { createCipheriv } from 'node:crypto';
 import { cpus } from 'node:os';

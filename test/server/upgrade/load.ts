@@ -81,7 +81,7 @@ export class Load {
     return counts;
   }
 
-  /** Of four turns, the first writes an object that stays. The others create, overwrite and delete another one. */
+  /** Every four calls write one permanent object, and then create, overwrite and delete a temporary one. */
   async #write(send: Send, prefix: string, turn: number): Promise<void> {
     const path = `${prefix}/${Math.floor(turn / 4)}${turn % 4 === 0 ? '' : '-scratch'}`;
     const [bucket, key] = split(path);

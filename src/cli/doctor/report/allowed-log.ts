@@ -1,6 +1,6 @@
 /**
- * Summarizes a server's log for a report. Of each line it takes the time, the level, the fixed beginning of the message
- * and the error, and no other field. The audit log has no levels, and is left out.
+ * Summarizes a server's log for a report. The summary keeps only a line's time, level and error, and the fixed
+ * beginning of its message. The audit log has no levels, and is left out.
  */
 import { constants } from 'node:os';
 import { errorCodes } from '../../../base/errors.ts';
