@@ -7,10 +7,11 @@ import { checkMachine, fail, runScript } from './runtime.mjs';
 const [task = '', ...args] = process.argv.slice(2);
 const programs = {
   start: ['src/cli/main.ts', 'dev'],
-  test: ['tools/test.ts', 'quick'],
-  'test:ci': ['tools/test.ts', 'ci'],
-  'test:long': ['tools/test.ts', 'long'],
-  'test:release': ['tools/test.ts', 'release'],
+  test: ['tools/test/main.ts', 'quick'],
+  'test:ci': ['tools/test/main.ts', 'ci'],
+  'test:all': ['tools/test/main.ts', 'all'],
+  'test:long': ['tools/test/main.ts', 'long'],
+  'test:release': ['tools/test/main.ts', 'release'],
   'test:chaos': ['test/chaos/main.ts'],
   check: ['tools/check.ts'],
   bench: ['bench/main.ts'],

@@ -9,7 +9,7 @@ permissions:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
     # The tests install packages of Debian 12, and need root for namespaces and loop devices.
     container:
       image: node:24-bookworm

@@ -1,4 +1,4 @@
-name: Whole-system test
+name: Nightly
 on:
   schedule:
     - cron: "17 1 * * *"
@@ -6,6 +6,24 @@ on:
 permissions:
   contents: read
 jobs:
+  all-tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --cgroupns=host --volume /tmp --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The tests of upgrades run earlier commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: tools/engines/with-packages.sh npm run test:all -- --shard ${{ matrix.shard }}/4
   whole-system:
     runs-on: ubuntu-24.04
     timeout-minutes: 240

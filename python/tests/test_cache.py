@@ -19,7 +19,6 @@ def test_values_are_objects_and_expire(s3, bucket):
     assert cache.get(name) is None
 
 
-@pytest.mark.slow
 def test_values_are_bounded(s3, bucket):
     cache, large = copyset.Cache(f"s3://{bucket}", timeout=60), bytes(16 * 2**20 + 1)
     with pytest.raises(ValueError, match="16 MiB"):

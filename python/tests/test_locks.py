@@ -30,14 +30,12 @@ def test_a_fenced_client_writes_only_under_a_lock(s3, bucket):
     assert s3.get_object(**where)["Body"].read() == b"in time"
 
 
-@pytest.mark.slow
 def test_a_lock_outlives_its_ttl(bucket):
     url = f"s3://{bucket}/job"
     with copyset.lock(url, ttl=4), pytest.raises(copyset.LockHeld), copyset.lock(url, timeout=6):
         pass
 
 
-@pytest.mark.slow
 def test_the_check_and_the_end_of_the_block_report_a_loss(s3, bucket):
     with pytest.raises(copyset.LockLost), copyset.lock(f"s3://{bucket}/job", ttl=4) as lock:
         s3.delete_bucket(Bucket=bucket)

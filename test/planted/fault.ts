@@ -69,6 +69,11 @@ export async function readFaults(list: (typeof faultLists)[number]): Promise<Pla
   }));
 }
 
+/** Returns the command that tries one seed against the fault with this name. */
+export function replayCommand(name: string, seed: number): string {
+  return `COPYSET_SEED=${seed} npm run test:long -- test/planted -t "${name}"`;
+}
+
 const copied = ['bin', 'planner', 'src', 'test', 'tools', 'vitest.config.ts', 'package.json'];
 
 /** Runs `work` in a temporary copy of the project with these edits. */

@@ -7,7 +7,7 @@ import { pathToFileURL } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { runShare, type SeedOutcome } from '../simulation/seed-workers.ts';
 import { seedsToRun } from '../support/seeds.ts';
-import { type PlantedFault, readFaults, withPlanted } from './fault.ts';
+import { type PlantedFault, replayCommand, withPlanted } from './fault.ts';
 
 /** The simulations, by the name of their list of faults. Some races between nodes occur in few seeds. */
 const simulations = {
@@ -22,33 +22,28 @@ type List = keyof typeof simulations;
 type Failure = Extract<SeedOutcome, { readonly failure: string }>;
 
 const projectRoot = join(import.meta.dirname, '../..');
-const timeoutMs = 3_600_000;
 
-/** `names`: faults from the list, by default all. `file`: path of the test, for the instructions to replay it. */
-export async function describePlantedSimulation(
-  file: string,
-  { list = 'simulation', names }: { readonly list?: List; readonly names?: readonly string[] } = {},
-): Promise<void> {
-  const seeded = (await readFaults(list)).filter(({ suite, seed }) => suite === undefined && seed !== undefined);
-  const faults = seeded.filter(({ name }) => names?.includes(name) ?? true);
-  if (names !== undefined) expect(faults.map(({ name }) => name).toSorted()).toEqual([...names].toSorted());
+export function describePlantedSimulation(list: List, faults: readonly PlantedFault[]): void {
   describe(`the simulation${subjects[list]} finds`, () => {
-    for (const fault of faults) test(fault.name, () => mustBeFound(list, fault, file), timeoutMs);
-    test('nothing in the program itself, by the same seeds', () => mustFindNothing(list, faults), timeoutMs);
+    for (const fault of faults) test(fault.name, () => mustBeFound(list, fault));
+    test('nothing in the program itself, by the same seeds', () => mustFindNothing(list, faults));
   });
 }
 
-async function mustBeFound(list: List, fault: PlantedFault, file: string): Promise<void> {
-  const replay = (seed: number) => `COPYSET_SEED=${seed} npx vitest run ${file} -t '${fault.name}'`;
+async function mustBeFound(list: List, fault: PlantedFault): Promise<void> {
   const seeds = seedsToRun(fault.seed ?? 1, simulations[list].seedsTried);
   const found = await withPlanted(fault.edits, (directory) => firstFailure(list, seeds, directory));
   if (found === undefined)
-    throw new Error(`no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replay(seeds[0] as number)}`);
+    throw new Error(
+      `no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replayCommand(fault.name, seeds[0] as number)}`,
+    );
   const { seed, failure } = found;
   expect(failure, 'how it was found').toMatch(
     /^((Violation|CopysetError): |Error: (at [\d.]+ ms|the sites do not settle))/,
   );
-  console.log(`${fault.name}: found by seed ${seed}; replay it with: ${replay(seed)}\n  ${failure.split('\n')[0]}`);
+  console.log(
+    `${fault.name}: found by seed ${seed}; replay it with: ${replayCommand(fault.name, seed)}\n  ${failure.split('\n')[0]}`,
+  );
 }
 
 async function mustFindNothing(list: List, faults: readonly PlantedFault[]): Promise<void> {

@@ -4,44 +4,40 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, test } from 'vitest';
-import { type PlantedFault, readFaults, withPlanted } from './fault.ts';
+import { type PlantedFault, withPlanted } from './fault.ts';
 
-const timeoutMs = 600_000;
 const reportName = 'report.json';
 
-export async function describePlantedUnits(list: Parameters<typeof readFaults>[0]): Promise<void> {
-  const faults = (await readFaults(list)).filter(({ expectFoundBy }) => expectFoundBy !== undefined);
-  describe(`the tests of the ${list} find`, () => {
-    for (const fault of faults) test(fault.name, () => mustBeFound(fault), timeoutMs);
-    test('nothing in the program itself', () => mustFindNothing(faults), timeoutMs);
-  });
+export function describePlantedUnits(faults: readonly PlantedFault[]): void {
+  for (const [file, ofFile] of Map.groupBy(faults, ({ expectFoundBy }) => String(expectFoundBy))) {
+    describe(`${file} finds`, () => {
+      for (const fault of ofFile) test(fault.name, () => mustBeFound(fault, file));
+      test('nothing in the program itself', () => mustFindNothing(file));
+    });
+  }
 }
 
-async function mustBeFound(fault: PlantedFault): Promise<void> {
-  const files = filesOf([fault]);
-  const { failed } = await withPlanted(fault.edits, (directory) => runTests(directory, files));
-  expect(failed, `tests of ${files.join(', ')} that fail`).toBeGreaterThan(0);
+async function mustBeFound(fault: PlantedFault, file: string): Promise<void> {
+  const { failed } = await withPlanted(fault.edits, (directory) => runTests(directory, file));
+  expect(failed, `tests of ${file} that fail`).toBeGreaterThan(0);
 }
 
-async function mustFindNothing(faults: readonly PlantedFault[]): Promise<void> {
-  const { failed, passed } = await withPlanted([], (directory) => runTests(directory, filesOf(faults)));
+async function mustFindNothing(file: string): Promise<void> {
+  const { failed, passed } = await withPlanted([], (directory) => runTests(directory, file));
   expect(failed).toBe(0);
   expect(passed).toBeGreaterThan(0);
 }
 
-function filesOf(faults: readonly PlantedFault[]): string[] {
-  return [...new Set(faults.flatMap(({ expectFoundBy }) => expectFoundBy ?? []))];
-}
-
 type Counted = { readonly failed: number; readonly passed: number };
 
-async function runTests(directory: string, files: readonly string[]): Promise<Counted> {
+/** The file runs as it does in CI, so a fault must be found by the sample and with the fixed seed. */
+async function runTests(directory: string, file: string): Promise<Counted> {
   const vitest = join(directory, 'node_modules/vitest/vitest.mjs');
   const report = ['--reporter=json', `--outputFile=${reportName}`];
   const env = { ...process.env, VITEST: undefined, VITEST_WORKER_ID: undefined, VITEST_POOL_ID: undefined };
-  const run = promisify(execFile)(process.execPath, [vitest, 'run', ...report, ...files], {
+  const run = promisify(execFile)(process.execPath, [vitest, 'run', '--bail=1', ...report, file], {
     cwd: directory,
-    env,
+    env: { ...env, TEST_SIZE: 'sample', TEST_PROPERTY_SEED: '1' },
     maxBuffer: 64 * 1024 * 1024,
   });
   await run.catch(() => undefined); // the report names the failed tests; if there is none, reading it fails

@@ -7,33 +7,29 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { seedsToRun } from '../support/seeds.ts';
-import { type PlantedFault, readFaults, withPlanted } from './fault.ts';
+import { type PlantedFault, replayCommand, withPlanted } from './fault.ts';
 
 const seedsTried = 20;
-const timeoutMs = 600_000;
 
 type Found = Pick<PlantedFault, 'name' | 'edits'> & { readonly suite: string; readonly seed: number };
 
-/** `file`: path of the test, for the instructions to replay it. */
-export async function describePlantedSuites(file: string): Promise<void> {
-  const faults = (await readFaults('simulation')).flatMap(({ name, edits, suite, seed }) =>
-    suite === undefined || seed === undefined ? [] : { name, edits, suite, seed },
-  );
+export function describePlantedSuites(faults: readonly Found[]): void {
   describe('the seeded suites find', () => {
-    for (const fault of faults) test(fault.name, () => mustBeFound(fault, file), timeoutMs);
-    test('nothing in the program itself, by the same seeds', () => mustFindNothing(faults), timeoutMs);
+    for (const fault of faults) test(fault.name, () => mustBeFound(fault));
+    test('nothing in the program itself, by the same seeds', () => mustFindNothing(faults));
   });
 }
 
-async function mustBeFound({ name, edits, suite, seed: first }: Found, file: string): Promise<void> {
-  const replay = (seed: number) => `COPYSET_SEED=${seed} npx vitest run --project long ${file} -t '${name}'`;
+async function mustBeFound({ name, edits, suite, seed: first }: Found): Promise<void> {
   const seeds = seedsToRun(first, seedsTried);
   await withPlanted(edits, async (directory) => {
     for (const seed of seeds) {
       const failure = await failureOf(join(directory, suite), seed);
       if (failure === undefined) continue;
       expect(failure, 'how it was found').toMatch(/^(Violation|Error|AssertionError|CopysetError): /);
-      console.log(`${name}: found by seed ${seed} of ${suite}; replay it with: ${replay(seed)}\n  ${failure}`);
+      console.log(
+        `${name}: found by seed ${seed} of ${suite}; replay it with: ${replayCommand(name, seed)}\n  ${failure}`,
+      );
       return;
     }
     throw new Error(`no seed from ${seeds[0]} to ${seeds.at(-1)} of ${suite} finds it`);

@@ -67,7 +67,7 @@ test('a port in use is reported before anything is installed, with a free one', 
 
 test('the error for an unknown task lists the valid ones', async () => {
   const { code, err } = await start('launch.mjs', ['frob']);
-  const tasks = 'start, test, test:ci, test:long, test:release, test:chaos, check, bench, ';
+  const tasks = 'start, test, test:ci, test:all, test:long, test:release, test:chaos, check, bench, ';
   expect([code, err]).toEqual([3, expect.stringContaining(`unknown task "frob"; known tasks: ${tasks}`)]);
 });
 

@@ -1,10 +1,13 @@
-/** Runs many seeds and adds up their counts. The short and the long run differ only in the number of seeds. */
+/** Runs many seeds and adds up their counts. */
 import { isReplay, replayWith, seedsToRun, traceTo } from '../support/seeds.ts';
 import { runInWorkers, type Simulation } from './seed-workers.ts';
 import { Tally } from './tally.ts';
 
-/** Prints the counts and returns what never happened. Throws if seeds failed or had too few faults. */
-export async function runSeeds(simulation: Simulation, count: number, file: string): Promise<string[]> {
+/** This many seeds are enough for even the rarest fault to strike. */
+const seedsForEveryFault = 1_000;
+
+/** Prints the counts. Throws if seeds failed or had too few faults. */
+export async function runSeeds(simulation: Simulation, count: number, file: string): Promise<void> {
   const total = new Tally();
   const seeds = seedsToRun(simulation.firstSeed ?? 1, count);
   if (isReplay()) for (const seed of seeds) total.addAll((await simulation.runSeed({ seed, trace: traceTo() })).counts);
@@ -13,7 +16,9 @@ export async function runSeeds(simulation: Simulation, count: number, file: stri
   console.log(
     `${seeds.length} seeds, ${total.operations} operations, ${total.faults} faults, nothing lost, nothing left behind`,
   );
-  return isReplay() ? [] : total.neverHappened();
+  const never = total.neverHappened();
+  if (seeds.length >= seedsForEveryFault && never.length > 0)
+    throw new Error(`These faults never struck: ${never.join(', ')}`);
 }
 
 const tellEvery = 100;

@@ -155,7 +155,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const repair = { kv, layouts, registry, read, clock, graceMs, inventory: new BlockInventory(registry, clock) };
   return {
     kv,
-    store: await storeAsAsked(createObjectStore(context)),
+    store: storeAsAsked(createObjectStore(context)),
     registry,
     context,
     repair,

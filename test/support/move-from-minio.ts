@@ -43,7 +43,7 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
     await run('--delete');
     await expectEqual(minio, copyset);
     expect(await run('key create')).toContain('photo-app');
-    // This command needs the disks of MinIO, so test/cli/commands/minio.ci.test.ts runs it.
+    // This command needs the disks of MinIO, so test/cli/commands/minio.nightly.test.ts runs it.
     expect(commands.shift()).toContain('xl.meta');
     await copyset.put(photos('cat'), Buffer.from('written after the switch'));
     await copyset.put(models('new'), Buffer.from('written after the switch'));

@@ -1,4 +1,6 @@
-/** The requests are those that mc and MinIO's SDKs send. test/api/s3/stock-clients/mc.long.test.ts runs mc itself. */
+/**
+ * The requests are those that mc and MinIO's SDKs send. test/api/s3/stock-clients/mc.nightly.test.ts runs mc itself.
+ */
 import { expect, test } from 'vitest';
 import { type Ask, elementTexts, errorCode, startTestS3Api } from '../../../test/support/s3-api.ts';
 

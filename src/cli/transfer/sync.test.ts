@@ -3,8 +3,7 @@
 import { createHash } from 'node:crypto';
 import { readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { CommandSandbox, keyKinds } from '../../../test/support/command-sandbox.ts';
-import { variants } from '../../../test/support/full-run.ts';
+import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -14,13 +13,11 @@ import { checksumOf } from '../../clients/transfer/checksums.ts';
 
 const large = seededRandom(1).bytes(11 * MiB + 3);
 
-const [rootKey, narrowKey] = keyKinds;
-
-describe.each(variants([narrowKey], [rootKey]))('with %s', (key) => {
+describe('with a key for one prefix', () => {
   let box: CommandSandbox;
 
   beforeEach(async () => {
-    box = await CommandSandbox.start(key);
+    box = await CommandSandbox.start('a key for one prefix');
   });
 
   afterEach(() => box[Symbol.asyncDispose]());

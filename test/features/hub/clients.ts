@@ -1,32 +1,31 @@
 /** Installs the Python clients of the Hugging Face Hub, and gives them the settings that a new user has. */
 import { dirname, join } from 'node:path';
-import { isFullRun } from '../../../tools/long-share.ts';
 import { type PythonTool, pythonTool, pythonToolOn } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, type Missing } from '../../api/s3/stock-clients/support/presence.ts';
 import { installTorch } from '../sites/checkpoints/job.ts';
 
-/** The newest huggingface_hub, which brings hf_xet and the command `hf`. CI installs only this client. */
+/** The newest huggingface_hub, which brings hf_xet and the command `hf`. */
 export function hubClient(): Promise<PythonTool | Missing> {
   return pythonTool('huggingface_hub');
 }
 
-/** The version that transformers 4 requires. It is for full runs. */
+/** The version that transformers 4 requires. */
 export function oldHubClient(): Promise<PythonTool | Missing> {
   return pythonTool('huggingface_hub-0.36', ['huggingface_hub==0.36.*']);
 }
 
-/** The newest version of the library `datasets`. It is for full runs. */
+/** The newest version of the library `datasets`. */
 export function datasetsClient(): Promise<PythonTool | Missing> {
   return pythonTool('datasets');
 }
 
-/** The newest transformers, with a PyTorch that has no GPU libraries. It is for full runs. */
+/** The newest transformers, with a PyTorch that has no GPU libraries. */
 export async function transformersClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'transformers', ['transformers']);
 }
 
-/** The newest Lightning and transformers Trainer, with the same PyTorch. It is for full runs. */
+/** The newest Lightning and transformers Trainer, with the same PyTorch. */
 export async function trainersClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();
   const packages = [
@@ -39,21 +38,19 @@ export async function trainersClient(): Promise<PythonTool | Missing> {
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'trainers', packages);
 }
 
-/** The newest libraries `kernels` and `gguf`, with PyTorch. It is for full runs. */
+/** The newest libraries `kernels` and `gguf`, with PyTorch. */
 export async function kernelsClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'kernels', ['kernels', 'gguf']);
 }
 
-/** Defines the tests of a client. Outside a full run, only those of `hubClient` run. */
+/** Installs a client, and defines its tests. */
 export async function describePython(
   name: string,
   find: () => Promise<PythonTool | Missing>,
   suite: (tool: PythonTool) => void,
 ) {
-  const isWanted = isFullRun || find === hubClient;
-  const tool = isWanted ? await find() : ({ missing: 'only in a full run', cannotHave: true } as const);
-  describeClient({ name, debianPackage: 'python3-venv' }, tool, suite);
+  describeClient({ name, debianPackage: 'python3-venv' }, await find(), suite);
 }
 
 /** Returns the path of the command `hf`. */

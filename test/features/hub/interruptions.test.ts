@@ -13,7 +13,6 @@ import { createRepository, readAgain, type Writer } from '../../../src/features/
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { storeIncoming } from '../../../src/features/hub/incoming.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
-import { variants } from '../../support/full-run.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { model } from './read-requests.ts';
 import { bucketOf, cleanUp, leftoversIn, movedModel, visibleCommits } from './stored-state.ts';
@@ -152,10 +151,7 @@ test('a prune or a deletion during which the server dies is finished later', asy
 
 const move = (writer: Writer) => moveRepository(writer, model, movedModel);
 
-const fatalFailures = Object.entries(failures).filter(([, { isFatal }]) => isFatal);
-const otherFailures = Object.entries(failures).filter(([, { isFatal }]) => !isFatal);
-
-test.each(variants(fatalFailures, otherFailures))(
+test.each(Object.entries(failures))(
   'a move loses nothing if %s, and can be repeated',
   async (_, interruption) => {
     for await (const { main, commits, isDone, store, other } of runs(move, interruption)) {
@@ -200,7 +196,7 @@ const rivals = {
   'a move back': (other: Writer) => moveRepository(other, movedModel, model),
 };
 
-test.for(variants(['the cleanup'], ['the same move', 'a move back']))(
+test.for(['the cleanup', 'the same move', 'a move back'] as const)(
   'a move that meets %s loses nothing',
   { timeout: 60_000 },
   async (name) => {

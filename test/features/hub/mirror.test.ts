@@ -5,7 +5,6 @@ import { MiB } from '../../../src/base/units.ts';
 import { checkHubUpstream } from '../../../src/cli/doctor/hub-upstream.ts';
 import { uploadsBelow } from '../../../src/features/hub/listings.ts';
 import { followAdvice, remedyByHand } from '../../support/advice.ts';
-import { fullRunTest, variants } from '../../support/full-run.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
@@ -61,41 +60,41 @@ async function metricsOf(site: TestSite): Promise<string> {
   return await (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text();
 }
 
-test.for(variants([{ threads: 2, isSpecial: true }], [{ threads: 0, isSpecial: false }]))(
-  'eight clients get a file as it arrives, from one fetch: %j',
-  async ({ threads, isSpecial }) => {
-    const id = `acme/shared-${threads}`;
-    const commit = await upstream.add(id, { 'w.bin': weights });
-    await using site = await startMirror({ threads: process.platform === 'linux' ? threads : 0 });
-    const [client, own] = [site.client(), readerOf(site)];
-    if (isSpecial) {
-      await client.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
-      const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' as const } }];
-      await client.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });
-    }
-    const path = `${id}/resolve/main/w.bin`;
-    const resume = relay.stallAfter(weights.byteLength - 1);
-    const downloads = Array.from({ length: 8 }, () => own.download(path));
-    const lastByte = own.download(path, '-1');
-    await vi.waitUntil(() => downloads.every(({ bytes }) => bytes > 7 * MiB), patiently);
-    expect(await own.download(path, '100-199999').digest).toBe(hash('sha256', weights.subarray(100, 200_000)));
-    expect([lastByte.bytes, await keysOf(client, `models/${id}/${commit}`)]).toEqual([0, []]);
+test.for([
+  { threads: 2, isSpecial: true },
+  { threads: 0, isSpecial: false },
+])('eight clients get a file as it arrives, from one fetch: %j', async ({ threads, isSpecial }) => {
+  const id = `acme/shared-${threads}`;
+  const commit = await upstream.add(id, { 'w.bin': weights });
+  await using site = await startMirror({ threads: process.platform === 'linux' ? threads : 0 });
+  const [client, own] = [site.client(), readerOf(site)];
+  if (isSpecial) {
+    await client.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+    const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' as const } }];
+    await client.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });
+  }
+  const path = `${id}/resolve/main/w.bin`;
+  const resume = relay.stallAfter(weights.byteLength - 1);
+  const downloads = Array.from({ length: 8 }, () => own.download(path));
+  const lastByte = own.download(path, '-1');
+  await vi.waitUntil(() => downloads.every(({ bytes }) => bytes > 7 * MiB), patiently);
+  expect(await own.download(path, '100-199999').digest).toBe(hash('sha256', weights.subarray(100, 200_000)));
+  expect([lastByte.bytes, await keysOf(client, `models/${id}/${commit}`)]).toEqual([0, []]);
 
-    resume();
-    expect(await lastByte.digest).toBe(hash('sha256', weights.subarray(-1)));
-    const object = await client.getObject({ Bucket, Key: `models/${id}/${commit}/w.bin` });
-    expect(hash('sha256', (await object.Body?.transformToByteArray()) ?? '')).toBe(digest);
-    expect(object.ServerSideEncryption).toBe(isSpecial ? 'AES256' : undefined);
-    for (const download of downloads) expect(await download.digest).toBe(digest);
-    expect(relay.requests.map(({ path }) => /revision|tree|resolve/.exec(path)?.[0])).toEqual([
-      'revision',
-      'tree',
-      'revision',
-      'resolve',
-    ]);
-    expect(await metricsOf(site)).toContain(`copyset_hub_fetched_bytes_total ${weights.byteLength}\n`);
-  },
-);
+  resume();
+  expect(await lastByte.digest).toBe(hash('sha256', weights.subarray(-1)));
+  const object = await client.getObject({ Bucket, Key: `models/${id}/${commit}/w.bin` });
+  expect(hash('sha256', (await object.Body?.transformToByteArray()) ?? '')).toBe(digest);
+  expect(object.ServerSideEncryption).toBe(isSpecial ? 'AES256' : undefined);
+  for (const download of downloads) expect(await download.digest).toBe(digest);
+  expect(relay.requests.map(({ path }) => /revision|tree|resolve/.exec(path)?.[0])).toEqual([
+    'revision',
+    'tree',
+    'revision',
+    'resolve',
+  ]);
+  expect(await metricsOf(site)).toContain(`copyset_hub_fetched_bytes_total ${weights.byteLength}\n`);
+});
 
 test('a fetch outlives its client and a broken connection, and a deleted file is fetched again', async () => {
   const commit = await upstream.add('acme/again', { 'w.bin': weights.subarray(0, 2 * MiB), empty: '' });
@@ -354,7 +353,7 @@ test('a fetch ends with its server, and continues after the stored bytes', async
   expect([relay.downloads, await openUploads(site.client())]).toEqual([['w.bin', `w.bin bytes=${8 * MiB}-`], 0]);
 });
 
-fullRunTest('clients hear from the mirror while the upstream is silent', async () => {
+test('clients hear from the mirror while the upstream is silent', async () => {
   await upstream.add('acme/slow', { 'w.bin': weights, a: '1' });
   expect(await reader.text('acme/slow/resolve/main/a')).toBe('1');
   const resume = relay.stallAfter(MiB);

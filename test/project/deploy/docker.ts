@@ -4,7 +4,6 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
-import { shareOf } from '../../../tools/long-share.ts';
 import { installOnce } from '../../api/s3/stock-clients/support/install.ts';
 import { output } from '../../api/s3/stock-clients/support/presence.ts';
 
@@ -33,11 +32,6 @@ const forSystemd = [
   hasCgroupV1 ? '--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd' : '--security-opt=apparmor=unconfined',
   '--env=container=docker',
 ];
-
-/** Why the tests that need Docker are skipped; undefined if they can run. */
-export function whyNoDocker(): string | undefined {
-  return shareOf(100) < 10 ? 'this takes minutes: npm run test:long' : whyNoDaemon();
-}
 
 /** Installs what a daemon and its images need. Returns why there can be no daemon, or undefined. */
 export function whyNoDaemon(): string | undefined {

@@ -3,14 +3,12 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
-import { isFullRun } from '../../../tools/long-share.ts';
 import { root } from '../../../tools/process.ts';
 
 const commit = process.env.COPYSET_PREVIOUS ?? '28558e9f';
 
 /** Returns the reason why the tests of upgrades cannot run, if there is one. */
 export function whyNoUpgrade(): string | undefined {
-  if (!isFullRun) return 'only in a full run';
   const isInClone = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status === 0;
   return isInClone ? whyNoEtcd() : `this clone lacks the commit ${commit}`;
 }

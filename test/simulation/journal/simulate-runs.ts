@@ -13,7 +13,7 @@ export type RunOptions = {
   readonly defects?: DiskDefects;
 };
 
-/** Events that must occur in every long run; otherwise the run proves little. */
+/** Events that must occur in a run of many seeds; otherwise the run proves little. */
 const expected = ['open', 'died in recovery', 'well', 'crash', 'power cut', 'close', 'set changed', 'torn'];
 const refusals = ['refused', 'damage refused', 'damage healed'];
 const wounds = ['wound:lost', 'wound:away', 'wound:old copy', 'wound:damaged', 'wound:catalog'];

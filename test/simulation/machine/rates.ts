@@ -1,6 +1,6 @@
 /**
  * Probability of each fault by operation. Each fault occurs about once or a few times per seed: rarely enough that work
- * succeeds in between, and often enough that the short run has every fault at every step. Rare operations therefore
+ * succeeds in between, and often enough that a few seeds have every fault at every step. Rare operations therefore
  * fail more often.
  */
 type Rates = Readonly<Record<string, number>>;

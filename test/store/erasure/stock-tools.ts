@@ -1,22 +1,17 @@
-/** Files, and the stock clients that store and check them, for the long tests of coded buckets. */
+/** Files, and the stock clients that store and check them, for the tests of coded buckets. */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MiB } from '../../../src/base/units.ts';
-import { isFullRun } from '../../../tools/long-share.ts';
 import { awsEnvironment, type PythonTool, pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { findProgram, output } from '../../api/s3/stock-clients/support/presence.ts';
 import type { S3Target } from '../../support/client.ts';
 
-/** How much data each test stores. ERASURE_TEST_MIB changes it. */
-export const dataBytes = Number(process.env.ERASURE_TEST_MIB ?? 1024) * MiB;
-export const patiently = { timeout: 600_000, interval: 250 };
-
-const awscli = isFullRun ? await pythonTool('awscli') : { missing: 'only in a full run' };
+const awscli = await pythonTool('awscli');
 export const whySkipped = [awscli, findProgram('rclone')].find((tool) => 'missing' in tool)?.missing;
 
 /** Writes random files of 8 MiB or more, which have `dataBytes` together. Few of them end with a whole block. */
-export async function writeFiles(folder: string): Promise<void> {
+export async function writeFiles(folder: string, dataBytes: number): Promise<void> {
   await mkdir(folder, { recursive: true });
   for (let [number, left] = [0, dataBytes]; left > 0; number++) {
     const usual = 8 * MiB + (number % 8) ** 3 * 100_003;

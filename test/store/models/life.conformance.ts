@@ -26,8 +26,7 @@ export type ModelPlan = {
   readonly size: ModelSize;
   readonly blockBytes: number;
   /** Limits the upload speed, so that the faults occur during the upload; a setting of `aws`. */
-  readonly maxBandwidth?: string;
-  readonly timeoutMs: number;
+  readonly maxBandwidth: string;
 };
 
 const [aws, safetensors] = [await pythonTool('awscli'), await pythonTool('safetensors')];
@@ -39,7 +38,7 @@ const pollMs = 50;
 
 export function modelLife(name: string, plan: ModelPlan): void {
   const title = 'missing' in aws ? `${name}, skipped: ${aws.missing}` : name;
-  test.skipIf('missing' in aws)(title, { timeout: plan.timeoutMs }, async () => {
+  test.skipIf('missing' in aws)(title, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-model-'));
     try {
       await using life = await ModelLife.begin(folder, plan);

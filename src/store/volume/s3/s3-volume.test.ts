@@ -3,7 +3,6 @@ import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { withoutConditions } from '../../../../test/support/heedless-s3.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
-import { isFullRun } from '../../../../tools/long-share.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
@@ -80,11 +79,10 @@ volumeConformance('the S3 volume over Copyset', async () => {
   return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
 });
 
-if (isFullRun)
-  volumeConformance('the S3 volume over an endpoint without conditional writes', async () => {
-    const { volume } = await newVolume(withoutConditions(newClient()));
-    return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
-  });
+volumeConformance('the S3 volume over an endpoint without conditional writes', async () => {
+  const { volume } = await newVolume(withoutConditions(newClient()));
+  return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
+});
 
 describe('an S3 volume with an object for each block', () => {
   const block = blockOf(1);

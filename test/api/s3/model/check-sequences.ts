@@ -1,4 +1,4 @@
-/** Runs random sequences. The short and the long test differ only in their number. */
+/** Runs random sequences against the server and the model. */
 import fc from 'fast-check';
 import { type Op, sequences } from './operations.ts';
 import { describe, type Outcomes, runSequence } from './run-sequence.ts';

@@ -1,4 +1,4 @@
-/** The routes of a Xet download, with hand-made requests. clients.ci.test.ts has the real client. */
+/** The routes of a Xet download, with hand-made requests. clients.nightly.test.ts has the real client. */
 import { hash, randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
 import { claimOf } from '../../../../src/clients/hub/format/tokens.ts';

@@ -1,4 +1,4 @@
-/** The routes of a Xet upload, with hand-made requests. clients.ci.test.ts has the real client. */
+/** The routes of a Xet upload, with hand-made requests. clients.nightly.test.ts has the real client. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
 import { bodyOf, orMissing } from '../../../../src/features/hub/hub-bucket.ts';

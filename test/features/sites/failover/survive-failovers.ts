@@ -36,12 +36,15 @@ export const homeFaults = [
 ] as const;
 type HomeFault = (typeof homeFaults)[number];
 
+/** The faults that must not cause a failover. */
+export const harmlessFaults = ['only the link is cut', 'only the arbiter is down'] as const;
+
 export type Plan = {
   readonly seed: number;
   readonly arbiter: keyof typeof launchDatabase;
   /** The first site begins as the home, and the second as the standby. */
   readonly sites: readonly SitePlan[];
-  readonly faults: readonly (HomeFault | 'only the link is cut' | 'only the arbiter is down')[];
+  readonly faults: readonly (HomeFault | (typeof harmlessFaults)[number])[];
   readonly reads?: 'latest' | 'local';
 };
 

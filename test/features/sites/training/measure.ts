@@ -1,13 +1,12 @@
 /** What the tests of sites and of fleets with real training steps share. */
 import { dirname } from 'node:path/posix';
-import { isFullRun } from '../../../../tools/long-share.ts';
 import { describeClient } from '../../../api/s3/stock-clients/support/presence.ts';
 import type { SlowLink } from '../../../support/slow-link.ts';
 import { type SavedFile, type Training, train } from './steps.ts';
 
-/** Defines tests that need the files of the training. Only a full run includes them. */
+/** Defines tests that need the files of the training. */
 export async function describeTraining(suite: (training: Training) => void): Promise<void> {
-  const training = isFullRun ? await train() : ({ missing: 'only in a full run', cannotHave: true } as const);
+  const training = await train();
   describeClient({ name: 'real training steps', debianPackage: 'python3-venv' }, training, suite);
 }
 

@@ -1,6 +1,6 @@
 /**
  * Kills the server again and again while it writes, and sometimes while it starts. Each time, everything that it
- * acknowledged must still be there and complete. The short run has 5 kills, the long one 200.
+ * acknowledged must still be there and complete.
  */
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
 import { S3Client } from '../../../support/client.ts';

@@ -1,13 +1,11 @@
 /**
  * Parts of the store are lost, damaged or restored from an older copy under load, and the process is killed. Whichever
- * part it is, the store must serve every acknowledged object unchanged, or refuse to start. The short run has one round
- * instead of ten, with an eighth of the load. If only a share of the long tests runs, it replaces only two volumes.
+ * part it is, the store must serve every acknowledged object unchanged, or refuse to start.
  */
 import { cp, mkdtemp, open, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { isFullRun } from '../../../../tools/long-share.ts';
 import { copyset } from '../../../support/dev-process.ts';
 import { type LoadReport, loadBucket } from '../../../support/load/load.ts';
 import { longestLog, Trial, wait } from './trial.ts';
@@ -19,20 +17,6 @@ export type LostPartsOptions = {
 };
 
 const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
-  "the catalog's database is deleted": async (trial) => {
-    await trial.underLoad(() => trial.removeDatabase());
-    await trial.goOn();
-    await restart(trial);
-  },
-
-  'a volume with a journal is deleted': async (trial) => {
-    const [carrier = ''] = await trial.carriers();
-    await trial.underLoad(() => remove(carrier));
-    await trial.goOn();
-    await restart(trial);
-    await trial.healed();
-  },
-
   "a volume with a journal and the catalog's database are deleted": async (trial) => {
     const [, carrier = ''] = await trial.carriers();
     await trial.underLoad(() => Promise.all([remove(carrier), trial.removeDatabase()]));
@@ -125,13 +109,9 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 };
 
-/** Other scenarios contain the steps of these. */
-const onlyInFullRuns = /^(the catalog's database is|a volume with a journal is|each volume is) deleted/;
-
 export function lostParts(name: string, { rounds, writes }: LostPartsOptions): void {
   describe(name, () => {
-    const chosen = Object.entries(scenarios).filter(([title]) => isFullRun || !onlyInFullRuns.test(title));
-    test.each(chosen)('%s', async (title, scenario) => {
+    test.each(Object.entries(scenarios))('%s', async (title, scenario) => {
       const totals = { acknowledged: 0, verified: 0 };
       for (let round = 1; round <= rounds; round++) {
         const { acknowledged, verified } = await runRound(scenario, { seed: round, writes });

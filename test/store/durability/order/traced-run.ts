@@ -1,6 +1,5 @@
 /**
- * Runs a store under strace from its first start on and checks its acknowledgements in the trace. The short run writes
- * 40 objects, the long one 600.
+ * Runs a store under strace from its first start on and checks its acknowledgements in the trace.
  */
 import { spawnSync } from 'node:child_process';
 import { createReadStream } from 'node:fs';

@@ -1,7 +1,6 @@
 /**
  * Cuts the power of a device under load and during starts, again and again, and checks that no acknowledged write is
- * lost. The process dies with the power, and so does everything that was not flushed. The short run has 1 cut per place
- * instead of 50.
+ * lost. The process dies with the power, and so does everything that was not flushed.
  *
  * This does not find a missing sync of a directory, because ext4 makes earlier names durable with any sync. The traces
  * in order/ do.

@@ -1,0 +1,43 @@
+/**
+ * The section of the page Sites that undoes deletes. test/features/sites/undo.nightly.test.ts tests the undo itself.
+ */
+import { describe, expect, test } from 'vitest';
+import { mapBounded } from '../../../src/base/async/promises.ts';
+import { startJoinedSites } from '../../support/joined-sites.ts';
+import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
+
+describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
+  const browser = useBrowser();
+
+  test('shows a mass deletion, and undoes it', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west } = sites;
+    const [s3, Bucket] = [east.client(), 'runs'];
+    await s3.createBucket({ Bucket });
+    await east.admin.replicateBucket({ bucket: Bucket, sites: ['west'] });
+    const Objects = Array.from({ length: 100 }, (_, at) => ({ Key: `data/${at}` }));
+    await mapBounded(Objects, 16, ({ Key }) => s3.putObject({ Bucket, Key, Body: 'x' }));
+    await expect.poll(async () => (await west.admin.listReplication())[0]?.links[0]?.state).toBe('in-sync');
+    await s3.deleteObjects({ Bucket, Delete: { Objects } });
+
+    await using visit = await browser.open(west.admin, west.server.credentials, '/sites');
+    const { page } = visit;
+    const section = visit.section('Undo deletes');
+    await section.getByText('100 of 100 objects').waitFor();
+    await visit.review('sites-undo');
+    await section.getByRole('button', { name: 'Undo' }).click();
+    expect(await page.getByLabel('Prefix').inputValue()).toBe('data/');
+    await page.getByRole('button', { name: 'Dry run' }).click();
+    await page.getByText('Would restore 100 versions').waitFor();
+    await visit.review('sites-undo-dialog');
+    await visit.confirm('Undo');
+    await page.getByText('Restored 100 versions (100 B).').waitFor();
+    expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(100);
+    await page.getByRole('button', { name: 'Done' }).click();
+
+    await s3.deleteObjects({ Bucket, Delete: { Objects } });
+    await section.getByRole('button', { name: 'Accept' }).click();
+    await visit.confirm('Accept');
+    await section.getByText('none').waitFor();
+  });
+});

@@ -1,0 +1,42 @@
+/** Java clients with their default settings. Each program checks its own results. */
+
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { afterAll, beforeAll, test } from 'vitest';
+import { S3Client } from '../../../support/client.ts';
+import { type DevProcess, startDev } from '../../../support/dev-process.ts';
+import { awsEnvironment } from './python-tool.ts';
+import { hadoop, newestAwsSdk } from './support/java-libraries.ts';
+import { describeClient, output } from './support/presence.ts';
+
+let folder: string;
+let dev: DevProcess;
+
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'copyset-java-'));
+  dev = await startDev(join(folder, 'store'));
+  using own = new S3Client(dev.ready);
+  await own.createBucket('hadoop');
+});
+
+afterAll(async () => {
+  await dev?.end();
+  await rm(folder, { recursive: true, force: true });
+});
+
+async function runProgram(classpath: string, name: string): Promise<void> {
+  const program = fileURLToPath(new URL(`./programs/${name}.java`, import.meta.url));
+  await output('java', ['-cp', classpath, program], { ...awsEnvironment(dev.ready), HOME: folder });
+}
+
+// Hadoop brings the AWS SDK 2.29, which still compares the ETag with an MD5 of its own.
+describeClient({ name: 'Hadoop', debianPackage: 'maven' }, await hadoop(), ({ classpath }) => {
+  test('S3A writes, renames, reads and deletes the output of a job', () => runProgram(classpath, 'HadoopS3a'));
+  test('the AWS SDK for Java 2.29 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
+});
+
+describeClient({ name: 'AWS SDK for Java', debianPackage: 'maven' }, await newestAwsSdk(), ({ classpath }) => {
+  test('version 2.60 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
+});

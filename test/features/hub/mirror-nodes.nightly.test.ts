@@ -1,0 +1,44 @@
+/** The nodes of a site share one fetch of a file, and one of them takes it over if its node is killed or paused. */
+import { hash, randomBytes } from 'node:crypto';
+import { expect, test, vi } from 'vitest';
+import { MiB } from '../../../src/base/units.ts';
+import { patiently, startDevSite } from '../../support/dev-site.ts';
+import { Reader, startUpstream } from './mirror-setup.ts';
+
+const weights = randomBytes(20 * MiB);
+const digest = hash('sha256', weights);
+
+test('clients of other nodes finish their downloads when the node that fetches is paused or killed', async () => {
+  await using upstream = await startUpstream();
+  const { relay, settings } = upstream;
+  await upstream.add('acme/model', { paused: weights, killed: weights.toReversed() });
+  const flags = ['--hub-upstream', settings.hubUpstream, '--hub-token-file', settings.hubTokenFile];
+  await using site = await startDevSite(...flags);
+  await site.untilSafe();
+  const [fetcher, ...others] = site.nodes;
+  await fetcher.s3.createBucket('hub');
+  const stallEverywhere = async (name: string) => {
+    const resume = relay.stallAfter(9 * MiB);
+    const download = (endpoint: string) => new Reader(endpoint, site.ready).download(`acme/model/resolve/main/${name}`);
+    const first = download(fetcher.endpoint);
+    await vi.waitUntil(() => first.bytes > 0, patiently);
+    const followers = others.flatMap(({ endpoint }) => [download(endpoint), download(endpoint)]);
+    await vi.waitUntil(() => followers.every(({ bytes }) => bytes > 7 * MiB), patiently);
+    return { resume, first, digests: () => Promise.all(followers.map((each) => each.digest)) };
+  };
+
+  const paused = await stallEverywhere('paused');
+  fetcher.pause();
+  expect(await paused.digests()).toEqual(Array(4).fill(digest));
+  fetcher.resume();
+  paused.resume();
+  expect([digest, 'cut']).toContain(await paused.first.digest);
+  await site.untilSafe();
+
+  const killed = await stallEverywhere('killed');
+  await fetcher.kill();
+  expect(await killed.digests()).toEqual(Array(4).fill(hash('sha256', weights.toReversed())));
+  const rest = `bytes=${8 * MiB}-`;
+  expect(relay.downloads).toEqual(['paused', `paused ${rest}`, 'killed', `killed ${rest}`]);
+  expect((await others[0].admin.status()).openUploads.parts).toBe(0);
+});

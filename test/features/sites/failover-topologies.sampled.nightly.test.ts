@@ -1,0 +1,41 @@
+/**
+ * Automatic and forced failovers between real sites. `COPYSET_SEED=N` chooses other faults and requests, and
+ * `COPYSET_TRACE=1` prints each step. failover.sampled.nightly.test.ts has the simplest setup, with two sites of one
+ * node each.
+ */
+import { describe, expect, test } from 'vitest';
+import { seededRandom, shuffled } from '../../../src/base/random.ts';
+import { whyNoSites } from '../../support/machine-sites.ts';
+import { seedsToRun } from '../../support/seeds.ts';
+import { sized } from '../../support/size.ts';
+import { forceFailover } from './failover/force-failover.ts';
+import { harmlessFaults, homeFaults, type Plan, surviveFailovers } from './failover/survive-failovers.ts';
+
+const missing = whyNoSites();
+const [seed = 0] = seedsToRun(1, 1);
+const [a, b, c] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }];
+
+async function expectLinearizable({ faults, ...plan }: Omit<Plan, 'seed'>): Promise<void> {
+  const { violations } = await surviveFailovers({ ...plan, seed, faults: shuffled(seededRandom(seed), faults) });
+  expect(violations).toEqual([]);
+}
+
+describe.skipIf(missing !== undefined)(`failover${missing ? `, skipped: ${missing}` : ''}`, () => {
+  test('three sites with an arbiter in PostgreSQL stay linearizable during faults and failovers', async () => {
+    const faults = [...harmlessFaults, ...homeFaults.slice(-sized({ sample: 1, full: 5 }))];
+    await expectLinearizable({ arbiter: 'postgres', sites: [a, b, c], faults });
+  });
+
+  test('a site of three nodes stays linearizable as the home and as the standby', async () => {
+    // The site needs two failovers to have both roles.
+    const faults = homeFaults.slice(-sized({ sample: 2, full: 5 }));
+    await expectLinearizable({ arbiter: 'etcd', sites: [{ ...a, catalog: 'postgres', nodes: 3 }, b], faults });
+  });
+
+  test('the checker finds the stale reads of buckets with `reads: local`', async () => {
+    const plan = { seed, arbiter: 'etcd', sites: [a, b], faults: ['packets dropped'], reads: 'local' } as const;
+    expect((await surviveFailovers(plan)).violations).not.toEqual([]);
+  });
+
+  test('after a forced failover, the old home sets aside exactly what the new home lacks', () => forceFailover(seed));
+});

@@ -1,0 +1,112 @@
+/**
+ * While 200 connections of one key stall at every stage of a request, another key uploads and downloads large objects,
+ * and the server stays within its memory budget.
+ */
+
+import { once } from 'node:events';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { connect, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { connect as connectTls } from 'node:tls';
+import { expect, onTestFinished, test } from 'vitest';
+import { MiB } from '../../../src/base/units.ts';
+import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { S3Client, type S3Target } from '../../support/client.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { bytesOf } from '../../support/load/content.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { type HeaderList, sign } from '../../support/s3-signer.ts';
+import { testCertificate } from '../../support/test-certificate.ts';
+
+const budgetMiB = 512;
+/** docs/decisions/memory-and-overload.md lists what the budget does not include. */
+const overheadMiB = 256;
+const filler = Buffer.alloc(16 * MiB, ' ');
+
+function head(target: S3Target, request: string, headers: HeaderList = [], payload = 'UNSIGNED-PAYLOAD'): string {
+  const [method = '', path = ''] = request.split(' ');
+  const all = [['host', new URL(target.endpoint).host] as const, ...headers];
+  const signed = sign(target, { method, target: path, headers: all, payload, amzDate: amzDate(Date.now()) });
+  return [`${request} HTTP/1.1`, ...signed.headers.map(([name, value]) => `${name}: ${value}`), '', ''].join('\r\n');
+}
+
+const length = (bytes: number): HeaderList => [['content-length', String(bytes)]];
+
+/** What a connection sends before it stalls. Undefined: it does not even begin the TLS handshake. */
+function stalls(target: S3Target): readonly (readonly (string | Uint8Array)[] | undefined)[] {
+  const chunked = [...length(32 * MiB), ['x-amz-decoded-content-length', String(16 * MiB)] as const];
+  const chunks = head(target, 'PUT /data/chunks', chunked, 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD');
+  const chunkHead = `${(16 * MiB).toString(16)};chunk-signature=${'0'.repeat(64)}\r\n`;
+  const document = head(target, 'POST /data?delete=', length(4 * MiB));
+  const upload = head(target, 'PUT /data/upload', length(64 * MiB));
+  return [
+    undefined,
+    ['GET /data/large HTTP/1.1\r\nhost: '],
+    [document],
+    [document, filler.subarray(0, 4 * MiB - 1)],
+    [chunks, chunkHead],
+    [chunks, chunkHead, filler.subarray(1)],
+    [upload],
+    [upload, filler.subarray(0, 8 * MiB - 1)],
+    [head(target, 'GET /data/large')],
+    [head(target, 'GET /data/large', length(4 * MiB)), filler.subarray(0, 4 * MiB - 1)],
+  ];
+}
+
+async function stall(target: S3Target, sent: readonly (string | Uint8Array)[] | undefined): Promise<Socket> {
+  const address = { host: '127.0.0.1', port: Number(new URL(target.endpoint).port) };
+  const isSecure = target.ca !== undefined && sent !== undefined;
+  const socket = isSecure ? connectTls({ ...address, ca: target.ca, servername: 'localhost' }) : connect(address);
+  await once(socket, isSecure ? 'secureConnect' : 'connect');
+  socket.on('error', () => undefined).pause();
+  for (const bytes of sent ?? []) socket.write(bytes);
+  return socket;
+}
+
+async function tlsArguments(folder: string): Promise<string[]> {
+  const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
+  await writeFile(cert, testCertificate.cert);
+  await writeFile(key, testCertificate.key);
+  return ['--tls-cert', cert, '--tls-key', key];
+}
+
+const servers = ['fast', 'portable'].flatMap((server) => [false, true].map((hasTls) => ({ server, hasTls })));
+
+test.skipIf(process.platform !== 'linux').each(servers)(
+  '200 stalled connections do not stop another key ($server server, TLS: $hasTls)',
+  async ({ server, hasTls }) => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
+    const directory = join(folder, 'store');
+    const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
+    const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
+    const sockets: Socket[] = [];
+    onTestFinished(async () => {
+      for (const socket of sockets) socket.destroy();
+      await dev.end('SIGKILL');
+      await rm(folder, { recursive: true, force: true });
+    });
+    const root = { ...dev.ready, ca: hasTls ? testCertificate.cert : undefined };
+    using client = new S3Client(root);
+    await client.createBucket('data');
+    await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
+    const policy = join(folder, 'policy.json');
+    await writeFile(policy, JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }));
+    const { last: key } = await runCommand(['key', 'create', 'stalling', '--policy', policy, '--dir', directory]);
+    const kinds = stalls({ ...root, ...key });
+    for (let at = 0; at < 200; at++) sockets.push(await stall(root, kinds[at % kinds.length]));
+
+    for (const seed of [2, 3]) {
+      const content = bytesOf({ seed, bytes: 64 * MiB });
+      await client.put('data', 'mine', content);
+      expect((await client.get('data', 'mine'))?.body.equals(content)).toBe(true);
+    }
+    await client.putParts('data', 'parts', [filler]);
+    const status = await readFile(`/proc/${dev.ready.pid}/status`, 'utf8');
+    const peakMiB = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024;
+    console.log(
+      `${server} server, TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`,
+    );
+    expect(peakMiB).toBeLessThan(budgetMiB + overheadMiB);
+  },
+);

@@ -1,0 +1,8 @@
+/** Runs the tests of the S3 API in a thread of its own. */
+import { globSync } from 'node:fs';
+
+process.env.COPYSET_TEST_S3_THREADS = 'on';
+const root = new URL('../../../src/api/s3/', import.meta.url);
+for (const path of globSync(['operations/**/*.test.ts', 'http/*/http-server.test.ts'], { cwd: root })) {
+  await import(new URL(path, root).href);
+}

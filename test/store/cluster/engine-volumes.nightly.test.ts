@@ -1,0 +1,122 @@
+/** Nodes without disks share the volumes in a storage engine, and hand them to each other. */
+
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { S3Client } from '../../support/client.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { volumesIn } from '../../support/remote-volumes.ts';
+import { FakeClock, findFakeTime } from '../clock/fake-clock.ts';
+import { type ServedNode, ServedSite } from './served-site.ts';
+
+const missing = whyNoEtcd();
+const fakeTime = findFakeTime();
+const waiting = { timeout: 60_000, interval: 250 };
+
+describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skipped: ${missing}` : ''}`, () => {
+  let etcd: RunningEtcd;
+  beforeAll(async () => {
+    etcd = await startEtcd();
+  });
+  afterAll(() => etcd.stop());
+
+  /** The volumes are in one engine, so every block has one copy, and no request can avoid its volume. */
+  async function siteOnEngine(stack: AsyncDisposableStack, name: string, names = ['v1', 'v2', 'v3', 'v4']) {
+    const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/${name}`));
+    const engine = stack.use(await startDev(join(site.folder, 'engine'), '--volumes', '1'));
+    const volumes = names.map(await volumesIn(engine.ready, site.folder));
+    return { site, engine, args: ['--volumes', volumes.join()] };
+  }
+
+  const ownersOf = async (node: ServedNode) =>
+    (await node.status()).volumes.map(({ node, state }) => (state === 'active' ? (node ?? '') : state)).toSorted();
+
+  async function writeAndRead(writer: ServedNode, reader: ServedNode, prefix: string): Promise<void> {
+    const check = async (at: number) => {
+      const body = randomBytes(300_000);
+      await writer.client.put('models', `${prefix}-${at}`, body);
+      expect((await reader.client.get('models', `${prefix}-${at}`))?.body.equals(body)).toBe(true);
+    };
+    await Promise.all(Array.from({ length: 12 }, (_, at) => check(at)));
+  }
+
+  test('share the volumes, read directly, and no request fails while volumes change hands', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { site, args } = await siteOnEngine(stack, 'share');
+    const first = await site.start('first', { args });
+    await first.client.createBucket('models');
+    const second = await site.start('second', { args });
+    while ((await ownersOf(second)).join() !== 'first,first,second,second') await writeAndRead(second, first, 'moving');
+    expect(await first.status()).toMatchObject({ copies: 1, survives: { nodesForReads: 1, nodesForWrites: 1 } });
+
+    const readsOf = async ({ metrics }: ServedNode) => {
+      const lines = (await (await fetch(`${metrics}/metrics`)).text()).split('\n');
+      return lines.filter((line) => /^copyset_volume_read_seconds_count.* [1-9]/.test(line)).join('\n');
+    };
+    await writeAndRead(first, first, 'own');
+    const before = await readsOf(first);
+    expect(before).not.toBe('');
+    await writeAndRead(first, second, 'direct');
+    expect(await readsOf(first)).toBe(before);
+
+    await first.stop('SIGKILL');
+    await writeAndRead(second, second, 'after-kill');
+    const third = await site.start('third', { args });
+    await expect.poll(() => ownersOf(third), waiting).toEqual(['second', 'second', 'third', 'third']);
+    await Promise.all([second.stop(), writeAndRead(third, third, 'during-stop')]);
+    expect(await third.client.list('models')).toHaveLength(5 * 12);
+  });
+
+  test('the next owner opens a volume only once', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { site, engine, args } = await siteOnEngine(stack, 'once', ['v1']);
+    const client = stack.use(new S3Client(engine.ready));
+    // Each opening takes a new token, and counts its renewals from the beginning.
+    const lease = async () =>
+      JSON.parse(String((await client.get('volumes', 'v1/owner.json'))?.body).split('\n')[0] ?? '');
+    const first = await site.start('first', { args });
+    const second = await site.start('second', { args });
+    const { token } = await lease();
+    await first.stop('SIGKILL');
+    await expect.poll(lease, waiting).toSatisfy((now) => now.token > token && now.renewal > 8);
+    expect([(await lease()).token, await ownersOf(second)]).toEqual([token + 1, ['second']]);
+  });
+
+  test.skipIf('missing' in fakeTime)(
+    'a node whose clock is too wrong for the engine hands over its volumes',
+    async () => {
+      if ('missing' in fakeTime) return;
+      await using stack = new AsyncDisposableStack();
+      const { site, args } = await siteOnEngine(stack, 'clock');
+      const clock = new FakeClock(fakeTime, join(site.folder, 'clock'));
+      const wrong = await site.start('wrong', { args, under: clock.under });
+      await wrong.client.createBucket('models');
+      const right = await site.start('right', { args });
+      await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'wrong', 'wrong']);
+      clock.set(5);
+      await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'right', 'right']);
+      await writeAndRead(right, right, 'alone');
+    },
+  );
+
+  test('if a firewall blocks the node ports, one node gets all volumes, and the other one takes over', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { site, args } = await siteOnEngine(stack, 'firewall');
+    const blocked = { args: [...args, '--node-listen', '127.0.0.1:0', '--node-address', '127.0.0.1:1'] };
+    const nodes = await Promise.all([site.start('a', blocked), site.start('b', blocked)]);
+    const hasAll = async (node: ServedNode) => (await ownersOf(node)).every((owner) => owner === node.name);
+    await expect.poll(() => Promise.all(nodes.map(hasAll)), waiting).toContain(true);
+    const [serving, spare] = (await hasAll(nodes[0])) ? nodes : [nodes[1], nodes[0]];
+    await serving.client.createBucket('models');
+    await writeAndRead(serving, serving, 'first');
+    expect((await serving.status()).problems).toContainEqual(
+      expect.stringContaining('check the network and firewalls'),
+    );
+    expect((await fetch(`${spare.metrics}/readyz`)).status).toBe(503);
+
+    await serving.stop('SIGKILL');
+    await expect.poll(async () => (await fetch(`${spare.metrics}/readyz`)).status, waiting).toBe(200);
+    await writeAndRead(spare, spare, 'second');
+  });
+});

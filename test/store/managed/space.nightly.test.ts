@@ -1,0 +1,84 @@
+/** A site's own etcd at its quota, which these tests make small, and the move to PostgreSQL. */
+import { expect, test } from 'vitest';
+import { MiB } from '../../../src/base/units.ts';
+import { postgres } from '../../../tools/engines/postgres.ts';
+import { followAdvice } from '../../support/advice.ts';
+import { type Machine, ManagedSite } from './managed-site.ts';
+import {
+  bucket,
+  clientOf,
+  emptyCatalog,
+  expectIntact,
+  fillCatalog,
+  patience,
+  restartWithQuota,
+  untilVoters,
+  untilWritten,
+  writeTo,
+} from './members-support.ts';
+import { skipWithoutEtcd } from './needs-etcd.ts';
+
+skipWithoutEtcd();
+
+const quotaBytes = 16 * MiB;
+const timeoutMs = 600_000;
+
+const untilLogged = (machine: Machine, text: string) =>
+  expect.poll(() => machine.program?.err, patience).toContain(text);
+
+test(
+  'at half of the quota, status names the command that moves the running site to PostgreSQL',
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const url = String(stack.adopt(await postgres.start(), (engine) => engine.stop()).options.catalog);
+    await using site = await ManagedSite.create({ disks: 1 });
+    const a = await site.init('a');
+    await fillCatalog(a, 0.55 * quotaBytes);
+    await restartWithQuota(a, quotaBytes);
+    const b = await site.join('b');
+    await clientOf(site, a).createBucket(bucket);
+    using writes = writeTo(site, b);
+    expect((await a.run('catalog', 'migrate', 'postgres://127.0.0.1:1/wrong')).code).not.toBe(0);
+    await untilWritten(writes);
+    expect(b.program?.err).not.toContain('the catalog is being moved');
+
+    const restartAll = async () => {
+      for (const machine of [a, b]) await untilLogged(machine, 'The catalog was moved to');
+      expect((await a.run('status')).err).not.toContain('catalog recover');
+      expect((await b.file()).movedTo).toMatch(/^postgres/);
+      await Promise.all([a.stop(), b.stop()]);
+      await Promise.all([a.start(['--catalog', url, '--tls', 'site']), b.start(['--catalog', url])]);
+    };
+    await followAdvice('catalog.large', a.directory, { fill: { URL: `'${url}'` }, after: restartAll });
+    const nodes = await Promise.all([a, b].map(async (machine) => ({ address: (await machine.file()).self.address })));
+    expect(await a.status()).toMatchObject({
+      endpoint: expect.stringMatching(/^https:/),
+      database: { engine: 'PostgreSQL' },
+      nodes,
+    });
+    await untilWritten(writes);
+    await expectIntact(writes, clientOf(site, b));
+  },
+  timeoutMs,
+);
+
+test(
+  'a full etcd is defragmented once it has free pages, and then accepts writes again',
+  async () => {
+    await using site = await ManagedSite.create({ disks: 1 });
+    const a = await site.init('a');
+    const [b, c] = [await site.join('b'), await site.join('c')];
+    await untilVoters(a, 'a b c');
+    for (const machine of [a, b, c]) await restartWithQuota(machine, quotaBytes);
+    await clientOf(site, a).createBucket(bucket);
+    using writes = writeTo(site, b);
+    await untilWritten(writes);
+    await expect(fillCatalog(a, 2 * quotaBytes)).rejects.toMatchObject({ code: 'disk.full' });
+    await emptyCatalog(a);
+    for (const machine of [a, b, c]) await untilLogged(machine, 'Defragmented the member of etcd.');
+    await untilWritten(writes);
+    await untilVoters(a, 'a b c');
+    await expectIntact(writes, clientOf(site, c));
+  },
+  timeoutMs,
+);

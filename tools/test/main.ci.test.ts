@@ -1,0 +1,67 @@
+/** Runs the test runner in a copy of the project that has only the given test files. */
+import { spawnSync } from 'node:child_process';
+import { mkdtempDisposable, readFile, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { copyProgram } from '../../test/support/planted-program.ts';
+
+/** Each file records its starts, and knows whether it runs for the first time. */
+const prelude = (name: string) => `
+import { appendFileSync, readFileSync } from 'node:fs';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+const isFirst = !readFileSync('starts', 'utf8').includes('${name}');
+appendFileSync('starts', '${name} ');
+const hang = () => new Promise(() => {});
+`;
+const timesOutOnce = "test('slow', () => isFirst && hang(), isFirst ? 10 : 60_000);";
+
+async function runAll(files: Record<string, string>) {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-runner-'));
+  await copyProgram(folder.path, ['bin', 'tools', 'vitest.config.ts', 'package.json']);
+  await writeFile(join(folder.path, 'starts'), '');
+  for (const [name, text] of Object.entries(files))
+    await writeFile(join(folder.path, `example-${name}.test.ts`), prelude(name) + text);
+  const options = { cwd: folder.path, env: { PATH: process.env.PATH }, encoding: 'utf8', timeout: 120_000 } as const;
+  const { status, stdout } = spawnSync(process.execPath, ['tools/test/main.ts', 'all', 'example-'], options);
+  const starts = (await readFile(join(folder.path, 'starts'), 'utf8')).trim().split(' ');
+  const repeated = starts.filter((name, at) => starts.indexOf(name) < at).toSorted();
+  return { status, lines: stdout.trim().split('\n'), repeated };
+}
+
+test('a system test that times out is repeated, and reported as flaky if it then passes', async () => {
+  const { status, lines, repeated } = await runAll({
+    'body.ci': timesOutOnce,
+    'hook.nightly': "beforeAll(() => isFirst && hang(), isFirst ? 10 : 60_000); test('any', () => {});",
+    quiet: "test('prints', () => console.log('chatter')); test('absent', ({ skip }) => skip('no engine'));",
+  });
+  expect([status, lines.at(-1), repeated]).toEqual([0, '3 passed, 0 failed, 1 skipped', ['body.ci', 'hook.nightly']]);
+  expect(lines).toContain('flaky: example-body.ci.test.ts');
+  expect(lines).toContain('flaky: example-hook.nightly.test.ts');
+  expect(lines).toContain('skipped: example-quiet.test.ts: absent: no engine');
+  expect(lines).not.toContain('chatter');
+});
+
+test('nothing else is repeated, and nothing is repeated twice', async () => {
+  const { status, lines, repeated } = await runAll({
+    unit: timesOutOnce,
+    'mixed.ci': `${timesOutOnce} test('wrong', () => expect(isFirst).toBe(false));`,
+    'poll.ci': "test('lost', () => expect.poll(() => isFirst, { timeout: 10 }).toBe(false));",
+    'message.ci': "test('wrong', () => { if (isFirst) throw new Error('Test timed out in 10ms.'); });",
+    'unloadable.ci': "throw new Error('broken');",
+    'always.ci': "test('slow', hang, 10);",
+    'vanishing.ci': "test.runIf(isFirst)('slow', hang, 10);",
+  });
+  expect([status, lines.at(-1), repeated]).toEqual([1, '0 passed, 8 failed, 0 skipped', ['always.ci', 'vanishing.ci']]);
+  expect(lines.filter((line) => line.startsWith('flaky'))).toEqual([]);
+});
+
+test.each([
+  [
+    'an unhandled rejection',
+    "test('a', () => new Promise((done) => { Promise.reject(new Error()); setImmediate(done); }));",
+  ],
+  ['a crash of the worker', "test('a', () => process.kill(process.pid, 'SIGKILL'));"],
+])('%s fails the run', async (_, text) => {
+  expect(await runAll({ 'crash.ci': text })).toMatchObject({ status: 1, repeated: [] });
+});
