@@ -15,7 +15,7 @@ import { seaweedfs } from './targets/seaweedfs.ts';
 import type { Target } from './targets/target.ts';
 
 export type Contender = {
-  /** The name for `--only` of `bench:peers`. */
+  /** The name for `--only` of the benchmark `peers`. */
   readonly name: string;
   readonly role: Role;
   /** Downloads and builds the program if necessary. */

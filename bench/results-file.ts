@@ -3,6 +3,7 @@
  * NAME -->` and `<!-- end -->`.
  */
 import { readFile, writeFile } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 
 const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 
@@ -47,7 +48,8 @@ export async function writeResult(section: ResultSection, result: string): Promi
     .slice(2)
     .join(' ')
     .replace(/--baseline[ =]\S+/, '--baseline DIR');
-  const command = `\`npm run ${process.env.npm_lifecycle_event ?? 'bench'} -- ${args}\``;
+  const name = basename(dirname(process.argv[1] ?? ''));
+  const command = `\`npm run bench -- ${name} ${args}\``;
   const day = new Date().toISOString().slice(0, 10);
   await replaceSection(section, `${day}, ${command}\n\n${result}`);
 }

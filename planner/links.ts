@@ -37,7 +37,7 @@ export type Links = {
   readonly failovers: readonly Failover[];
 };
 
-/** The share of a link's rate that carries data. It is the least that `npm run bench:sites` accepts. */
+/** The share of a link's rate that carries data. It is the least that `npm run bench -- sites` accepts. */
 const efficiency = 0.9;
 /** A change crosses an idle link three times: as a log entry, as the request for its block, and as the block. */
 const lagRoundTrips = 1.5;

@@ -9,10 +9,10 @@ import { daySec } from './units.ts';
 /** A node's number is one byte of its version ids. */
 export const maxServersInSite = 256;
 
-/** The largest site whose work `npm run bench:scale` has counted. */
+/** The largest site whose work `npm run bench -- scale` has counted. */
 export const maxSimulatedServers = 100;
 
-/** CPU time in microseconds, as measured by `npm run bench:limits`. */
+/** CPU time in microseconds, as measured by `npm run bench -- limits`. */
 const costsUs = {
   /** In the database: finding an object, storing one, and reading the lease and heartbeat of one node. */
   database: {
@@ -27,9 +27,9 @@ const costsUs = {
   collection: 9.2,
 } as const;
 
-/** `npm run bench:catalog -- --databases` measured this time for each commit of a large batch in PostgreSQL. */
+/** `npm run bench -- catalog --databases` measured this time for each commit of a large batch in PostgreSQL. */
 const batchedCommitUs = 40;
-/** `npm run bench:scale` has counted these for each node. The last two are for each of the other nodes. */
+/** `npm run bench -- scale` has counted these for each node. The last two are for each of the other nodes. */
 const heartbeatsPerSec = 1.25;
 const membershipReadsPerSec = 1.25;
 const pingsPerSec = 1;

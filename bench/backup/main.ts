@@ -1,5 +1,5 @@
 /**
- * Measures backups and restores next to restic: `npm run bench:backup -- [--quick] [--only copyset,restic] [--objects
+ * Measures backups and restores next to restic: `npm run bench -- backup [--quick] [--only copyset,restic] [--objects
  * N] [--dir DIR] [--write]`.
  */
 import { parseArgs } from 'node:util';

@@ -1,5 +1,5 @@
 /**
- * Measures the cache tiers with real Redis and Memcached servers: `npm run bench:cache -- [--quick] [--seconds S]
+ * Measures the cache tiers with real Redis and Memcached servers: `npm run bench -- cache [--quick] [--seconds S]
  * [--json] [--write]`.
  */
 import { parseArgs } from 'node:util';

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:catalog -- --databases`: the catalog in SQLite, PostgreSQL and etcd, side by side. Measures the commit
+ * `npm run bench -- catalog --databases`: the catalog in SQLite, PostgreSQL and etcd, side by side. Measures the commit
  * of a PUT alone, and PUT and GET of 4 KiB through the whole store. The databases take turns, so that other work on the
  * machine affects all of them.
  */

@@ -1,7 +1,7 @@
 /**
- * Measures how the catalog's speed changes when it grows: `npm run bench:catalog -- [--keys N,...] [--quick] [--json]
- * [--seconds S] [--dir PATH]`. One store grows from size to size and is measured at each. With `--databases` it
- * compares the databases instead (databases.ts).
+ * Measures how the catalog's speed changes when it grows: `npm run bench -- catalog [--keys N,...] [--quick] [--json]
+ * [--seconds S] [--dir PATH] [--write]`. One store grows from size to size and is measured at each. With `--databases`
+ * it compares the databases instead (databases.ts).
  */
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';

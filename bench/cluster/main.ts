@@ -1,7 +1,7 @@
 /**
  * Measures how a site scales, and compares it with other clusters. It needs root.
  *
- *   npm run bench:cluster -- [--quick] [--json] [--write] [--repeats N] [--seconds S] [--scaling-seconds S]
+ *   npm run bench -- cluster [--quick] [--json] [--write] [--repeats N] [--seconds S] [--scaling-seconds S]
  *                            [--only NAME,...] [--workloads TEXT,...] [--catalog etcd|postgres] [--dir PATH]
  *                            [--tls on|off]
  *

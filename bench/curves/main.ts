@@ -2,7 +2,7 @@
  * Shows whether more clients ever mean less throughput. It measures Copyset with TLS and 1 to 256 clients, as one
  * server and as a site of three nodes. The site needs root.
  *
- *   npm run bench:curves -- [--quick] [--json] [--write] [--repeats N] [--seconds S] [--dir PATH]
+ *   npm run bench -- curves [--quick] [--json] [--write] [--repeats N] [--seconds S] [--dir PATH]
  *                           [--only server|site] [--workloads TEXT,...]
  */
 import { writeFile } from 'node:fs/promises';

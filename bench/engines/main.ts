@@ -1,7 +1,7 @@
 /**
- * Compares a bucket whose only copy is in a storage engine with the same engine used directly: `npm run bench:engines
- * -- [--quick] [--repeats N] [--only NAME,...] [--write]`. One engine runs at a time. Copyset and direct access take
- * turns, so that other load on the machine affects them alike.
+ * Compares a bucket whose only copy is in a storage engine with the same engine used directly: `npm run bench --
+ * engines [--quick] [--repeats N] [--only NAME,...] [--write]`. One engine runs at a time. Copyset and direct access
+ * take turns, so that other load on the machine affects them alike.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';

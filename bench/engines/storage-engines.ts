@@ -1,5 +1,5 @@
 /**
- * The storage engines of `npm run bench:engines`: a disk, Ceph and HDFS. To compare another engine, add an entry to
+ * The storage engines of `npm run bench -- engines`: a disk, Ceph and HDFS. To compare another engine, add an entry to
  * `storageEngines`.
  */
 import { mkdir, open, readFile } from 'node:fs/promises';

@@ -1,5 +1,5 @@
 /**
- * Compares erasure coding with MinIO's, both with 4+2: `npm run bench:erasure -- [--quick] [--json] [--repeats N]
+ * Compares erasure coding with MinIO's, both with 4+2: `npm run bench -- erasure [--quick] [--json] [--repeats N]
  * [--seconds S] [--dir PATH] [--write]`. A run needs about 20 GB in `--dir`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,6 +1,6 @@
 /**
  * Measures how long eight edges need to load one model, with and without a fleet, and simulates 200: `npm run
- * bench:fleet -- [--quick] [--only machines|simulation] [--mbits N] [--block-mib N] [--write]`.
+ * bench -- fleet [--quick] [--only machines|simulation] [--mbits N] [--block-mib N] [--write]`.
  */
 import { parseArgs } from 'node:util';
 import { MiB } from '../../src/base/units.ts';

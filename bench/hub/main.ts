@@ -1,5 +1,5 @@
 /**
- * Downloads the same files through the Hub API and over S3: `npm run bench:hub -- [--repeats N] [--largest GIB]
+ * Downloads the same files through the Hub API and over S3: `npm run bench -- hub [--repeats N] [--largest GIB]
  * [--write]`. docs/benchmarks.md describes the setting.
  */
 import { createCipheriv, createHash, hash } from 'node:crypto';

@@ -1,5 +1,5 @@
 /**
- * Shows how a server with many disks and cores is used: `npm run bench:large -- [--only disks|threads] [--baseline DIR]
+ * Shows how a server with many disks and cores is used: `npm run bench -- large [--only disks|threads] [--baseline DIR]
  * [--seconds S] [--quick] [--dir PATH] [--write]`. The part `disks` needs root. docs/decisions/threads.md draws the
  * conclusions.
  */

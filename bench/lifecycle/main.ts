@@ -1,5 +1,5 @@
 /**
- * Measures lifecycle passes over a large bucket: `npm run bench:lifecycle -- [--objects N] [--write]`. The first pass
+ * Measures lifecycle passes over a large bucket: `npm run bench -- lifecycle [--objects N] [--write]`. The first pass
  * finds nothing to delete, and the second one deletes everything. A listing of the same bucket is the comparison.
  */
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,6 +1,6 @@
 /**
  * Measures the costs from which docs/decisions/large-sites.md and the planner calculate the limits of a site:
- * `npm run bench:limits -- [--write]`. They are CPU times, so a machine with two cores can measure them.
+ * `npm run bench -- limits [--write]`. They are CPU times, so a machine with two cores can measure them.
  */
 import { parseArgs } from 'node:util';
 import type { VolumeId } from '../../src/base/ids.ts';

@@ -1,5 +1,5 @@
 /**
- * Measures the time to acquire a free lock, next to etcd: `npm run bench:locks -- [--repeats N] [--write]`. The
+ * Measures the time to acquire a free lock, next to etcd: `npm run bench -- locks [--repeats N] [--write]`. The
  * contenders take turns, so that other work on the machine slows all of them alike.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Measures a site of three nodes on local disks: `npm run bench:nodes -- [--quick] [--catalog URL] [--write]`. It
+ * Measures a site of three nodes on local disks: `npm run bench -- nodes [--quick] [--catalog URL] [--write]`. It
  * kills and stops each node under load, and reports the peak memory of the nodes. The exit code is 1 if a request has
  * failed.
  */

@@ -1,6 +1,6 @@
 /**
- * Draws the chart and writes the table with which docs/benchmarks.md begins: `npm run bench:overview`. It measures
- * nothing, but reads what `bench:peers` and `bench:cluster` have saved with `--write`.
+ * Draws the chart and writes the table with which docs/benchmarks.md begins: `npm run bench -- overview`. It measures
+ * nothing, but reads what the benchmarks `peers` and `cluster` have saved with `--write`.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import * as Plot from '@observablehq/plot';

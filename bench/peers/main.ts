@@ -1,5 +1,5 @@
 /**
- * Compares Copyset with other object stores: `npm run bench:peers -- [--quick] [--json] [--repeats N] [--seconds S]
+ * Compares Copyset with other object stores: `npm run bench -- peers [--quick] [--json] [--repeats N] [--seconds S]
  * [--only NAME,...] [--workloads TEXT,...] [--encrypted] [--dir PATH] [--write]`. Names that end in `-tls` use TLS.
  * `--workloads` keeps the workloads whose names contain one of the texts. `--encrypted` compares only large objects
  * with SSE-S3. `--write` also saves the results in docs/benchmarks-peers.json. A run needs about 60 GB in `--dir`.

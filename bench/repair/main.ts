@@ -1,5 +1,5 @@
 /**
- * Measures how a site heals: `npm run bench:repair -- [--gigabytes N] [--write]`, as root. Six nodes have four slow
+ * Measures how a site heals: `npm run bench -- repair [--gigabytes N] [--write]`, as root. Six nodes have four slow
  * disks each. One node is destroyed while a client of the AWS SDK reads and writes. The exit code is 1 if that client
  * sees an error, or if a copy is missing afterwards.
  */

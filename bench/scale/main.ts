@@ -1,9 +1,9 @@
 /**
  * Counts what the nodes of a large site ask of each other and of the catalog. It simulates the production code.
  *
- *   npm run bench:scale -- [--quick] [--json] [--write] [--nodes N,...] [--only start,idle,writes,node,rack]
+ *   npm run bench -- scale [--quick] [--json] [--write] [--nodes N,...] [--only start,idle,writes,node,rack]
  *                          [--seconds S] [--cpu-seconds S] [--before]
- *   npm run bench:scale -- --real [--write] [--nodes N] [--seconds S] [--dir PATH]
+ *   npm run bench -- scale --real [--write] [--nodes N] [--seconds S] [--dir PATH]
  *
  * Each size has one process for `start` and one for the other scenarios, and `--cpu-seconds` limits each process.
  * `--write` replaces only the results that this run has produced, and `--before` makes them those of the earlier code.

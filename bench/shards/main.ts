@@ -1,5 +1,5 @@
 /**
- * Measures how `copyset shards` assigns files to workers: `npm run bench:shards -- [--files N] [--workers N]
+ * Measures how `copyset shards` assigns files to workers: `npm run bench -- shards [--files N] [--workers N]
  * [--write]`. docs/benchmarks.md describes the setting.
  */
 import { loadavg } from 'node:os';

@@ -1,7 +1,7 @@
 /**
  * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, then the steps of a
  * training, failover and an edge:
- * `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,steps,failover,edge] [--mbits N] [--write]`.
+ * `npm run bench -- sites [--quick] [--only copyset,minio,rclone,steps,failover,edge] [--mbits N] [--write]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

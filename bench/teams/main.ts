@@ -1,4 +1,4 @@
-/** Measures how two teams share one saturated node: `npm run bench:teams -- [--seconds N] [--threads N] [--write]`. */
+/** Measures how two teams share one saturated node: `npm run bench -- teams [--seconds N] [--threads N] [--write]`. */
 
 import { randomBytes, randomFillSync } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -9,7 +9,7 @@ type Ban = {
   readonly uses: readonly string[];
   readonly instead: string;
   readonly allowedIn: readonly string[];
-  /** Applies to tests and benchmarks, too. */
+  /** Applies to tests, too. */
   readonly everywhere?: boolean;
 };
 

@@ -61,9 +61,9 @@ function resolveFile(from: string, specifier: string): string | undefined {
   return specifier.startsWith('.') ? posix.join(posix.dirname(from), specifier) : undefined;
 }
 
-/** Tests and benchmarks are exempt from some rules. */
+/** Tests are exempt from some rules. */
 export function isTestCode(path: string): boolean {
-  return /\.(test|conformance|bench)\.ts$/.test(path);
+  return /\.(test|conformance)\.ts$/.test(path);
 }
 
 /** `src/store/kv/x.ts` -> `store/kv/x.ts`; `planner/x.ts` stays; undefined outside the product. */

@@ -38,14 +38,12 @@ describe('layers', () => {
     },
   );
 
-  test.each([
-    'src/store/storage/x.ts',
-    'src/store/catalog/x.test.ts',
-    'src/store/catalog/x.bench.ts',
-    'src/store/catalog/x.conformance.ts',
-  ])('%s may import a driver', (path) => {
-    expect(messages(path, "import { a } from '../kv/sqlite/x.ts';")).toEqual([]);
-  });
+  test.each(['src/store/storage/x.ts', 'src/store/catalog/x.test.ts', 'src/store/catalog/x.conformance.ts'])(
+    '%s may import a driver',
+    (path) => {
+      expect(messages(path, "import { a } from '../kv/sqlite/x.ts';")).toEqual([]);
+    },
+  );
 
   test('product code may not import tools, and every folder in src must be a module', () => {
     expect(messages('src/store/kv/x.ts', "import { a } from '../../../tools/x.ts';")).toHaveLength(1);

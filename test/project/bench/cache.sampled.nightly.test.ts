@@ -1,4 +1,4 @@
-/** Checks the promises of the cache tiers with the code of `npm run bench:cache`. */
+/** Checks the promises of the cache tiers with the code of `npm run bench -- cache`. */
 import { expect, test } from 'vitest';
 import { failingServer, readDuringChanges, scanOnce, twoEpochs } from '../../../bench/cache/evidence.ts';
 import { whyNoMemcached } from '../../../tools/engines/memcached.ts';

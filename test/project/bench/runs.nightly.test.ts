@@ -25,7 +25,7 @@ test.skipIf(isSkipped)('a quick run measures what its rows need, and deletes its
   try {
     const only = 'GET 1 MiB of 1 GiB c8,cold,PUT 128 KiB c8,SHA-256,receiving,RSS';
     const { code, out, err } = await run(process.execPath, [
-      program('main.ts'),
+      program('data-plane/main.ts'),
       '--quick',
       '--json',
       '--only',

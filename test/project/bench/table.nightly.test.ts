@@ -8,7 +8,7 @@ import { type Evidence, evaluate } from '../../../bench/table/verdict.ts';
 import { tableWorkloads, type WorkloadName } from '../../../bench/table/workloads.ts';
 import { run } from '../../api/s3/stock-clients/python-tool.ts';
 
-const program = fileURLToPath(new URL('../../../bench/main.ts', import.meta.url));
+const program = fileURLToPath(new URL('../../../bench/data-plane/main.ts', import.meta.url));
 const workloads = tableWorkloads(true);
 
 type Figures = { readonly mb: number; readonly cpuSeconds?: number; readonly repeat?: number };

@@ -72,7 +72,7 @@ function kindOfCommit(commit: Commit): string {
 
 export type KvCalls = Omit<Kv, 'limits' | 'close'>;
 
-/** Counts the calls of one node. The real nodes of `npm run bench:scale` use this too. */
+/** Counts the calls of one node. The real nodes of `npm run bench -- scale` use this too. */
 export function countedKv(kv: KvCalls, meter: Meter, caller: string): KvCalls {
   const read = async <T>(kind: string, answer: Promise<T>, entriesOf: (answer: T) => readonly Put[]) => {
     addEntries(meter.count(caller, 'read', kind), entriesOf(await answer));

@@ -1,17 +1,25 @@
 /**
  * Compares direct writes with buffered writes. The same puts go to two volumes, one of which has direct I/O disabled.
- * Run it with `node src/store/volume/file/direct.bench.ts [directory]`. It prints medians; the CPU time includes all
+ * Run it with `npm run bench -- direct-writes [--dir PATH]`. It prints medians; the CPU time includes all
  * threads and the kernel. Nothing is deleted, so buffered writes always use new page cache memory, as in a growing
  * store.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { withoutDirect } from '../../disk/faults/without-direct.ts';
-import { openOsDisk } from '../../disk/os/os-disk.ts';
-import type { SealedBlock } from '../stored-form.ts';
-import { forAll, type Load, makeBlocks, median, newFileVolume, timeMs } from '../volume.bench.ts';
-import type { Volume } from '../volume.ts';
+import { parseArgs } from 'node:util';
+import { systemClock } from '../../src/base/clock.ts';
+import type { StoreId } from '../../src/base/ids.ts';
+import { seededRandom, systemRandom } from '../../src/base/random.ts';
+import type { Disk } from '../../src/store/disk/disk.ts';
+import { withoutDirect } from '../../src/store/disk/faults/without-direct.ts';
+import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
+import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
+import { type SealedBlock, sealBlock } from '../../src/store/volume/stored-form.ts';
+import type { Volume } from '../../src/store/volume/volume.ts';
+import { commonOptions, optionsOrExit } from '../command-line.ts';
+import { median } from '../statistics.ts';
+
+type Load = { readonly blockBytes: number; readonly atOnce: number; readonly totalBytes: number };
 
 const loads: readonly Load[] = [
   { blockBytes: 4096, atOnce: 64, totalBytes: 2 ** 26 },
@@ -24,9 +32,40 @@ const repeats = 7;
 type Cost = { readonly megabytesPerSecond: number; readonly cpuSecondsPerGigabyte: number };
 type Name = 'buffered' | 'direct';
 
+/**
+ * Creates the blocks for one round. They differ in every round, so that no put finds its block already present. They
+ * are sealed in advance, because hashing is not part of the volume's work.
+ */
+function makeBlocks({ blockBytes, totalBytes }: Load, round: number): SealedBlock[] {
+  const pattern = seededRandom(1).bytes(4096);
+  return Array.from({ length: totalBytes / blockBytes }, (_, number) => {
+    const payload = Buffer.alloc(blockBytes, pattern);
+    payload.writeUInt32LE(number, 0);
+    payload.writeUInt32LE(round, 4);
+    return sealBlock([payload], 3, 'blake3');
+  });
+}
+
+/** Runs `work` for all items, with `atOnce` calls running at any time. */
+async function forAll<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<unknown>): Promise<void> {
+  const rest = items.values();
+  const worker = async () => {
+    for (const item of rest) await work(item);
+  };
+  await Promise.all(Array.from({ length: atOnce }, worker));
+}
+
+async function newFileVolume(disk: Disk): Promise<Volume> {
+  const storeId = '0000000000000001' as StoreId;
+  await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
+  return openFileVolume({ disk, storeId, clock: systemClock });
+}
+
 async function putAll(volume: Volume, blocks: readonly SealedBlock[], { atOnce, totalBytes }: Load): Promise<Cost> {
   const before = process.cpuUsage();
-  const ms = await timeMs(() => forAll(blocks, atOnce, (block) => volume.put(block)));
+  const startedMs = systemClock.monotonicMs();
+  await forAll(blocks, atOnce, (block) => volume.put(block));
+  const ms = systemClock.monotonicMs() - startedMs;
   const { user, system } = process.cpuUsage(before);
   return {
     megabytesPerSecond: totalBytes / 1e3 / ms,
@@ -55,7 +94,8 @@ function lineOf({ blockBytes, atOnce }: Load, rounds: readonly Readonly<Record<N
 }
 
 if (import.meta.main) {
-  const directory = await mkdtemp(join(process.argv[2] ?? tmpdir(), 'copyset-bench-'));
+  const { dir } = optionsOrExit((args) => parseArgs({ args, options: { dir: commonOptions.dir } }).values);
+  const directory = await mkdtemp(join(dir, 'copyset-bench-'));
   const buffered = await newFileVolume(withoutDirect(openOsDisk(join(directory, 'buffered'))));
   const direct = await newFileVolume(openOsDisk(join(directory, 'direct')));
   for (const load of loads) {

@@ -1,21 +1,21 @@
 /**
- * Compares Copyset with nginx, the disk and other limits in the same run: `npm run bench -- [--quick] [--json]
- * [--repeats N] [--seconds S] [--only TEXT,...] [--dir PATH]`. `--only` selects the rows that contain one of the texts.
- * `--baseline DIR` compares with the version of Copyset in another clone instead.
+ * Compares Copyset with nginx, the disk and other limits in the same run: `npm run bench -- data-plane [--quick]
+ * [--json] [--repeats N] [--seconds S] [--only TEXT,...] [--dir PATH] [--write]`. `--only` selects the rows that
+ * contain one of the texts. `--baseline DIR` compares with the version of Copyset in another clone instead.
  */
 import { parseArgs } from 'node:util';
-import { GiB, MiB } from '../src/base/units.ts';
-import { type CommonOptions, commonOptions, optionsOrExit, readCommon } from './command-line.ts';
-import { writeResult } from './results-file.ts';
-import { askBoth, baselineTable, readBaseline } from './run/baseline.ts';
-import { cellRow, cellsIn, cellTable } from './run/cell-rows.ts';
-import { measured, prepareContenders } from './run/measured.ts';
-import type { Streams } from './run/streams.ts';
-import type { Asked } from './run/workload.ts';
-import { summarize, verdictTable } from './table/report.ts';
-import { cellsOf, type TableRow, tableRows } from './table/rows.ts';
-import { evaluate } from './table/verdict.ts';
-import { tableWorkloads, type WorkloadName } from './table/workloads.ts';
+import { GiB, MiB } from '../../src/base/units.ts';
+import { type CommonOptions, commonOptions, optionsOrExit, readCommon } from '../command-line.ts';
+import { writeResult } from '../results-file.ts';
+import { askBoth, baselineTable, readBaseline } from '../run/baseline.ts';
+import { cellRow, cellsIn, cellTable } from '../run/cell-rows.ts';
+import { measured, prepareContenders } from '../run/measured.ts';
+import type { Streams } from '../run/streams.ts';
+import type { Asked } from '../run/workload.ts';
+import { summarize, verdictTable } from '../table/report.ts';
+import { cellsOf, type TableRow, tableRows } from '../table/rows.ts';
+import { evaluate } from '../table/verdict.ts';
+import { tableWorkloads, type WorkloadName } from '../table/workloads.ts';
 
 type Options = CommonOptions & { readonly rows: readonly TableRow[]; readonly baseline: string | undefined };
 

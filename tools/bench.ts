@@ -1,0 +1,63 @@
+/** `npm run bench -- NAME` runs bench/NAME/main.ts. The first comment of that file is the text for `--help`. */
+import { readFileSync } from 'node:fs';
+import { root } from './process.ts';
+
+const benchmarks = {
+  backup: 'Compares backups and restores with restic.',
+  cache: 'Measures the cache tiers with Redis and Memcached.',
+  catalog: 'Measures a catalog that grows, or compares its databases.',
+  cluster: 'Measures how a site scales, and compares it with other clusters.',
+  curves: 'Measures the throughput with 1 to 256 clients.',
+  'data-plane': 'Compares Copyset with nginx and the disk, or with another version.',
+  'direct-writes': 'Compares direct and buffered writes to a volume.',
+  engines: 'Compares a bucket in a storage engine with the engine alone.',
+  erasure: "Compares erasure coding with MinIO's.",
+  fleet: 'Measures how long many edges need to load one model.',
+  hub: 'Compares downloads through the Hub API and over S3.',
+  large: 'Shows how a server uses many disks and cores.',
+  lifecycle: 'Measures lifecycle passes over a large bucket.',
+  limits: 'Measures the CPU times behind the limits of a site.',
+  locks: "Compares the time to acquire a lock with etcd's.",
+  nodes: 'Kills and stops the nodes of a site under load.',
+  overview: 'Draws the first chart of docs/benchmarks.md from saved results.',
+  peers: 'Compares Copyset with other object stores.',
+  repair: 'Measures how a site heals after it has lost a node.',
+  scale: 'Counts the work of the nodes of a large site.',
+  shards: 'Measures how files are assigned to workers.',
+  sites: 'Measures replication, failover and an edge over a slow link.',
+  teams: 'Measures how two teams share one saturated node.',
+};
+
+const usage = 'Run a benchmark with `npm run bench -- NAME`. Add `--help` to see its options.';
+const wrongUse = 2;
+
+type Action = { readonly print: string } | { readonly error: string } | { readonly run: readonly string[] };
+
+export function chooseAction([name = '--help', ...args]: readonly string[]): Action {
+  if (name === '--help') {
+    const lines = Object.entries(benchmarks).map(([each, purpose]) => `  ${each.padEnd(15)}${purpose}`);
+    return { print: [usage, '', ...lines].join('\n') };
+  }
+  if (!Object.hasOwn(benchmarks, name)) return { error: `unknown benchmark "${name}"; \`npm run bench\` lists them` };
+  const program = `${root}bench/${name}/main.ts`;
+  return args.includes('--help') ? { print: firstComment(program) } : { run: [program, ...args] };
+}
+
+function firstComment(path: string): string {
+  const text = readFileSync(path, 'utf8');
+  const comment = text.slice('/**'.length, text.indexOf('*/'));
+  return comment.replaceAll(/^ \* ?/gm, '').trim();
+}
+
+if (import.meta.main) {
+  const action = chooseAction(process.argv.slice(2));
+  if ('run' in action) {
+    // The benchmark replaces this process, so it receives the signals and decides the exit code.
+    process.execve?.(process.execPath, [process.execPath, ...process.execArgv, ...action.run], process.env);
+  } else if ('print' in action) {
+    console.log(action.print);
+  } else {
+    console.error(`bench: ${action.error}`);
+    process.exitCode = wrongUse;
+  }
+}
