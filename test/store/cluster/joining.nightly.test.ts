@@ -64,7 +64,7 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
     expect(empty.err).toContain('has a store, but the catalog');
   });
 
-  test('works with the old root key until all nodes stop, and takes back a node that has lost its data directory', async () => {
+  test('works with the old root key until all nodes stop, and takes back a node that lost its directory', async () => {
     await using site = await ServedSite.create(catalog('keys'));
     const disk = (name: string) => ({ args: ['--volumes', join(site.folder, `disk-${name}`)] });
     const names = ['a', 'b', 'c'];
