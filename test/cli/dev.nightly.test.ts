@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { S3Client } from '../support/client.ts';
 import { CopysetProgram, copyset, launchDev, startDev, whenReady } from '../support/dev-process.ts';
+import { runHere } from '../support/run-command.ts';
 
 let folder: string;
 
@@ -115,7 +116,7 @@ test('uses BLAKE3 for block names, or the hash it was created with', async () =>
   using client = new S3Client(dev.ready);
   await client.createBucket('bucket');
   await client.put('bucket', 'key', Buffer.from('abc'));
-  const shown = await copyset('object', 'verify', 'bucket/key', '--dir', folder, '--json');
+  const shown = await runHere('object', 'verify', 'bucket/key', '--dir', folder, '--json');
   const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad';
   expect(JSON.parse(shown.out)).toMatchObject({ block: `${digest}12`, digest: { hash: 'sha256', hex: digest } });
   expect(await dev.end()).toBe(0);

@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { S3Client } from '../support/client.ts';
-import { copyset, startDev } from '../support/dev-process.ts';
+import { startDev } from '../support/dev-process.ts';
+import { runHere } from '../support/run-command.ts';
 
 let folder: string;
 
@@ -16,13 +17,13 @@ afterAll(async () => {
 });
 
 test('answers in one command how many servers are needed, the answer first', async () => {
-  const { code, out, err } = await copyset('plan', '--data', '500TB', '--copies', '3', '--survive', 'rack');
+  const { code, out, err } = await runHere('plan', '--data', '500TB', '--copies', '3', '--survive', 'rack');
   expect([code, err]).toEqual([0, '']);
   expect(out).toMatch(/^You need 12 servers in 4 racks \(144 disks, 2.88 PB\), about [\d,]+ USD a month\.\n/);
 });
 
 test('says how much existing servers hold when no data is given', async () => {
-  const { code, out } = await copyset('plan', '--servers', '4', '--disks-per-server', '24', '--disk', '16TB');
+  const { code, out } = await runHere('plan', '--servers', '4', '--disks-per-server', '24', '--disk', '16TB');
   expect(code).toBe(0);
   expect(out).toMatch(/^Your hardware holds 278 TB and what comes in 1 year: 4 servers/);
 });
@@ -30,7 +31,7 @@ test('says how much existing servers hold when no data is given', async () => {
 test('reads a file of sites, exits with 3 when their hardware is not enough, and draws', async () => {
   const path = join(folder, 'sites.yaml');
   await writeFile(path, 'data: 90TB\ndisk: 20TB\nsites:\n  - { name: a, servers: 9 }\n  - { name: b, servers: 2 }\n');
-  const { code, out } = await copyset('plan', path, '--json', '--out', join(folder, 'plots'));
+  const { code, out } = await runHere('plan', path, '--json', '--out', join(folder, 'plots'));
   const plan = JSON.parse(out) as { shortcomings: string[]; sites: { name: string; servers: number }[] };
   expect(code).toBe(3);
   expect(plan.shortcomings).toEqual([expect.stringMatching(/^b: /)]);
@@ -43,7 +44,7 @@ test('plans with what a running store holds, and advises on it', async () => {
   using client = new S3Client(dev.ready);
   await client.createBucket('data');
   await client.put('data', 'object', Buffer.alloc(3_000_000, 'copyset'));
-  const { code, out, err } = await copyset('plan', '--live', '--json', '--dir', join(folder, 'store'));
+  const { code, out, err } = await runHere('plan', '--live', '--json', '--dir', join(folder, 'store'));
   expect([code, err]).toEqual([0, '']);
   const plan = JSON.parse(out) as { inputs: Record<string, object>; copies: number; disks: number; advice: string[] };
   expect(plan).toMatchObject({ copies: 3, disks: 4, inputs: { data: { value: '3 MB', source: 'measured' } } });
@@ -51,7 +52,7 @@ test('plans with what a running store holds, and advises on it', async () => {
 });
 
 test('compares protocols by the mathematical model', async () => {
-  const { code, out } = await copyset('plan', 'model', '--set', 'N=7,M=5,D=40ms', '--json');
+  const { code, out } = await runHere('plan', 'model', '--set', 'N=7,M=5,D=40ms', '--json');
   expect(code).toBe(0);
   expect(JSON.parse(out)).toMatchObject({ parameters: { N: 7, M: 5, D: 0.04 }, chosen: 'quorum' });
 });
@@ -63,7 +64,7 @@ test.each([
   [['plan', '--data', '1TB', '--servers', '3', '--racks', '5'], /3 servers cannot fill 5 racks/],
   [['plan', 'missing.yaml'], /missing.yaml cannot be read/],
 ])('%j is refused with a way out', async (args, message) => {
-  const { code, err } = await copyset(...args);
+  const { code, err } = await runHere(...args);
   expect(code).toBe(2);
   expect(err).toMatch(message);
 });
@@ -72,6 +73,6 @@ test('`plan verify` counts the vectors that pass and fail, and names the failure
   const path = join(folder, 'vectors.json');
   const wrong = { id: 'wrong', fn: 'poissonBinomialTail', input: { p: [0.5], k: 1 }, expected: { atLeast: 0.9 } };
   await writeFile(path, JSON.stringify([{ ...wrong, tolerance: { rel: 1e-9, abs: 0 } }]));
-  const { code, out } = await copyset('plan', 'verify', '--vectors', path);
+  const { code, out } = await runHere('plan', 'verify', '--vectors', path);
   expect([code, JSON.parse(out)]).toMatchObject([1, { passed: 0, failed: 1, failures: [{ id: 'wrong' }] }]);
 });

@@ -14,6 +14,7 @@ import { freePort } from '../../tools/engines/child.ts';
 import { S3Client } from '../support/client.ts';
 import { CopysetProgram, copyset, type DevProcess, whenReady } from '../support/dev-process.ts';
 import { bytesOf } from '../support/load/content.ts';
+import { runHere } from '../support/run-command.ts';
 
 const secret = 'do-not-print-this-anywhere-0123456789';
 const accessKeyId = 'SERVETEST';
@@ -89,7 +90,7 @@ describe('a configured store', () => {
       printed.push(served.out, served.err);
     }
     expect(printed.join('')).toContain('"message":"Request completed."');
-    const shown = await copyset('config', 'show', '--origin', '--config', config);
+    const shown = await runHere('config', 'show', '--origin', '--config', config);
     printed.push(shown.out, shown.err);
     expect(printed.join('')).not.toContain(secret);
     expect(printed.join('')).not.toMatch(/Signature=[0-9a-f]/);
@@ -255,7 +256,7 @@ describe('monitoring', () => {
     {
       await using served = await startServe(config);
       const added = await oldest(served);
-      expect((await copyset('scrub', '--dir', join(folder, 'store'))).code).toBe(0);
+      expect((await runHere('scrub', '--dir', join(folder, 'store'))).code).toBe(0);
       scrubbed = await oldest(served);
       expect(scrubbed).toBeGreaterThan(added);
       await served.end();

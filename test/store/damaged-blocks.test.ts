@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { seededRandom } from '../../src/base/random.ts';
 import { S3Client } from '../support/client.ts';
-import { copyset, type DevProcess, startDev } from '../support/dev-process.ts';
+import { type DevProcess, startDev } from '../support/dev-process.ts';
+import { runHere } from '../support/run-command.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
 
 const bodyOf = (number: number) => seededRandom(number).bytes(100_000 + number);
@@ -14,7 +15,7 @@ const damaged = 3;
 let folder: string;
 let dev: DevProcess;
 let client: S3Client;
-const run = (...args: readonly string[]) => copyset(...args, '--dir', join(folder, 'store'));
+const run = (...args: readonly string[]) => runHere(...args, '--dir', join(folder, 'store'));
 
 /** A bucket with one copy of each object, and another kind of volume. */
 beforeEach(async () => {

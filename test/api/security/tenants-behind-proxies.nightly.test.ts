@@ -11,7 +11,7 @@ import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { proxyNames, RunningProxy, startUpstream, whyNoProxies } from '../../project/deploy/proxy.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { type HeaderList, presign } from '../../support/s3-signer.ts';
 
 const missing = whyNoProxies();
@@ -24,7 +24,7 @@ async function addTenant(directory: string, root: S3Client, bucket: string): Pro
   const policy = `${directory}.${bucket}.json`;
   const statement = { Effect: 'Allow', Action: 's3:*', Resource: `arn:aws:s3:::${bucket}/*` };
   await writeFile(policy, JSON.stringify({ Version: '2012-10-17', Statement: [statement] }));
-  const { out } = await copyset('key', 'create', bucket, '--policy', policy, '--dir', directory);
+  const { out } = await runHere('key', 'create', bucket, '--policy', policy, '--dir', directory);
   return { bucket, key: JSON.parse(out) as AccessKey, content: `the bytes of ${bucket}` };
 }
 

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { seededRandom } from '../../../src/base/random.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 
 process.env.COPYSET_THREADS = '2';
 await import('../../api/s3/stock-clients/aws-sdk.nightly.test.ts');
@@ -27,7 +28,7 @@ test('the status shows the number of threads, and metrics and audit log include 
   const keys = Array.from({ length: 20 }, (_, at) => `key${at}`);
   await Promise.all(keys.map((key) => client.put('bucket', key, seededRandom(1).bytes(100_000))));
   expect((await dev.status()).front).toMatchObject({ threads: { serving: 2, wanted: 2 } });
-  expect((await copyset('status', '--dir', folder)).out).toMatch(/"threads":\{"serving":2,"wanted":2\}/);
+  expect((await runHere('status', '--dir', folder)).out).toMatch(/"threads":\{"serving":2,"wanted":2\}/);
   expect((await fetch(`${dev.ready.endpoint}/bucket/key0`)).status).toBe(403);
   const metrics = async () => (await fetch(new URL('/metrics', dev.ready.metrics))).text();
   await expect

@@ -7,8 +7,9 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
-import { copyset, type DevProcess, startDev } from '../../support/dev-process.ts';
+import { type DevProcess, startDev } from '../../support/dev-process.ts';
 import { TestSite } from '../../support/joined-sites.ts';
+import { runHere } from '../../support/run-command.ts';
 
 const allowAll = JSON.stringify({ Statement: { Effect: 'Allow', Action: 's3:*', Resource: '*' } });
 
@@ -51,7 +52,7 @@ test('secrets are only in the files of the root key, which can be replaced', asy
   const allow = { Effect: 'Allow', Action: 's3:ListAllMyBuckets', Resource: '*' };
   await writeFile(policy, JSON.stringify({ Version: '2012-10-17', Statement: allow }));
   const first = await startDev(store, '--log-level', 'debug');
-  const created = await copyset('key', 'create', 'ann', '--policy', policy, '--json', '--dir', store);
+  const created = await runHere('key', 'create', 'ann', '--policy', policy, '--json', '--dir', store);
   const key = JSON.parse(created.out) as AccessKey;
   const root = { accessKeyId: first.ready.accessKeyId, secretAccessKey: first.ready.secretAccessKey };
   const secrets = [key.secretAccessKey, root.secretAccessKey];
@@ -65,12 +66,12 @@ test('secrets are only in the files of the root key, which can be replaced', asy
     ...errors,
     await (await fetch(`${first.ready.metrics}/metrics`)).text(),
     JSON.stringify(await first.status()),
-    (await copyset('key', 'ls', '--json', '--dir', store)).out,
-    (await copyset('config', 'show', '--dir', store)).out,
+    (await runHere('key', 'ls', '--json', '--dir', store)).out,
+    (await runHere('config', 'show', '--dir', store)).out,
   ].join('\n');
   for (const secret of secrets) expect(told).not.toContain(secret);
 
-  expect((await copyset('key', 'replace-root', '--dir', store)).code).toBe(0);
+  expect((await runHere('key', 'replace-root', '--dir', store)).code).toBe(0);
   expect(await errorOf(first, root)).toBeUndefined();
   await first.end();
   for (const secret of secrets) expect(first.err).not.toContain(secret);

@@ -6,7 +6,8 @@ import { expect, test } from 'vitest';
 import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
 import { freePorts } from '../../../tools/engines/child.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
-import { CopysetProgram, copyset } from '../../support/dev-process.ts';
+import { CopysetProgram } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 
 const missing = whyNoPostgres();
 const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
@@ -56,7 +57,7 @@ test.skipIf(missing !== undefined)(
       expect(otherCopies.program.err).toContain('was created with 3 copies');
       expect(otherKey.program.err).toContain('runs with another root key');
       await expect.poll(second.readiness, waiting).toBe('ok\n');
-      const status = await copyset('status', '--json', '--dir', join(folder, 'second'));
+      const status = await runHere('status', '--json', '--dir', join(folder, 'second'));
       expect(JSON.parse(status.out).nodes).toMatchObject([
         { state: 'up', endpoint: first.endpoint },
         { state: 'up', endpoint: second.endpoint },

@@ -5,8 +5,7 @@ import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';
 import { followAdvice } from '../../support/advice.ts';
-import { copyset } from '../../support/dev-process.ts';
-import { runCommand, runWithText } from '../../support/run-command.ts';
+import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
 
@@ -46,8 +45,8 @@ test.skipIf(missing !== undefined)(
     expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
     expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
     const [lost, asked] = await Promise.all([
-      copyset('object', 'lost', ...inNode),
-      copyset('catalog', 'accept-old', ...inNode),
+      runHere('object', 'lost', ...inNode),
+      runHere('catalog', 'accept-old', ...inNode),
     ]);
     expect(lost.out).toContain('deleted');
     expect(lost.out).not.toContain('kept');

@@ -9,7 +9,8 @@ import { describeClient } from '../../api/s3/stock-clients/support/presence.ts';
 import { hookArn } from '../../features/events/receiver.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, type DevProcess, launchDev, whenReady } from '../../support/dev-process.ts';
+import { type DevProcess, launchDev, whenReady } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { bucket, configure, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
 import { FakeClock, type FakeTime, findFakeTime, hourMs } from './fake-clock.ts';
 
@@ -63,7 +64,7 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     expect(await status()).toMatchObject({ safety: 'safe', webhooks: [{ dropped: 0 }] });
     expect(await (await fetch(`${metrics}/metrics`)).text()).toContain('\ncopyset_date_unconfirmed 1\n');
     const today = new Date().toISOString().slice(0, 10);
-    expect(await copyset('clock', 'confirm', today, '--dir', directory)).toMatchObject({
+    expect(await runHere('clock', 'confirm', today, '--dir', directory)).toMatchObject({
       err: expect.stringContaining('The date was not confirmed'),
     });
 
@@ -83,7 +84,7 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     const { folder, directory, clock, startAt } = await newServer(fakeTime);
     const [target, key] = [join(folder, 'backups'), join(folder, 'key')];
     await mkdir(target);
-    await copyset('backup', 'create-key', key);
+    await runHere('backup', 'create-key', key);
     let metricsUrl = '';
     const startWithBackups = async (aheadHours: number) => {
       const args = ['--volumes', '1', '--backup-url', target, '--backup-key-file', key];

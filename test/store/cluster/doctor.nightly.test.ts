@@ -9,7 +9,7 @@ import type { Diagnosis } from '../../../src/cli/doctor/diagnosis.ts';
 import { checkSite } from '../../../src/cli/doctor/site.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { remedyByHand } from '../../support/advice.ts';
-import { copyset } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
@@ -19,7 +19,7 @@ const oneDisk = ['--volumes', '1'];
 
 /** Leaves out the checks whose results depend on the machine that runs the test. */
 async function complaints(...args: readonly string[]): Promise<string[]> {
-  const { out } = await copyset('doctor', '--json', ...args);
+  const { out } = await runHere('doctor', '--json', ...args);
   const found = out.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line) as Diagnosis)));
   expect(found.map(({ check }) => check)).toContain('server');
   const dependsOnMachine = ({ check, message }: Diagnosis) =>

@@ -8,6 +8,7 @@ import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
@@ -81,7 +82,7 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
       '--dir',
       a.directory,
     ];
-    expect(await copyset(...replacing)).toMatchObject({ code: 0 });
+    expect(await runHere(...replacing)).toMatchObject({ code: 0 });
 
     await a.stop();
     const restarted = await site.start('a', disk('a'));

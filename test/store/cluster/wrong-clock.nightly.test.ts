@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { remedyByHand, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { bucket, countDated, createDatedBucket, runPass, waiting, writeDated } from '../clock/dated-objects.ts';
 import { FakeClock, type FakeTime, findFakeTime } from '../clock/fake-clock.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
@@ -49,7 +49,7 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     await runPass(b.client, () => b.status());
     expect((await sameError.ask({ method: 'DELETE', target: `/${bucket}/key` })).status).toBe(503);
     expect(await countDated(b.client)).toEqual(untouched);
-    expect((await copyset('doctor', '--dir', b.directory, '--catalog', catalog)).out).toContain('clock of node wrong');
+    expect((await runHere('doctor', '--dir', b.directory, '--catalog', catalog)).out).toContain('clock of node wrong');
     const metrics = await (await fetch(`${b.metrics}/metrics`)).text();
     expect(metrics).toMatch(/^copyset_node_clock_skew_seconds\{node="wrong"\} 3153\d{4}\b/m);
     await remedyByHand('node.clock', wrong.directory, () => clock.set(0));

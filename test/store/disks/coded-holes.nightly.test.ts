@@ -5,21 +5,22 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { withFolder } from './with-folder.ts';
 
 test('volume replace ends only when the new disk has its fragments', () =>
   withFolder(async (folder) => {
     await using dev = await startDev(folder, '--volumes', '6', '--lost-after', '1s');
-    await copyset('bucket', 'create', 'coded', '--erasure', '4+2', '--dir', folder);
+    await runHere('bucket', 'create', 'coded', '--erasure', '4+2', '--dir', folder);
     using client = new S3Client(dev.ready);
     await client.put('coded', 'object', randomBytes(300_000));
     await rm(join(folder, 'volumes', 'v6'), { recursive: true });
     const problems = async () => (await dev.status()).problems.join();
     await expect.poll(problems, { timeout: 60_000, interval: 500 }).toContain('The code 4+2 needs 6 disks, but has 5.');
-    expect(await copyset('follow', 'repair', '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('follow', 'repair', '--dir', folder)).toMatchObject({ code: 0 });
 
-    expect(await copyset('volume', 'replace', 'v6', '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('volume', 'replace', 'v6', '--dir', folder)).toMatchObject({ code: 0 });
     expect((await dev.status()).classes).toMatchObject([{ survives: { volumes: 2 } }]);
   }));
 

@@ -2,7 +2,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { withFolder } from './with-folder.ts';
 
 test(
@@ -11,7 +12,7 @@ test(
   () =>
     withFolder(async (folder) => {
       await using first = await startDev(folder, '--volumes', '6');
-      expect(await copyset('bucket', 'create', 'coded', '--erasure', '4+2', '--dir', folder)).toMatchObject({
+      expect(await runHere('bucket', 'create', 'coded', '--erasure', '4+2', '--dir', folder)).toMatchObject({
         code: 0,
       });
       await first.end('SIGKILL');
@@ -25,7 +26,7 @@ test(
         catalog: { survivesVolumes: 0 },
         classes: [{ erasure: '4+2', buckets: ['coded'], survives: { volumes: 0 } }],
       });
-      const drained = await copyset('volume', 'drain', 'v6', '--dir', folder);
+      const drained = await runHere('volume', 'drain', 'v6', '--dir', folder);
       expect(drained.out + drained.err).toContain('5 disks are too few for the code 4+2');
     }),
 );

@@ -4,7 +4,8 @@ import { rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { loseVolumes } from './lose-volumes.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
@@ -19,16 +20,16 @@ test('a volume with the only copy of a block is not given up or forgotten, and i
     for (const path of [first, second]) await rename(path, `${path}-away`);
     const kept = async () => (await dev.status()).volumes.filter(({ reason }) => reason?.includes('The store waits'));
     await expect.poll(kept, { timeout: 60_000 }).toHaveLength(2);
-    const waiting = await copyset('volume', 'retire', first, '--dir', folder);
+    const waiting = await runHere('volume', 'retire', first, '--dir', folder);
     expect([waiting.code, waiting.out + waiting.err]).toEqual([3, expect.stringContaining(`waits for ${second}`)]);
-    await copyset('volume', 'retire', second, '--dir', folder);
+    await runHere('volume', 'retire', second, '--dir', folder);
 
-    const refused = await copyset('volume', 'forget', first, '--dir', folder);
+    const refused = await runHere('volume', 'forget', first, '--dir', folder);
     expect(refused).toMatchObject({ code: 3, out: expect.stringContaining('may have its only copy on volume') });
 
     await rename(`${first}-away`, first);
-    expect(await copyset('volume', 'add', first, '--dir', folder)).toMatchObject({ code: 0 });
-    expect(await copyset('volume', 'forget', second, '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('volume', 'add', first, '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('volume', 'forget', second, '--dir', folder)).toMatchObject({ code: 0 });
 
     await expect
       .poll(() => dev.status(), { timeout: 60_000 })
@@ -44,7 +45,7 @@ test('a new disk at the path of a lost one: the store starts again, and the old 
     await objects.write(dev, 20);
     const path = join(folder, 'volumes', 'v1');
     await loseVolumes(dev, [path]);
-    expect(await copyset('volume', 'add', path, '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('volume', 'add', path, '--dir', folder)).toMatchObject({ code: 0 });
     await dev.end();
 
     await using again = await startDev(folder);
@@ -63,7 +64,7 @@ test('a lost volume is taken back when it returns, also after a restart, unless 
     await using first = await start();
     await objects.write(first, 20);
     await loseVolumes(first, [returning, retired]);
-    expect(await copyset('volume', 'retire', retired, '--dir', folder)).toMatchObject({ code: 0 });
+    expect(await runHere('volume', 'retire', retired, '--dir', folder)).toMatchObject({ code: 0 });
     await objects.write(first, 20);
     await first.end();
 

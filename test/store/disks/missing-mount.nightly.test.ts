@@ -2,7 +2,8 @@ import { access, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { withFolder } from './with-folder.ts';
 
 const otherDisk = '/dev/shm';
@@ -18,7 +19,7 @@ test.skipIf(!hasOtherDisk)('a mount point without its disk does not become a vol
       const [first, second] = [join(disks, 'v1'), join(disks, 'v2')];
       await using _ = await startDev(join(folder, 'store'), '--volumes', `${first},${second}`);
       const unmounted = join(folder, 'disk3');
-      const add = (path: string) => copyset('volume', 'add', path, '--dir', join(folder, 'store'));
+      const add = (path: string) => runHere('volume', 'add', path, '--dir', join(folder, 'store'));
       expect(await add(unmounted)).toMatchObject({ code: 2, err: expect.stringContaining('Is the new disk mounted?') });
       await expect(access(unmounted)).rejects.toThrow('ENOENT');
       expect(await add(join(disks, 'v3'))).toMatchObject({ code: 0 });

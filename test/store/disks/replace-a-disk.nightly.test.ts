@@ -2,7 +2,8 @@
 import { mkdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
 
@@ -26,7 +27,7 @@ test('every command of the page works, no object is lost, and nothing is left of
       if (command.startsWith('volume retire /mnt/disk1')) await rename(disk(1), `${disk(1)}-away`);
       if (command.startsWith('volume add /mnt/disk1')) await rename(`${disk(1)}-away`, disk(1));
       const words = command.replaceAll('/mnt', join(folder, 'mnt')).split(' ');
-      expect(await copyset(...words, '--dir', store), command).toMatchObject({ code: 0 });
+      expect(await runHere(...words, '--dir', store), command).toMatchObject({ code: 0 });
       await objects.verify(dev);
     }
     await dev.end();

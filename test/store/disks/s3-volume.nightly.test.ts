@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
+import { runHere } from '../../support/run-command.ts';
 import { withFolder } from './with-folder.ts';
 
 /** On another disk than the data directory, so that the check for missing mounts applies. */
@@ -26,7 +27,7 @@ test('a volume at an S3 endpoint can be added, stores replicas, and is used agai
 
       const store = join(folder, 'store');
       const first = await startDev(store, '--volumes', `${join(disks, 'v1')},${join(disks, 'v2')}`);
-      expect(await copyset('volume', 'add', path, '--dir', store, '--allow-unbalanced')).toMatchObject({ code: 0 });
+      expect(await runHere('volume', 'add', path, '--dir', store, '--allow-unbalanced')).toMatchObject({ code: 0 });
       using client = new S3Client(first.ready);
       await client.createBucket('models');
       for (let at = 0; at < 20; at++) await client.put('models', `${at}`, Buffer.alloc(50_000, `${at}`));

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { copyset } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { sized } from '../../support/size.ts';
 import { CorruptStore, expectFound } from './corrupt-copies.ts';
 import { bucket } from './known-objects.ts';
@@ -48,7 +48,7 @@ describe('corrupt copies', () => {
     const answer = await store.objects.client.ask({ method: 'GET', target: `/${bucket}/${lost}` });
     expect([answer.status, answer.body.toString()]).toEqual([503, expect.stringContaining('<Code>ServiceUnavailable')]);
     for (const key of others.slice(0, 20)) await store.objects.read(key);
-    const verified = await copyset('object', 'verify', `${bucket}/${lost}`, '--dir', folder);
+    const verified = await runHere('object', 'verify', `${bucket}/${lost}`, '--dir', folder);
     expect([verified.code, verified.out.match(/damaged/g)?.length]).toEqual([3, 3]);
     await store.objects.waitForStatus(({ problems }) => problems.some((each) => each.includes('no intact copy')));
     await bringBackOne();

@@ -7,7 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { KnownObjects } from './known-objects.ts';
 
 let folder: string;
@@ -24,12 +25,12 @@ test('a scrub repairs corrupt journals, and the next start needs only a majority
     await objects.put(100, 1_000);
     const { journals } = (await objects.dev.status()).catalog;
     for (const { path } of journals) await corruptRecord(path);
-    expect((await copyset('catalog', 'verify', '--dir', folder)).code).not.toBe(0);
+    expect((await runHere('catalog', 'verify', '--dir', folder)).code).not.toBe(0);
 
-    const { out } = await copyset('scrub', '--json', '--dir', folder);
+    const { out } = await runHere('scrub', '--json', '--dir', folder);
     for (const { path } of journals) expect(out).toContain(`${path}/log-`);
     await objects.put(20, 1_000);
-    while ((await copyset('catalog', 'verify', '--dir', folder)).code !== 0) await systemClock.sleep(200);
+    while ((await runHere('catalog', 'verify', '--dir', folder)).code !== 0) await systemClock.sleep(200);
     expect((await objects.dev.status()).problems).toEqual([]);
     await expect.poll(() => objects.dev.err).toContain('Journal is damaged');
 

@@ -14,7 +14,8 @@ import { seededRandom } from '../../../src/base/random.ts';
 import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
 import { awsEnvironment, pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, type DevProcess, startDev } from '../../support/dev-process.ts';
+import { type DevProcess, startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 import { copiesOn, isIntact } from '../../support/segment-frames.ts';
 import { blocksOf } from './blocks.ts';
 import { countUnrepaired, type Damaged, damageCopies, findWithManifest } from './corrupt-copies.ts';
@@ -144,7 +145,7 @@ class ModelLife {
   /** Checks the result with Copyset's own commands and with the independent code of this test. */
   async inspect(): Promise<void> {
     // A cut that has failed because of the lost volume would be repeated only after a minute.
-    const cut = await copyset('bucket', 'cut-tensors', bucket, '--dir', this.#store);
+    const cut = await runHere('bucket', 'cut-tensors', bucket, '--dir', this.#store);
     expect(cut.code, cut.err + cut.out).toBe(0);
     const manifests = await this.#verifyObjects(this.#files.filter((file) => !file.includes('/')));
     expect(manifests.size).toBe(this.#plan.size.shards);
@@ -241,7 +242,7 @@ class ModelLife {
   async #verifyObjects(files: readonly string[]): Promise<Set<string>> {
     const manifests = new Set<string>();
     for (const file of files) {
-      const verified = await copyset('object', 'verify', `${bucket}/${file}`, '--json', '--dir', this.#store);
+      const verified = await runHere('object', 'verify', `${bucket}/${file}`, '--json', '--dir', this.#store);
       expect({ file, code: verified.code }, verified.err).toEqual({ file, code: 0 });
       for (const line of verified.out.trimEnd().split('\n')) {
         const { block, holds, copies: found } = JSON.parse(line) as BlockCopies;

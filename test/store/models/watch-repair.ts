@@ -1,12 +1,12 @@
 /** Observes an automatic repair with `copyset status`. */
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { copyset } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 
 const pollMs = 2_000;
 
 /** The output of `copyset status`. */
 export async function readStatus(directory: string): Promise<StoreStatus> {
-  const { code, out, err } = await copyset('status', '--json', '--dir', directory);
+  const { code, out, err } = await runHere('status', '--json', '--dir', directory);
   if (code !== 0 && code !== 3) throw new Error(`copyset status ended with ${code}: ${err}`);
   return JSON.parse(out) as StoreStatus;
 }

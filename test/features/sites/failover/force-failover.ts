@@ -14,7 +14,6 @@ import type { TakeOver } from '../../../../src/clients/admin/replication-status.
 import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { findText, type S3Client } from '../../../support/client.ts';
-import { copyset } from '../../../support/dev-process.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import {
   clientOf,
@@ -24,6 +23,7 @@ import {
   untilInSync,
   watchingLogs,
 } from '../../../support/machine-sites.ts';
+import { runHere } from '../../../support/run-command.ts';
 import { trace } from '../../../support/seeds.ts';
 
 const buckets = [
@@ -100,7 +100,7 @@ async function failOverAndBack(network: Network, [a, b]: readonly [Site, Site], 
   await Promise.all([changeOldHome(50), cutSoon()]);
 
   trace('b takes over');
-  expect((await copyset('failover', ...names, '--dir', b.dir)).code, 'a failover without --force').not.toBe(0);
+  expect((await runHere('failover', ...names, '--dir', b.dir)).code, 'a failover without --force').not.toBe(0);
   const preview = JSON.parse(await command(b, 'failover', ...names, '--dry-run')) as { buckets: TakeOver[] };
   await command(b, 'failover', ...names, '--force');
   const received = await Promise.all(names.map((name) => contentsOf(clientOf(b), name)));

@@ -6,8 +6,8 @@ import { cp, mkdtemp, open, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { copyset } from '../../../support/dev-process.ts';
 import { type LoadReport, loadBucket } from '../../../support/load/load.ts';
+import { runHere } from '../../../support/run-command.ts';
 import { longestLog, Trial, wait } from './trial.ts';
 
 export type LostPartsOptions = {
@@ -29,7 +29,7 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
       await trial.underLoad(() => remove(path));
       await trial.goOn();
       await restart(trial);
-      expect(await copyset('volume', 'add', `${path}-new`, '--dir', trial.directory)).toMatchObject({
+      expect(await runHere('volume', 'add', `${path}-new`, '--dir', trial.directory)).toMatchObject({
         code: 0,
         out: expect.not.stringContaining('findings'),
       });
@@ -60,7 +60,7 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     await trial.start();
     expect(await trial.verify()).toEqual([]);
     await trial.healed();
-    expect(await copyset('catalog', 'verify', '--dir', trial.directory)).toMatchObject({
+    expect(await runHere('catalog', 'verify', '--dir', trial.directory)).toMatchObject({
       code: 0,
       out: expect.not.stringContaining('findings'),
     });
