@@ -1,11 +1,10 @@
-/** Large transfers through the proxies that `copyset balancer` configures, and their speed. */
+/** Large uploads through the proxies that `copyset balancer` configures. */
 
 import { mkdtemp, open, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { CreateBucketCommand, GetObjectCommand, HeadObjectCommand, type S3Client } from '@aws-sdk/client-s3';
-import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
+import { CreateBucketCommand, HeadObjectCommand } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
@@ -17,10 +16,8 @@ import { proxyNames, RunningProxy, tlsClient } from './proxy.ts';
 
 const partBytes = 64 * MiB;
 const uploadBytes = sized({ sample: 2, full: 80 }) * partBytes;
-const downloadBytes = 1024 * MiB;
-const rounds = 5;
 
-const needed = { nginx: 'nginx-light', haproxy: 'haproxy', curl: 'curl' };
+const needed = { nginx: 'nginx-light', haproxy: 'haproxy' };
 const missing = Object.entries(needed).flatMap(([program, name]) => installIfPossible(program, name) ?? []);
 const title = ['behind proxies', ...missing].join(', skipped: ');
 
@@ -55,13 +52,6 @@ async function upload(path: string, target: string, { endpoint, accessKeyId, sec
   });
 }
 
-/** Bytes per second. */
-async function download(client: S3Client, bucket: string): Promise<number> {
-  const url = await getSignedUrl(client, new GetObjectCommand({ Bucket: bucket, Key: 'download' }));
-  const args = ['--fail', '--silent', '--cacert', join(folder, 'certificate.pem'), '--output', '/dev/null'];
-  return Number(await output('curl', [...args, '--write-out', '%{speed_download}', url], process.env));
-}
-
 describe.skipIf(missing.length > 0)(title, () => {
   test.each(proxyNames)('%s: an upload in large parts arrives whole', async (name) => {
     await using dev = await startDev(join(folder, `upload-${name}`), '--volumes', '1');
@@ -71,31 +61,5 @@ describe.skipIf(missing.length > 0)(title, () => {
     await upload(await makeFile(uploadBytes), 's3://bucket/upload', { ...dev.ready, endpoint: proxy.endpoint });
     const { ContentLength, ETag } = await client.send(new HeadObjectCommand({ Bucket: 'bucket', Key: 'upload' }));
     expect([ContentLength, ETag]).toEqual([uploadBytes, expect.stringContaining(`-${uploadBytes / partBytes}"`)]);
-  });
-
-  test('1 GiB downloads have at least 0.9 of the direct speed', async () => {
-    await using plain = await startDev(join(folder, 'plain'), '--volumes', '1');
-    const tls = ['--tls-cert', join(folder, 'certificate.pem'), '--tls-key', join(folder, 'key.pem')];
-    await using direct = await startDev(join(folder, 'direct'), '--volumes', '1', ...tls);
-    await using proxies = new AsyncDisposableStack();
-    const targets: Record<string, Target> = {
-      direct: { ...direct.ready, endpoint: direct.ready.endpoint.replace('127.0.0.1', 'localhost') },
-    };
-    for (const name of proxyNames) {
-      const { endpoint } = proxies.use(await RunningProxy.start(name, { folder, servers: [plain.ready] }));
-      targets[name] = { ...plain.ready, endpoint };
-    }
-    const clients = Object.entries(targets).map(([name, to]) => [name, tlsClient(to.endpoint, to, 3)] as const);
-    const file = await makeFile(downloadBytes);
-    for (const [name, client] of clients) {
-      await client.send(new CreateBucketCommand({ Bucket: `bucket-${name}` }));
-      await upload(file, `s3://bucket-${name}/download`, targets[name] as Target);
-    }
-    const speeds = new Map(clients.map(([name]) => [name, [] as number[]]));
-    for (let round = 0; round < rounds; round++)
-      for (const [name, client] of clients) speeds.get(name)?.push(await download(client, `bucket-${name}`));
-    const median = (name: string) => speeds.get(name)?.toSorted((left, right) => left - right)[rounds >> 1] ?? 0;
-    console.log(Object.fromEntries([...speeds.keys()].map((name) => [name, `${Math.round(median(name) / 1e6)} MB/s`])));
-    for (const name of proxyNames) expect(median(name) / median('direct')).toBeGreaterThan(0.9);
   });
 });

@@ -1,11 +1,18 @@
-/** Versions of a made-up model share their tensors. real-model.nightly.test.ts does the same with a real one. */
+/** Versions of a made-up model share their tensors. `npm run bench -- weights` measures a real one. */
 import { randomBytes } from 'node:crypto';
+import { mkdtempDisposable, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { KiB, MiB } from '../../../../src/base/units.ts';
+import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
+import { describeClient, output } from '../../../api/s3/stock-clients/support/presence.ts';
 import { TestSite } from '../../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../../support/run-command.ts';
 import { startTestS3Api } from '../../../support/s3-api.ts';
 import { safetensorsOf } from '../../../support/safetensors.ts';
+import { hfCommand, hubClient, hubEnvironment } from '../clients.ts';
+import { hubRequests, tokenOf } from '../read-requests.ts';
 import { expectSharingOnLink, expectSharingOnVolumes, uploadOverS3, variantsOf } from './variants.ts';
 
 const layers = [0, 1, 2].flatMap((layer) => [
@@ -38,4 +45,21 @@ test('the server cuts uploads by itself, also after a restart, and du shows the 
     const { last } = await runCommand(['du', 's3://bucket', ...endpoint, '--dir', directory]);
     expect(last).toEqual({ where: 's3://bucket/', objects: 1, bytes: 3, uploads: 0, uploadBytes: 0 });
   }
+});
+
+describeClient({ name: 'hf', debianPackage: 'python3-venv' }, await hubClient(), (tool) => {
+  test('after a default hf upload, a link sends only the changed tensors', async () => {
+    // The client has no part size to choose.
+    const distinct = variants.filter((variant) => variant.name !== 'another part size');
+    await expectSharingOnLink(distinct, async ({ server: { endpoint, credentials } }, { file }) => {
+      await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-tensors-'));
+      const token = tokenOf(credentials);
+      const path = join(folder.path, 'model.safetensors');
+      const environment = hubEnvironment({ endpoint: hubEndpoint(endpoint, 'bucket'), token, home: folder.path });
+      await writeFile(path, file);
+      await output(hfCommand(tool), ['upload', 'team/model', path], environment);
+      const { body } = await hubRequests(endpoint, token)('/api/models/team/model');
+      return `models/team/model/${(JSON.parse(body.toString()) as { sha: string }).sha}/model.safetensors`;
+    });
+  });
 });
