@@ -1,5 +1,6 @@
 /** Builds the console into `dist`, unless that is current. `npm start`, the packages and the browser tests run this. */
 import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { glob, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { brotliCompressSync, constants, gzipSync } from 'node:zlib';
@@ -27,8 +28,8 @@ export async function buildConsole(): Promise<void> {
     await bundle(outDir);
     await compress(outDir);
     await writeFile(join(outDir, stampName), stamp);
-    if (await isCurrent()) return;
-    await rm(dist, { recursive: true, force: true });
+    // If there is no old build, a removal could only hit the one that another process has just finished.
+    if (existsSync(dist) && !(await isCurrent())) await rm(dist, { recursive: true, force: true });
     await rename(outDir, dist).catch(async (error: unknown) => {
       if (!(await isCurrent())) throw error;
     });

@@ -76,14 +76,14 @@ async function writeTree(tree: string, content: string | undefined): Promise<voi
 }
 
 /** Returns the path of the package. `content` is a folder that `buildPackage` has already written. */
-export async function buildDebianPackage(folder: string, content?: string): Promise<string> {
+export async function buildDebianPackage(folder: string, content?: string, compressor = 'gzip'): Promise<string> {
   process.umask(0o022); // the service's user must be able to read the files
   const tree = await mkdtemp(join(tmpdir(), 'copyset-debian-'));
   try {
     await chmod(tree, 0o755);
     await writeTree(tree, content);
     await mkdir(folder, { recursive: true });
-    const { stdout } = await execute('dpkg-deb', ['--root-owner-group', '-Zgzip', '--build', tree, folder]);
+    const { stdout } = await execute('dpkg-deb', ['--root-owner-group', `-Z${compressor}`, '--build', tree, folder]);
     return /'([^']+\.deb)'/.exec(stdout)?.[1] ?? stdout;
   } finally {
     await rm(tree, { recursive: true });

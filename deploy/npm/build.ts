@@ -108,6 +108,11 @@ export async function packPackage(folder: string): Promise<string> {
   const content = resolve(folder, 'package');
   await rm(content, { recursive: true, force: true });
   await buildPackage(content);
+  return packContent(folder, content);
+}
+
+/** Packs a folder that `buildPackage` has written. Returns the path of the tarball. */
+export async function packContent(folder: string, content: string): Promise<string> {
   const { stdout } = await execute('npm', ['pack', '--silent', '--pack-destination', folder, content]);
   return join(folder, stdout.trim());
 }

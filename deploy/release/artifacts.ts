@@ -21,7 +21,7 @@ async function withScratch(folder: string, use: (scratch: string) => Promise<voi
 /**
  * The Debian package must be in `folder`. The Compose files ask for the tag `latest`, and the chart for the version.
  */
-export function buildImage(folder: string): Promise<void> {
+export function buildImage(folder: string, gzipLevel = 6): Promise<void> {
   return withScratch(folder, async (context) => {
     await link(join(folder, files.debian), join(context, files.debian));
     await using daemon = await DockerDaemon.start(join(folder, 'builder'));
@@ -29,7 +29,7 @@ export function buildImage(folder: string): Promise<void> {
     const tags = [`copyset:${version}`, 'copyset:latest'];
     const flags = [...tags.map((tag) => `--tag=${tag}`), `--label=org.opencontainers.image.version=${version}`];
     await daemon.docker('build', '--quiet', ...flags, '--file', `${root}deploy/docker/Dockerfile`, context);
-    const save = 'docker save "$@" | gzip > "$0"';
+    const save = `docker save "$@" | gzip -${gzipLevel} > "$0"`;
     await daemon.run('bash', ['-o', 'pipefail', '-c', save, join(folder, files.image), ...tags]);
   });
 }
@@ -42,7 +42,8 @@ export function buildChart(folder: string): Promise<void> {
 }
 
 export async function buildWebsite(folder: string): Promise<void> {
-  await shell(root, '"$1" tools/docs/website/main.ts', process.execPath);
+  // The variables of a test runner must not influence Vite.
+  await shell(root, 'env -i PATH="$PATH" "$1" tools/docs/website/main.ts', process.execPath);
   await packFolder(htmlFolder, join(folder, files.docs), `copyset-docs-${version}`);
 }
 

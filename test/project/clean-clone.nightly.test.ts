@@ -75,8 +75,8 @@ test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
   expect(pasted).toMatchObject({ code: 0, out: expect.stringContaining(' README.md\n') as unknown });
   expect(pasted.out).toMatch(/\/_hf\/hub\n$/);
 
-  const flow = [boto3, join(root, 'test/api/s3/stock-clients/boto3_flow.py'), folder].join(' ');
-  expect(await shell([settings, flow])).toMatchObject({ code: 0 });
+  const listBuckets = `${boto3} -c 'import boto3; boto3.client("s3").list_buckets()'`;
+  expect(await shell([settings, listBuckets])).toMatchObject({ code: 0 });
 
   const status = [settings, commands[0], 'copyset status'].join('\n');
   expect(JSON.parse((await shell([status])).out)).toMatchObject({ state: 'serving', underReplicatedBlocks: 0 });

@@ -1,15 +1,19 @@
 /** Builds and serves the documentation as `npm run docs:view` does, and reads it in Chromium. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseHTML } from 'linkedom';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { htmlFolder } from '../../tools/docs/website/pages.ts';
+import { shell } from '../../deploy/release/programs.ts';
 import { root } from '../../tools/process.ts';
 import { launchChromium, needsBrowser, noBrowser } from '../api/console/browser.ts';
+import { releaseFile } from './deploy/release-files.ts';
 
 const buildTimeoutMs = 600_000;
+let htmlFolder: string;
 
 function waitForOrigin(server: ChildProcess): Promise<string> {
   return new Promise((resolve, reject) => {
@@ -19,7 +23,7 @@ function waitForOrigin(server: ChildProcess): Promise<string> {
       const origin = /Open (http:\S+)\/ /.exec(output)?.[1];
       if (origin !== undefined) resolve(origin);
     });
-    server.on('exit', () => reject(new Error(`the website was not built:\n${output}`)));
+    server.on('exit', () => reject(new Error(`the website was not served:\n${output}`)));
   });
 }
 
@@ -44,7 +48,9 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
   const problems: string[] = [];
 
   beforeAll(async () => {
-    const args = [`${root}tools/docs/website/main.ts`, '--view', '--port', '0'];
+    htmlFolder = await mkdtemp(join(tmpdir(), 'copyset-website-'));
+    await shell(htmlFolder, 'tar -xzf "$1" --strip-components=1', await releaseFile('docs', htmlFolder));
+    const args = [`${root}tools/docs/website/main.ts`, '--view', '--port', '0', '--built', htmlFolder];
     server = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], env: { PATH: process.env.PATH } });
     origin = await waitForOrigin(server);
     pages = new Map(globSync('**/*.html', { cwd: htmlFolder }).map((path) => [`/${path}`, readPage(path)]));
@@ -64,6 +70,7 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
   afterAll(async () => {
     server?.kill();
     await browser?.close();
+    await rm(htmlFolder, { recursive: true });
   });
 
   test('all links and resources of all pages exist', () => {

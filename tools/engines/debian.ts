@@ -18,8 +18,10 @@ export function installIfPossible(
 ): string | undefined {
   if (isThere()) return undefined;
   if (process.getuid?.() !== 0) return `${program} is not installed (Debian package ${debianPackage})`;
-  const options = { env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }, timeout: 300_000 };
-  spawnSync('apt-get', ['install', '-y', '--no-install-recommends', debianPackage], options);
+  const options = { env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }, timeout: 600_000 };
+  // Another test may be installing a package, and by default apt-get does not wait for it.
+  const wait = ['-o', 'DPkg::Lock::Timeout=300'];
+  spawnSync('apt-get', [...wait, 'install', '-y', '--no-install-recommends', debianPackage], options);
   if (isThere()) return undefined;
   return `${program} is not installed, and apt-get could not install ${debianPackage}`;
 }

@@ -1,10 +1,12 @@
 /** LVS directors in virtual machines, because the kernel of a test machine may lack IPVS. */
 import { type ChildProcess, spawn } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'vitest';
 import { kill } from '../../../tools/engines/child.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
+import { installOnce } from '../../api/s3/stock-clients/support/install.ts';
 import { run } from '../../store/cluster/machines/machine.ts';
 import type { Network } from '../../store/cluster/machines/network.ts';
 import { patiently } from '../../store/cluster/machines/site.ts';
@@ -26,9 +28,18 @@ export function whyNoDirectors(): string | undefined {
   return Object.entries(packages).flatMap(([program, name]) => installIfPossible(program, name) ?? [])[0];
 }
 
-/** Downloads a kernel, so call this before the test leaves the real network. */
-export async function buildDirectorImage(folder: string): Promise<void> {
-  await run([fileURLToPath(new URL('../../../tools/engines/lvs/build.sh', import.meta.url)), folder]);
+/**
+ * Returns the folder of the image, which is used for one day. It may download a kernel, so call this before the test
+ * leaves the real network.
+ */
+export async function directorImage(): Promise<string> {
+  const scripts = fileURLToPath(new URL('../../../tools/engines/lvs', import.meta.url));
+  const texts = await Promise.all(['build.sh', 'init.sh'].map((name) => readFile(join(scripts, name), 'utf8')));
+  const made = await installOnce('lvs-director', [new Date().toDateString(), ...texts].join(), async (folder) => {
+    await run([join(scripts, 'build.sh'), folder]);
+  });
+  if ('missing' in made) throw new Error(made.missing);
+  return made.folder;
 }
 
 export class Director implements AsyncDisposable {

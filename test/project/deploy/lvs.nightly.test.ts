@@ -1,9 +1,8 @@
 /** `copyset balancer lvs` with two real directors, in front of three nodes that use TLS. */
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { Agent, get } from 'node:https';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { mapBounded } from '../../../src/base/async/promises.ts';
@@ -14,7 +13,7 @@ import { Network } from '../../store/cluster/machines/network.ts';
 import { patiently, Site, type SiteNode, whyNoSite } from '../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../support/dev-process.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
-import { buildDirectorImage, Director, whyNoDirectors } from './directors.ts';
+import { Director, directorImage, whyNoDirectors } from './directors.ts';
 import { countReads, withReadOnlyKey } from './proxy.ts';
 
 const missing = whyNoSite() ?? whyNoEtcd() ?? whyNoDirectors();
@@ -102,9 +101,7 @@ async function killActiveDirector(left: Director, right: Director, nodes: readon
 
 describe.skipIf(missing)(`LVS${missing ? `, skipped: ${missing}` : ''}`, () => {
   test('meets the weights, and survives the loss of a node and of a director', { timeout: 900_000 }, async () => {
-    const image = await mkdtemp(join(tmpdir(), 'copyset-lvs-'));
-    onTestFinished(() => rm(image, { recursive: true }));
-    await buildDirectorImage(image);
+    const image = await directorImage();
     await using network = await Network.create();
     await using left = await Director.launch(network, image);
     await using right = await Director.launch(network, image);

@@ -24,17 +24,25 @@ function preferReadme(path: string): string {
   return existsSync(root + readme) ? readme : path;
 }
 
-export function collectPages(): void {
-  rmSync(pagesFolder, { recursive: true, force: true });
+/** Returns the files and folders of the repository that the website shows. */
+export function shownPaths(): string[] {
   // The loop also visits the paths that it adds to the set.
   const paths = new Set([contentsPath]);
   for (const path of paths) {
+    if (!path.endsWith('.md')) continue;
+    for (const target of linksOf(path)) {
+      if (!existsSync(root + target.path)) throw new Error(`${path} links to ${target.path}, which does not exist`);
+      paths.add(preferReadme(target.path));
+    }
+  }
+  return [...paths];
+}
+
+export function collectPages(): void {
+  rmSync(pagesFolder, { recursive: true, force: true });
+  for (const path of shownPaths()) {
     if (path.endsWith('.md')) {
       cpSync(root + path, join(pagesFolder, pageOf(path)));
-      for (const target of linksOf(path)) {
-        if (!existsSync(root + target.path)) throw new Error(`${path} links to ${target.path}, which does not exist`);
-        paths.add(preferReadme(target.path));
-      }
     } else if (/\.(png|svg)$/.test(path)) {
       cpSync(root + path, join(pagesFolder, path));
       writeSourcePage(path, `![${path}](/${path})`);
