@@ -64,3 +64,9 @@ export function optionsOrExit<T>(read: (args: readonly string[]) => T): T {
     return process.exit(wrongUse);
   }
 }
+
+/** Returns a tool that the benchmark needs. Throws if it could not be installed. */
+export function installed<T extends object>(tool: T | { readonly missing: string }): T {
+  if ('missing' in tool) throw new Error(tool.missing);
+  return tool;
+}

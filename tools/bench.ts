@@ -25,7 +25,9 @@ const benchmarks = {
   scale: 'Counts the work of the nodes of a large site.',
   shards: 'Measures how files are assigned to workers.',
   sites: 'Measures replication, failover and an edge over a slow link.',
+  'team-limits': 'Measures the rates that boto3 reaches under the limits of a team.',
   teams: 'Measures how two teams share one saturated node.',
+  weights: 'Counts the bytes that new versions of a real model cost.',
 };
 
 const usage = 'Run a benchmark with `npm run bench -- NAME`. Add `--help` to see its options.';

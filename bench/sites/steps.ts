@@ -1,8 +1,9 @@
 /** Measures how soon the weights of a training step are readable in the other site, from the end of their save. */
-import { filesOf, partsOf, type Training } from '../../test/features/sites/training/steps.ts';
+
 import { S3Client } from '../../test/support/client.ts';
 import type { SlowLink } from '../../test/support/slow-link.ts';
 import { bucket } from '../load/endpoint.ts';
+import { filesOf, partsOf, type Training } from '../weights/training.ts';
 import type { Replicator } from './replicators.ts';
 import { arrivalOf } from './workloads.ts';
 

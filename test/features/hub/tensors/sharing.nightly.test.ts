@@ -1,31 +1,37 @@
 /** Versions of a made-up model share their tensors. `npm run bench -- weights` measures a real one. */
-import { randomBytes } from 'node:crypto';
-import { mkdtempDisposable, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { KiB, MiB } from '../../../../src/base/units.ts';
-import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
-import { describeClient, output } from '../../../api/s3/stock-clients/support/presence.ts';
-import { TestSite } from '../../../support/joined-sites.ts';
+import { MiB } from '../../../../src/base/units.ts';
+import { startJoinedSites, TestSite } from '../../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../../support/run-command.ts';
 import { startTestS3Api } from '../../../support/s3-api.ts';
 import { safetensorsOf } from '../../../support/safetensors.ts';
-import { hfCommand, hubClient, hubEnvironment } from '../clients.ts';
-import { hubRequests, tokenOf } from '../read-requests.ts';
-import { expectSharingOnLink, expectSharingOnVolumes, uploadOverS3, variantsOf } from './variants.ts';
+import { download } from '../../../support/test-edge.ts';
+import { afterStep, randomWeights } from '../../../support/weights.ts';
+import { describePython, hubClient } from '../clients.ts';
+import {
+  type Growth,
+  growthAfterHfUploads,
+  growthOnLink,
+  growthOnVolumes,
+  madeUpVariants,
+  uploadOverS3,
+  uploadWithHf,
+} from './variants.ts';
 
-const layers = [0, 1, 2].flatMap((layer) => [
-  { name: `h.${layer}.bias`, data: randomBytes(3 * KiB) },
-  { name: `h.${layer}.weight`, data: randomBytes(MiB / 2) },
-]);
-const model = safetensorsOf([...layers, { name: 'embedding', data: randomBytes(9 * MiB) }]);
-const variants = [...variantsOf(model, ['h.1.weight', 'h.1.bias'])];
+const variants = [...madeUpVariants()];
 
-test('a variant needs only the space of its changed tensors', () => expectSharingOnVolumes(variants));
+/** Each variant may add its changed tensors and 1 % of the model's size. */
+function expectSmall(growth: readonly Growth[]): void {
+  for (const { name, changedBytes, fileBytes, addedBytes } of growth) {
+    expect(addedBytes, name).toBeLessThanOrEqual(changedBytes + fileBytes / 100);
+    expect(addedBytes, name).toBeGreaterThanOrEqual(0.9 * changedBytes);
+  }
+}
 
-test('a link sends only the changed tensors', () =>
-  expectSharingOnLink(variants, (home, variant) => uploadOverS3(home.client(), variant)));
+test('a variant needs only the space of its changed tensors', async () => expectSmall(await growthOnVolumes(variants)));
+
+test('a link sends only the changed tensors', async () =>
+  expectSmall(await growthOnLink(variants, (home, variant) => uploadOverS3(home.client(), variant))));
 
 test('the server cuts uploads by itself, also after a restart, and du shows the saving where it can', async () => {
   await using site = await TestSite.start('site');
@@ -47,19 +53,27 @@ test('the server cuts uploads by itself, also after a restart, and du shows the 
   }
 });
 
-describeClient({ name: 'hf', debianPackage: 'python3-venv' }, await hubClient(), (tool) => {
-  test('after a default hf upload, a link sends only the changed tensors', async () => {
-    // The client has no part size to choose.
-    const distinct = variants.filter((variant) => variant.name !== 'another part size');
-    await expectSharingOnLink(distinct, async ({ server: { endpoint, credentials } }, { file }) => {
-      await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-tensors-'));
-      const token = tokenOf(credentials);
-      const path = join(folder.path, 'model.safetensors');
-      const environment = hubEnvironment({ endpoint: hubEndpoint(endpoint, 'bucket'), token, home: folder.path });
-      await writeFile(path, file);
-      await output(hfCommand(tool), ['upload', 'team/model', path], environment);
-      const { body } = await hubRequests(endpoint, token)('/api/models/team/model');
-      return `models/team/model/${(JSON.parse(body.toString()) as { sha: string }).sha}/model.safetensors`;
-    });
+await describePython('hf', hubClient, (tool) => {
+  test('after a default hf upload, a link sends only the changed tensors', async () =>
+    expectSmall(await growthAfterHfUploads(variants, tool)));
+
+  test('after a training step, an hf upload of shards of equal size costs under 5 %', async () => {
+    await using sites = await startJoinedSites(['a', 'b'], { differences: 'always', volumes: 1 });
+    await sites.a.admin.createBucket({ bucket: 'bucket' });
+    await sites.a.admin.replicateBucket({ bucket: 'bucket', sites: ['b'] });
+    const receivedAfter = async (shards: readonly Buffer[]) => {
+      const files = shards.map((data, at) => [`${at}.safetensors`, safetensorsOf([{ name: 'weight', data }])] as const);
+      const prefix = await uploadWithHf(tool, sites.a, Object.fromEntries(files));
+      const repository = 's3://bucket/models/team/model/.hub/repository.json';
+      expect(await runCommand(['wait', repository, '--dir', sites.a.directory])).toMatchObject({ code: 0 });
+      for (const [name, file] of files)
+        expect((await download(sites.b.client(), 'bucket', prefix + name)).equals(file), name).toBe(true);
+      return (await sites.b.admin.status()).receivedBytes?.a ?? 0;
+    };
+    const first = [1, 2].map((seed) => randomWeights(seed, 8 * MiB));
+    const before = await receivedAfter(first);
+    const bytes = (await receivedAfter(first.map((shard) => afterStep(shard, 3)))) - before;
+    expect(bytes).toBeGreaterThan(0);
+    expect(bytes / (16 * MiB)).toBeLessThan(0.05);
   });
 });

@@ -1,18 +1,25 @@
-/** Stores variants of a model, and checks that each adds at most its changed tensors and 1 % of the model's size. */
-import { hash } from 'node:crypto';
+/** Stores variants of a model, compares their bytes, and measures what each adds. A benchmark uses this too. */
+import { hash, randomBytes } from 'node:crypto';
+import { mkdtempDisposable, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
-import { expect } from 'vitest';
 import { parseExposition } from '../../../../planner/exposition.ts';
 import { present } from '../../../../src/base/assert.ts';
 import { Jobs } from '../../../../src/base/jobs/jobs.ts';
-import { MiB } from '../../../../src/base/units.ts';
+import { KiB, MiB } from '../../../../src/base/units.ts';
+import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
 import { cutRound } from '../../../../src/store/maintenance/cut-tensors.ts';
 import { parseHeader } from '../../../../src/store/object/tensors/safetensors.ts';
 import { freePorts } from '../../../../tools/engines/child.ts';
+import type { PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
+import { output } from '../../../api/s3/stock-clients/support/presence.ts';
 import { TestSite } from '../../../support/joined-sites.ts';
 import { startTestS3Api, testKey } from '../../../support/s3-api.ts';
-import { encodeHeader } from '../../../support/safetensors.ts';
-import { trace } from '../../../support/seeds.ts';
+import { encodeHeader, safetensorsOf } from '../../../support/safetensors.ts';
+import { until } from '../../../support/until.ts';
+import { hfCommand, hubEnvironment } from '../clients.ts';
+import { hubRequests, tokenOf } from '../read-requests.ts';
 
 /** Without `partBytes`, the file is sent in one request. */
 export type Variant = {
@@ -20,6 +27,11 @@ export type Variant = {
   readonly file: Buffer;
   readonly changedBytes: number;
   readonly partBytes?: number;
+};
+
+export type Growth = Pick<Variant, 'name' | 'changedBytes'> & {
+  readonly fileBytes: number;
+  readonly addedBytes: number;
 };
 
 const Bucket = 'bucket';
@@ -46,19 +58,27 @@ export function* variantsOf(model: Buffer, changed: readonly [string, string]): 
   yield { name: 'small tensor changed', ...withChanged(changed[1]) };
 }
 
-/** `measure` returns the total bytes so far. COPYSET_TRACE=1 prints what each variant has added. */
-async function expectSmallGrowth(variants: Iterable<Variant>, store: Upload, measure: () => Promise<number>) {
+export function madeUpVariants(): Generator<Variant> {
+  const layers = [0, 1, 2].flatMap((layer) => [
+    { name: `h.${layer}.bias`, data: randomBytes(3 * KiB) },
+    { name: `h.${layer}.weight`, data: randomBytes(MiB / 2) },
+  ]);
+  const model = safetensorsOf([...layers, { name: 'embedding', data: randomBytes(9 * MiB) }]);
+  return variantsOf(model, ['h.1.weight', 'h.1.bias']);
+}
+
+/** `measure` returns the total bytes so far. */
+async function growthOf(variants: Iterable<Variant>, store: Upload, measure: () => Promise<number>) {
+  const growth: Growth[] = [];
   let before = await measure();
   for (const variant of variants) {
     const { name, file, changedBytes } = variant;
     await store(variant);
     const addedBytes = (await measure()) - before;
     before += addedBytes;
-    trace(`${name}: ${addedBytes} bytes added, ${changedBytes} of ${file.byteLength} changed`);
-    expect(addedBytes, name).toBeLessThanOrEqual(changedBytes + file.byteLength / 100);
-    // A model may have equal tensors, such as the attention masks of GPT-2.
-    expect(addedBytes, name).toBeGreaterThanOrEqual(0.9 * changedBytes);
+    growth.push({ name, changedBytes, fileBytes: file.byteLength, addedBytes });
   }
+  return growth;
 }
 
 type Upload = (variant: Variant) => Promise<string>;
@@ -77,13 +97,13 @@ export async function uploadOverS3(client: S3, { name: Key, file, partBytes }: V
   return Key;
 }
 
-async function expectContent(client: S3, Key: string, file: Buffer): Promise<void> {
+async function checkContent(client: S3, Key: string, file: Buffer): Promise<void> {
   const { Body } = await client.getObject({ Bucket, Key });
-  expect(file.equals((await Body?.transformToByteArray()) ?? Buffer.of()), Key).toBe(true);
+  if (!file.equals((await Body?.transformToByteArray()) ?? Buffer.of())) throw new Error(`${Key} has wrong bytes`);
 }
 
 /** Measures the bytes on the volumes, for one copy, after the job and garbage collection. The bucket is in one site. */
-export async function expectSharingOnVolumes(variants: Iterable<Variant>): Promise<void> {
+export async function growthOnVolumes(variants: Iterable<Variant>): Promise<Growth[]> {
   await using api = await startTestS3Api();
   const { storage } = api;
   await storage.store.deleteBucket(Bucket);
@@ -95,20 +115,20 @@ export async function expectSharingOnVolumes(variants: Iterable<Variant>): Promi
     const key = await uploadOverS3(client, variant);
     await cutRound({ storage, jobs: new Jobs(storage.context.clock) }, new AbortController().signal);
     for (let pass = 0; pass < 2; pass++) await storage.collector.collect({ isSpaceNeeded: () => true });
-    await expectContent(client, key, variant.file);
+    await checkContent(client, key, variant.file);
     return key;
   };
-  await expectSmallGrowth(variants, store, async () => {
+  return await growthOf(variants, store, async () => {
     const usages = await Promise.all(storage.registry.answering().map((volume) => volume.usage()));
     return usages.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
   });
 }
 
 /** Measures the bytes of blocks that a second site receives. `upload` resolves with the key of the file. */
-export async function expectSharingOnLink(
+export async function growthOnLink(
   variants: Iterable<Variant>,
   upload: (home: TestSite, variant: Variant) => Promise<string>,
-): Promise<void> {
+): Promise<Growth[]> {
   const [port] = await freePorts(1);
   await using home = await TestSite.start('home');
   await using replica = await TestSite.start('replica', { metricsListen: `127.0.0.1:${port}` });
@@ -118,13 +138,36 @@ export async function expectSharingOnLink(
   const store = async (variant: Variant) => {
     const Key = await upload(home, variant);
     const client = replica.client();
-    await expect.poll(() => client.headObject({ Bucket, Key }), { timeout: 120_000 }).toBeDefined();
-    await expectContent(client, Key, variant.file);
+    const hasArrived = () => client.headObject({ Bucket, Key }).then(Boolean, () => false);
+    await until(`${Key} at the replica`, hasArrived, { withinMs: 120_000 });
+    await checkContent(client, Key, variant.file);
     return Key;
   };
-  await expectSmallGrowth(variants, store, async () => {
+  const growth = await growthOf(variants, store, async () => {
     const samples = parseExposition(await (await fetch(`http://127.0.0.1:${port}/metrics`)).text());
     return samples.find(({ name }) => name === 'copyset_site_received_bytes')?.value ?? 0;
   });
-  expect((await Array.fromAsync(home.admin.verifySites({}))).at(-1)).toMatchObject({ state: 'equal' });
+  const verdict = (await Array.fromAsync(home.admin.verifySites({}))).at(-1);
+  if (verdict?.state !== 'equal') throw new Error(`the sites differ: ${JSON.stringify(verdict)}`);
+  return growth;
+}
+
+/** Commits the files with `hf upload`, and returns the prefix of their keys. */
+export async function uploadWithHf(tool: PythonTool, site: TestSite, files: Readonly<Record<string, Buffer>>) {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-tensors-'));
+  await using home = await mkdtempDisposable(join(tmpdir(), 'copyset-hf-'));
+  for (const [name, file] of Object.entries(files)) await writeFile(join(folder.path, name), file);
+  const { endpoint, credentials } = site.server;
+  const token = tokenOf(credentials);
+  const environment = hubEnvironment({ endpoint: hubEndpoint(endpoint, Bucket), token, home: home.path });
+  await output(hfCommand(tool), ['upload', 'team/model', folder.path], environment);
+  const { text } = await hubRequests(endpoint, token)('/api/models/team/model');
+  return `models/team/model/${(JSON.parse(text) as { sha: string }).sha}/`;
+}
+
+/** Like `growthOnLink`. One variant is left out, because `hf` has no part size to choose. */
+export function growthAfterHfUploads(variants: Iterable<Variant>, tool: PythonTool): Promise<Growth[]> {
+  const distinct = Iterator.from(variants).filter((variant) => variant.name !== 'another part size');
+  const name = 'model.safetensors';
+  return growthOnLink(distinct, async (home, { file }) => (await uploadWithHf(tool, home, { [name]: file })) + name);
 }

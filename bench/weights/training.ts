@@ -1,14 +1,17 @@
 /** The files of real training steps. train.py writes them once, and they stay in `.tools/`, where they take 2 GB. */
-import { readdir, readFile, rm } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { MiB } from '../../../../src/base/units.ts';
-import { pythonToolOn } from '../../../api/s3/stock-clients/python-tool.ts';
-import { installOnce } from '../../../api/s3/stock-clients/support/install.ts';
-import { type Missing, output } from '../../../api/s3/stock-clients/support/presence.ts';
-import { installTorch } from '../checkpoints/job.ts';
+import { MiB } from '../../src/base/units.ts';
+import { pythonToolOn } from '../../test/api/s3/stock-clients/python-tool.ts';
+import { installOnce } from '../../test/api/s3/stock-clients/support/install.ts';
+import { type Missing, output } from '../../test/api/s3/stock-clients/support/presence.ts';
+import { installTorch } from '../../test/features/sites/checkpoints/job.ts';
+import { afterStep, randomWeights } from '../../test/support/weights.ts';
+
+const kinds = ['safetensors', 'shards', 'pt', 'dcp', 'gguf', 'optimizer'] as const;
 
 /** There are three steps of `safetensors`, and two of the others. `optimizer` is AdamW's fp32 state for one layer. */
-export type Kind = 'safetensors' | 'shards' | 'pt' | 'dcp' | 'gguf' | 'optimizer';
+export type Kind = (typeof kinds)[number];
 
 /** `folder` contains `KIND/step-N/`, with steps counted from 1. */
 export type Training = { readonly folder: string };
@@ -27,6 +30,18 @@ export async function train(): Promise<Training | Missing> {
     await output(tool.python, [program, folder], { ...process.env, HF_HOME: downloads });
     await rm(downloads, { recursive: true, force: true });
   });
+}
+
+/** Writes two steps of raw, synthetic weights for every kind. They are only good for trying the benchmark. */
+export async function madeUpTraining(folder: string): Promise<Training> {
+  for (const [seed, kind] of kinds.entries()) {
+    const first = randomWeights(seed, 8 * MiB);
+    for (const [step, weights] of Object.entries({ 'step-1': first, 'step-2': afterStep(first, seed) })) {
+      await mkdir(join(folder, kind, step), { recursive: true });
+      await writeFile(join(folder, kind, step, 'model.bin'), weights);
+    }
+  }
+  return { folder };
 }
 
 export async function filesOf({ folder }: Training, kind: Kind, step: number): Promise<SavedFile[]> {

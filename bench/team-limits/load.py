@@ -1,6 +1,6 @@
 """Runs 32 threads without retries, and prints the requests or bytes per second. Any error ends the program.
 
-Usage: boto3_limits.py requests|read|write KEY_ID:SECRET...
+Usage: load.py requests|read|write CALLS KEY_ID:SECRET...
 """
 
 import os
@@ -12,7 +12,7 @@ import boto3
 from botocore.config import Config
 
 THREADS = 32
-kind, *keys = sys.argv[1:]
+kind, calls, *keys = sys.argv[1:]
 clients = [
     boto3.client(
         "s3",
@@ -43,5 +43,5 @@ def call(index):
 
 began = time.monotonic()
 with ThreadPoolExecutor(THREADS) as pool:
-    total = sum(pool.map(call, range(640 if kind == "requests" else 64)))
+    total = sum(pool.map(call, range(int(calls))))
 print(total / (time.monotonic() - began))
