@@ -3,16 +3,13 @@ import { sized } from '../../test/support/size.ts';
 import { failureOf, readVectors } from './formulas.ts';
 import vectors from './vectors.json' with { type: 'json' };
 
-/** Each vector of this formula draws random numbers for seconds. */
-const isSlow = ({ id }: { readonly id: string }) => id.startsWith('P-warsConsistency-');
+/** Each vector of these formulas draws random numbers for about a second. */
+const slowFormulas = ['warsConsistency', 'warsLatencyQuantile'];
 
 describe('formulas agree with an independent program', () => {
-  const all = readVectors(vectors);
-  const slow = all.filter(isSlow);
-  const chosen = [
-    ...all.filter((vector) => !isSlow(vector)),
-    ...slow.slice(0, sized({ sample: 1, full: slow.length })),
-  ];
+  const chosen = [...Map.groupBy(readVectors(vectors), ({ fn }) => fn)].flatMap(([fn, all]) =>
+    slowFormulas.includes(fn) ? all.slice(0, sized({ sample: 1, full: all.length })) : all,
+  );
   it.each(chosen.map((vector) => [vector.id, vector] as const))('%s', { timeout: 60_000 }, (_, vector) => {
     expect(failureOf(vector)).toBeUndefined();
   });

@@ -22,15 +22,13 @@ it('finds the lowest load of three nodes, compared with all mixes of quorums in 
     fc.property(nodes, (given) => {
       const usesOf = (mix: readonly number[], name: string) =>
         pairs.reduce((uses, pair, index) => uses + (pair.includes(name as never) ? (mix[index] as number) : 0), 0);
+      const loadsOf = (kind: 'readCapacity' | 'writeCapacity') =>
+        steps.map((mix) => Object.entries(given).map(([name, node]) => (0.5 * usesOf(mix, name)) / node[kind]));
       const loadOf = (reads: readonly number[], writes: readonly number[]) =>
-        Math.max(
-          ...Object.entries(given).map(
-            ([name, { readCapacity, writeCapacity }]) =>
-              (0.5 * usesOf(reads, name)) / readCapacity + (0.5 * usesOf(writes, name)) / writeCapacity,
-          ),
-        );
-      const brute = steps.reduce(
-        (least, reads) => steps.reduce((lower, writes) => Math.min(lower, loadOf(reads, writes)), least),
+        reads.reduce((most, read, node) => Math.max(most, read + (writes[node] as number)), 0);
+      const writeLoads = loadsOf('writeCapacity');
+      const brute = loadsOf('readCapacity').reduce(
+        (least, reads) => writeLoads.reduce((lower, writes) => Math.min(lower, loadOf(reads, writes)), least),
         Number.POSITIVE_INFINITY,
       );
       const { load } = quorumLoadLp({ nodes: given, readQuorums: pairs, ...half });

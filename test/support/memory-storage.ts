@@ -26,7 +26,6 @@ import { RunningWrites } from '../../src/store/object/running-writes.ts';
 import type { BucketOptions, ObjectStore } from '../../src/store/object/store.ts';
 import type { ReadContext } from '../../src/store/replica/cached-copies.ts';
 import { VerifiedPlaces } from '../../src/store/replica/cached-copies.ts';
-import { changeVolumes } from '../../src/store/replica/change-volumes.ts';
 import { CodingState } from '../../src/store/replica/coded/coding-state.ts';
 import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
@@ -36,6 +35,7 @@ import type { Storage } from '../../src/store/storage/storage.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { RecentChecksums, ResidentReader } from '../../src/store/volume/read-block.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
+import { addFirstVolumes } from './first-volumes.ts';
 import { storeAsAsked } from './thread-store.ts';
 
 export type MemoryStorageOptions = {
@@ -195,5 +195,5 @@ async function addMemoryVolumes({ kv, registry, random, clock }: Adding, options
     registry.set(entry, volume);
     entries.push(entry);
   }
-  if (options.isFormatted !== true) await changeVolumes(kv, () => entries);
+  if (options.isFormatted !== true) await addFirstVolumes(kv, entries);
 }

@@ -13,12 +13,12 @@ import { Stamps } from '../../src/store/catalog/stamps.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { createObjectStore } from '../../src/store/object/object-store.ts';
 import type { BlockLocation } from '../../src/store/replica/block-store.ts';
-import { changeVolumes } from '../../src/store/replica/change-volumes.ts';
 import type { RegisteredVolume } from '../../src/store/replica/volume-registry.ts';
 import { assembleStorage, enqueueBadCopy, type Storage } from '../../src/store/storage/storage.ts';
 import { withVolumeFaults } from '../../src/store/volume/faults/faulty-volume.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
+import { addFirstVolumes } from './first-volumes.ts';
 import { SimTime } from './sim-clock.ts';
 
 export type TimedDisk = {
@@ -56,7 +56,10 @@ async function startTimedSite(options: TimedSiteOptions, clock: Clock) {
   const disks = options.disks.flatMap((count, node) =>
     Array.from({ length: count }, (_, disk) => addDisk(storage, options, { node, disk })),
   );
-  await changeVolumes(storage.repair.kv, () => disks.map(({ registered }) => registered.entry));
+  await addFirstVolumes(
+    storage.repair.kv,
+    disks.map(({ registered }) => registered.entry),
+  );
   const timed = async (work: () => Promise<unknown>) => {
     const startedMs = clock.monotonicMs();
     await work();

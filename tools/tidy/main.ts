@@ -10,7 +10,7 @@ import { parseSource, type Rule, type Source, type Violation } from './source.ts
 const rules: readonly Rule[] = [layering, noCycles, sizes, bannedUses, noLeftovers, noModuleState, noPacking];
 
 /** All source files except generated ones. */
-export async function readTree(): Promise<Source[]> {
+async function readTree(): Promise<Source[]> {
   const sources: Source[] = [];
   for await (const path of glob('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}', { cwd: root })) {
     if (!path.includes('/generated/')) sources.push(parseSource(path, await readFile(root + path, 'utf8')));

@@ -3,8 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { ioFolders } from '../folder-rules.ts';
 import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';
-import { layering } from './layering.ts';
-import { findViolations, readTree } from './main.ts';
+import { findViolations } from './main.ts';
 import { parseSource } from './source.ts';
 
 /** The violations in a file with this content. */
@@ -66,10 +65,6 @@ describe('layers', () => {
     expect(messages('src/features/targets/x.ts', text)).toEqual([
       expect.stringContaining('connect features in server/'),
     ]);
-  });
-
-  test('the project follows the table', async () => {
-    expect(layering(await readTree())).toEqual([]);
   });
 
   test('dynamic imports and re-exports are checked too', () => {

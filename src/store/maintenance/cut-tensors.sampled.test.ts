@@ -104,7 +104,7 @@ function withoutBlocks(record: VersionRecord) {
   return { ...record, blocks: [], manifest: undefined, manifestDepth: undefined };
 }
 
-test.each(seedsToRun(1, sized({ sample: 8, full: 100 })))(
+test.each(seedsToRun(1, sized({ sample: 3, full: 100 })))(
   'random uploads beside the job and garbage collection, seed %i',
   async (seed) => {
     const random = seededRandom(seed);

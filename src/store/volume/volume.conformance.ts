@@ -252,49 +252,42 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       expect(await volume.list({ limit: 2 })).toEqual([stat]);
     });
 
-    describe('with three hundred blocks', () => {
+    test('lists three hundred blocks in address order, and counts them', async () => {
       const blocks = Array.from({ length: 300 }, (_, number) => blockOf(number, 20));
       const sorted = blocks.map(({ address }) => address).sort(compareAddresses);
+      await Promise.all(blocks.map((block) => volume.put(block)));
 
-      beforeEach(async () => {
-        await Promise.all(blocks.map((block) => volume.put(block)));
-      });
+      // It lists them page by page.
+      const pages: BlockAddress[] = [];
+      for (let after: BlockAddress | undefined; ; ) {
+        const page = await volume.list({ after, limit: 7 });
+        pages.push(...page.map(({ address }) => address));
+        if (page.length < 7) break;
+        after = page.at(-1)?.address;
+      }
+      expect(pages).toEqual(sorted);
 
-      test('lists them in address order, page by page', async () => {
-        const pages: BlockAddress[] = [];
-        for (let after: BlockAddress | undefined; ; ) {
-          const page = await volume.list({ after, limit: 7 });
-          pages.push(...page.map(({ address }) => address));
-          if (page.length < 7) break;
-          after = page.at(-1)?.address;
-        }
-        expect(pages).toEqual(sorted);
-      });
+      // It lists after a missing address.
+      const missing = { ...(sorted[100] as BlockAddress), classId: 4 };
+      expect((await volume.list({ after: missing, limit: 1 }))[0]?.address).toEqual(sorted[101]);
+      expect(await volume.list({ after: ends.last, limit: 1 })).toEqual([]);
+      expect(await volume.list({ limit: 0 })).toEqual([]);
 
-      test('lists after a missing address', async () => {
-        const after = { ...(sorted[100] as BlockAddress), classId: 4 };
-        expect((await volume.list({ after, limit: 1 }))[0]?.address).toEqual(sorted[101]);
-        expect(await volume.list({ after: ends.last, limit: 1 })).toEqual([]);
-        expect(await volume.list({ limit: 0 })).toEqual([]);
-      });
+      // It lists one partition.
+      const number = partitionOf((sorted[150] as BlockAddress).name);
+      const expected = sorted.filter(({ name: blockName }) => partitionOf(blockName) === number);
+      const listed = await volume.list({ partition: number, limit: 1000 });
+      expect(listed.map(({ address }) => address)).toEqual(expected);
+      const rest = await volume.list({ partition: number, after: expected[0], limit: 1000 });
+      expect(rest.map(({ address }) => address)).toEqual(expected.slice(1));
+      expect(await volume.list({ partition: number, after: ends.last, limit: 1000 })).toEqual([]);
+      expect(await volume.list({ partition: number, after: ends.first, limit: 1000 })).toEqual(listed);
 
-      test('lists one partition', async () => {
-        const number = partitionOf((sorted[150] as BlockAddress).name);
-        const expected = sorted.filter(({ name: blockName }) => partitionOf(blockName) === number);
-        const listed = await volume.list({ partition: number, limit: 1000 });
-        expect(listed.map(({ address }) => address)).toEqual(expected);
-        const rest = await volume.list({ partition: number, after: expected[0], limit: 1000 });
-        expect(rest.map(({ address }) => address)).toEqual(expected.slice(1));
-        expect(await volume.list({ partition: number, after: ends.last, limit: 1000 })).toEqual([]);
-        expect(await volume.list({ partition: number, after: ends.first, limit: 1000 })).toEqual(listed);
-      });
-
-      test('counts them', async () => {
-        const usage = await volume.usage();
-        expect(usage).toMatchObject({ blocks: 300, liveBytes: 300 * storedBytesOf(20) });
-        expect(volume.blocks).toBe(300);
-        expect(usage.usedBytes).toBeGreaterThanOrEqual(usage.liveBytes);
-      });
+      // It counts them.
+      const usage = await volume.usage();
+      expect(usage).toMatchObject({ blocks: 300, liveBytes: 300 * storedBytesOf(20) });
+      expect(volume.blocks).toBe(300);
+      expect(usage.usedBytes).toBeGreaterThanOrEqual(usage.liveBytes);
     });
 
     test('behaves like a map in which a put wins over concurrent deletes', async () => {

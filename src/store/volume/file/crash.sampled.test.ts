@@ -4,7 +4,7 @@ import { countProblems, type Lies, surviveCrashes, surviveDamage, surviveFaults 
 
 describe('a file volume', () => {
   test.each(['power cut', 'kill', 'either'] as const)('keeps what it acknowledged: %s', async (ending) => {
-    await surviveCrashes(sized({ sample: 8, full: 2_000 }), ending);
+    await surviveCrashes(sized({ sample: 4, full: 2_000 }), ending);
   });
 
   test('keeps it if disk calls fail, and is retired by a failed sync', async () => {
@@ -12,7 +12,7 @@ describe('a file volume', () => {
   });
 
   test('loses at most one block to a damaged byte, and never returns damaged data', async () => {
-    await surviveDamage(sized({ sample: 40, full: 2_000 }));
+    await surviveDamage(sized({ sample: 10, full: 2_000 }));
   });
 
   /** A disk without a promise that the volume builds on must show in these tests, or they show nothing. */

@@ -5,6 +5,7 @@ import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { type Asked, UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
+import { equalBytes } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
@@ -93,7 +94,8 @@ const blocks = Array.from({ length: 60 }, (_, number) => blockOf(number));
 const [large, otherLarge] = [blockOf(300, 2 ** 20), blockOf(301, 2 ** 20)];
 
 async function expectAll(volume: S3Volume, expected: readonly SealedBlock[]): Promise<void> {
-  for (const block of expected) expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
+  for (const block of expected)
+    expect(equalBytes(await readWholeBlock(volume, block.address), block.payload[0] as Uint8Array)).toBe(true);
 }
 
 async function keysIn(folder: string): Promise<string[]> {

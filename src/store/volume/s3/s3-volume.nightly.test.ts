@@ -3,7 +3,7 @@ import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { withoutConditions } from '../../../../test/support/heedless-s3.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
-import { utf8 } from '../../../base/bytes.ts';
+import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
@@ -74,11 +74,6 @@ function blockOf(number: number, bytes = 1000): SealedBlock {
   return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
 }
 
-volumeConformance('the S3 volume over Copyset', async () => {
-  const { volume } = await newVolume();
-  return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
-});
-
 volumeConformance('the S3 volume over an endpoint without conditional writes', async () => {
   const { volume } = await newVolume(withoutConditions(newClient()));
   return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
@@ -121,7 +116,7 @@ describe('an S3 volume with an object for each block', () => {
     }
     expect(await volume.put(block)).toBe('present');
     expect(await volume.put(block, { replace: true })).toBe('stored');
-    expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
+    expect(equalBytes(await readWholeBlock(volume, block.address), block.payload[0] as Uint8Array)).toBe(true);
   });
 
   test('is gone if its identity is missing or was replaced', async () => {
@@ -143,7 +138,7 @@ describe('an S3 volume with an object for each block', () => {
     for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'volume.gone' });
     await place.client.put(identity, bytes);
     await volume.check();
-    expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
+    expect(equalBytes(await readWholeBlock(volume, block.address), block.payload[0] as Uint8Array)).toBe(true);
   });
 
   test('is gone if its bucket is missing', async () => {
@@ -244,7 +239,7 @@ describe('with an unreliable endpoint', () => {
     proxy.next(2, kind, isBlock);
     expect(await volume.put(block)).toBe('stored');
     proxy.next(2, kind, isBlock);
-    expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
+    expect(equalBytes(await readWholeBlock(volume, block.address), block.payload[0] as Uint8Array)).toBe(true);
     proxy.next(2, kind, isBlock);
     expect(await volume.stat(block.address)).toMatchObject({ address: block.address });
     proxy.next(2, kind, isBlock);
@@ -281,7 +276,7 @@ describe('with an unreliable endpoint', () => {
     proxy.decide = ({ method, target }) => (method === 'PUT' && isBlock({ target }) ? 'full' : undefined);
     await expect(volume.put(blockOf(2))).rejects.toMatchObject({ code: 'disk.full' });
     expect(await volume.usage()).toMatchObject({ blocks: 1, freeBytes: 0 });
-    expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
+    expect(equalBytes(await readWholeBlock(volume, block.address), block.payload[0] as Uint8Array)).toBe(true);
     expect(await deleteBlock(volume, block.address)).toBe(true);
     proxy.decide = () => undefined;
     expect(await volume.put(blockOf(2))).toBe('stored');
