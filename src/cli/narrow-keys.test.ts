@@ -12,7 +12,7 @@ let box: CommandSandbox;
 beforeEach(async () => {
   box = await CommandSandbox.start();
   await box.putObjects(tree);
-  await box.writeFiles({ 'from/a': 'new', 'from/large': large });
+  await box.writeFiles({ 'from/a': 'new', 'from/b': 'other' });
 });
 
 afterEach(() => box[Symbol.asyncDispose]());
@@ -44,6 +44,7 @@ test.each([
   ['rm s3:tree/a', 'DeleteObject'],
   ['rm -r --yes s3:tree', 'ListBucket DeleteObject'],
 ])('%s needs only %s', async (line, actions) => {
+  if (line.includes('--part-bytes')) await box.writeFiles({ 'from/large': large });
   await box.allowOnly(...actions.split(' '));
   const { code, err, lines } = await run(line);
   expect(code, err + JSON.stringify(lines)).toBe(0);
@@ -56,6 +57,7 @@ test('ls says so if only a slash is missing', async () => {
 });
 
 test('an interrupted upload begins again if the key may not list its parts', async () => {
+  await box.writeFiles({ 'from/large': large });
   await box.allowOnly('PutObject');
   box.proxy.next(1, 'full', ({ target }) => target.includes('partNumber=2'));
   expect((await run('cp ./from/large s3:large --part-bytes 5MiB')).code).toBe(3);

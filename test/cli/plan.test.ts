@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { S3Client } from '../support/client.ts';
-import { startDev } from '../support/dev-process.ts';
+import { TestSite } from '../support/joined-sites.ts';
 import { runHere } from '../support/run-command.ts';
 
 let folder: string;
@@ -40,11 +40,11 @@ test('reads a file of sites, exits with 3 when their hardware is not enough, and
 });
 
 test('plans with what a running store holds, and advises on it', async () => {
-  await using dev = await startDev(join(folder, 'store'));
-  using client = new S3Client(dev.ready);
+  await using site = await TestSite.start('main', { volumes: 4, replicas: 3 });
+  using client = new S3Client({ ...site.server.credentials, endpoint: site.server.endpoint });
   await client.createBucket('data');
   await client.put('data', 'object', Buffer.alloc(3_000_000, 'copyset'));
-  const { code, out, err } = await runHere('plan', '--live', '--json', '--dir', join(folder, 'store'));
+  const { code, out, err } = await runHere('plan', '--live', '--json', '--dir', site.directory);
   expect([code, err]).toEqual([0, '']);
   const plan = JSON.parse(out) as { inputs: Record<string, object>; copies: number; disks: number; advice: string[] };
   expect(plan).toMatchObject({ copies: 3, disks: 4, inputs: { data: { value: '3 MB', source: 'measured' } } });

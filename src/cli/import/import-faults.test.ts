@@ -30,7 +30,8 @@ function setVersioning({ client }: CommandSandbox, status: string): Promise<void
 }
 
 test('objects keep their checksums, also after an interruption', async () => {
-  const content = seededRandom(1).bytes(11 * 2 ** 20 + 1);
+  const unitBytes = 2 ** 14;
+  const content = seededRandom(1).bytes(11 * unitBytes + 1);
   const whole = { 'small crc32': ['crc32', 10], 'large sha256': ['sha256', 10 ** 5] } as const;
   for (const [name, [kind, bytes]] of Object.entries(whole)) {
     const body = content.subarray(0, bytes);
@@ -38,10 +39,12 @@ test('objects keep their checksums, also after an interruption', async () => {
   }
   await putInParts(source.client, source.object('composite'), {
     content,
+    unitBytes,
     announced: { kind: 'sha1', isComposite: true },
   });
   await putInParts(source.client, source.object('combined'), {
     content,
+    unitBytes,
     announced: { kind: 'crc32c', isComposite: false },
   });
   target.proxy.decide = (asked) => (asked.target.includes('partNumber=3') ? 'deny' : undefined);

@@ -10,7 +10,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import { MiB } from '../../base/units.ts';
+import { KiB } from '../../base/units.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { openS3Client } from '../../clients/s3/open-s3-client.ts';
 import { createOutput } from '../../clients/terminal/print.ts';
@@ -25,7 +25,9 @@ import { openS3Source, setVersioning, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
 const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
-const large = seededRandom(5).bytes(10 * MiB + 7);
+/** A store in memory accepts parts of less than 5 MiB. */
+const partBytes = 128 * KiB;
+const large = seededRandom(5).bytes(2 * partBytes + 7);
 
 let apis: TestS3Api[];
 let source: S3Client;
@@ -306,7 +308,7 @@ async function importHooked(onRead: (name: string, range: ByteRange) => unknown,
   const progress = new TransferProgress({ output }, systemClock);
   const findings = new Findings({ output });
   const connection = { ...target, endpoint: endpointOf(apis[1] as TestS3Api), [Symbol.dispose]: () => undefined };
-  const options = { parallel: 1, partBytes: 5 * MiB, stateDir: join(folder, 'state') };
+  const options = { parallel: 1, partBytes, stateDir: join(folder, 'state') };
   const transfer = contextOf(options, connection, progress);
   const sourceEnd = { ...from, endpoint: endpointOf(apis[0] as TestS3Api) };
   const opened = openS3Source(
@@ -357,7 +359,7 @@ test('what clients write in the target during the import is kept', async () => {
 
 async function putParts(numbers: readonly number[]): Promise<string> {
   const upload = { ...at('large'), uploadId: await source.createUpload(at('large')) };
-  const parts = [large.subarray(0, 5 * MiB), large.subarray(5 * MiB, 10 * MiB), large.subarray(10 * MiB)];
+  const parts = [large.subarray(0, partBytes), large.subarray(partBytes, 2 * partBytes), large.subarray(2 * partBytes)];
   const done: { number: number; etag: string }[] = [];
   for (const [index, number] of numbers.entries())
     done.push({ number, etag: await source.uploadPart(upload, number, parts[index] as Uint8Array) });
@@ -367,13 +369,13 @@ async function putParts(numbers: readonly number[]): Promise<string> {
 test('a multipart object keeps its ETag and its parts, and continues with those that were copied', async () => {
   const etag = await putParts([1, 2, 3]);
   const first = await importHooked((_, { from }) => {
-    if (from === 5 * MiB) throw new CopysetError('request.invalid', 'the source is broken');
+    if (from === partBytes) throw new CopysetError('request.invalid', 'the source is broken');
   });
   expect(first.totals).toMatchObject({ copied: 0, failed: 1 });
   const { lines } = await importBucket();
-  expect(lines.find(({ state }) => state === 'copied')).toMatchObject({ resumedBytes: 5 * MiB });
+  expect(lines.find(({ state }) => state === 'copied')).toMatchObject({ resumedBytes: partBytes });
   expect(await target.head(at('large'))).toMatchObject({ etag, bytes: large.byteLength });
-  expect(await target.head(at('large'), { part: 3 })).toMatchObject({ bytes: large.byteLength - 10 * MiB });
+  expect(await target.head(at('large'), { part: 3 })).toMatchObject({ bytes: large.byteLength - 2 * partBytes });
   await expectEqual();
 });
 

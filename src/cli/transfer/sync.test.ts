@@ -11,7 +11,9 @@ import { MiB } from '../../base/units.ts';
 import type { S3UploadChecksum } from '../../clients/s3/client.ts';
 import { checksumOf } from '../../clients/transfer/checksums.ts';
 
+/** An object of this size is downloaded in several ranges. */
 const large = seededRandom(1).bytes(11 * MiB + 3);
+const small = large.subarray(0, 200_003);
 
 describe('with a key for one prefix', () => {
   let box: CommandSandbox;
@@ -69,37 +71,45 @@ describe('with a key for one prefix', () => {
   });
 
   async function putWhole(content: Uint8Array, kind: ChecksumKind): Promise<void> {
-    await box.client.put(box.object('tree/large'), content, { checksum: await checksumOf(kind, [content]) });
+    await box.client.put(box.object('tree/file'), content, { checksum: await checksumOf(kind, [content]) });
   }
 
   function putParts(content: Uint8Array, announced?: S3UploadChecksum): Promise<void> {
-    return putInParts(box.client, box.object('tree/large'), { content, announced });
+    return putInParts(box.client, box.object('tree/file'), {
+      content,
+      announced,
+      unitBytes: Math.floor(content.length / 12),
+    });
   }
 
-  test.each<[string, (content: Uint8Array) => Promise<void>]>([
-    ['one CRC32, as from boto3', (content) => putWhole(content, 'crc32')],
-    ['a CRC32 for each part, as from boto3', (content) => putParts(content, { kind: 'crc32', isComposite: true })],
-    ['a CRC64 of all parts', (content) => putParts(content, { kind: 'crc64nvme', isComposite: false })],
-  ])('an object with %s is compared by its content, whatever the time', async (_, put) => {
+  test.each<[string, Uint8Array, (content: Uint8Array) => Promise<void>]>([
+    ['one CRC32, as from boto3', small, (content) => putWhole(content, 'crc32')],
+    [
+      'a CRC32 for each part, as from boto3',
+      large,
+      (content) => putParts(content, { kind: 'crc32', isComposite: true }),
+    ],
+    ['a CRC64 of all parts', small, (content) => putParts(content, { kind: 'crc64nvme', isComposite: false })],
+  ])('an object with %s is compared by its content, whatever the time', async (_, content, put) => {
     const sync = () => run('sync', box.url('tree'), box.path('to'));
-    await put(large);
+    await put(content);
     expect(await sync()).toMatchObject({ copied: 1 });
-    await utimes(box.path('to/large'), 1, 1);
+    await utimes(box.path('to/file'), 1, 1);
     expect(await sync()).toMatchObject({ copied: 0 });
     expect(await run('sync', box.path('to'), box.url('tree'))).toMatchObject({ copied: 0 });
-    await put(large.toReversed());
+    await put(content.toReversed());
     expect(await sync()).toMatchObject({ copied: 1 });
-    expect(Buffer.compare(await readFile(box.path('to/large')), large.toReversed())).toBe(0);
+    expect(Buffer.compare(await readFile(box.path('to/file')), content.toReversed())).toBe(0);
   });
 
   test('an object without any checksum is downloaded again only if it or the file has changed', async () => {
     const sync = () => run('sync', box.url('tree'), box.path('to'));
-    await putParts(large);
+    await putParts(small);
     await sync();
     expect(await sync()).toMatchObject({ copied: 0 });
-    await writeFile(box.path('to/large'), large.toReversed());
+    await writeFile(box.path('to/file'), small.toReversed());
     expect(await sync()).toMatchObject({ copied: 1 });
-    await putParts(large.toReversed());
+    await putParts(small.toReversed());
     expect(await sync()).toMatchObject({ copied: 1 });
   });
 

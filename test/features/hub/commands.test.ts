@@ -15,7 +15,8 @@ import { storeRepository } from './stored-repository.ts';
 import { lines, Uploader } from './uploader.ts';
 
 const model = { type: 'models', id: 'team/model', isPrivate: true } as const;
-const weights = randomBytes(3 * 2 ** 20).toString('hex');
+/** A mirror fetches a file of more than 1 MiB only if a client asks for it. */
+const weights = randomBytes(2 ** 19 + 1).toString('hex');
 const contents = { 'config.json': '{}', empty: '', 'onnx/weights': weights };
 
 test('hub token prints what a client needs, also into a pipe', async () => {
@@ -156,9 +157,9 @@ test.for([
 ] as const)('parses %s', ([text, expected]) => expect(parseHubLocation(text)).toMatchObject(expected));
 
 /** The source is a second store, so that its requests can be told from those to the target. */
-async function startSource(target: CommandSandbox) {
+async function startSource(target: CommandSandbox, files = contents) {
   const source = await CommandSandbox.start();
-  const commit = await storeRepository(source.api.storage.store, model, contents);
+  const commit = await storeRepository(source.api.storage.store, model, files);
   const variables = { HF_ENDPOINT: `${source.proxy.endpoint}/_hf/bucket`, HF_TOKEN: Uploader.of(source.api).token };
   const cp = (...args: string[]) =>
     runCommand(['cp', '--part-bytes', '5MiB', ...args], { ...target.environment, ...variables });
@@ -168,13 +169,14 @@ async function startSource(target: CommandSandbox) {
 
 test('cp copies from a hub to a bucket, continues after a failure, and skips what is there', async () => {
   await using target = await CommandSandbox.start();
-  await using source = await startSource(target);
+  const twoParts = weights.repeat(5);
+  await using source = await startSource(target, { ...contents, 'onnx/weights': twoParts });
   target.proxy.next(1, 'deny', (asked) => asked.target.includes('partNumber=2'));
   expect((await source.cp('-r', 'hf://team/model', target.url('m'))).err).toContain('no permission');
   const again = await source.cp('-r', 'hf://team/model', target.url('m'));
   expect(again.last).toMatchObject({ objects: 1, unchanged: 2, failed: 0 });
   expect(source.downloads()).toBe(2);
-  expect(await target.objects()).toEqual({ 'm/config.json': '{}', 'm/empty': '', 'm/onnx/weights': weights });
+  expect(await target.objects()).toEqual({ 'm/config.json': '{}', 'm/empty': '', 'm/onnx/weights': twoParts });
   expect(await readdir(`${target.environment.COPYSET_STATE_DIR}/from-hub`)).toEqual([]);
 
   await target.putObjects({ 'm/config.json': '[]' });

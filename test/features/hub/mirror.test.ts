@@ -1,27 +1,26 @@
 import { hash, randomBytes } from 'node:crypto';
-import type { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeEach, expect, test, vi } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { checkHubUpstream } from '../../../src/cli/doctor/hub-upstream.ts';
 import { uploadsBelow } from '../../../src/features/hub/listings.ts';
 import { followAdvice, remedyByHand } from '../../support/advice.ts';
-import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
+import { TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
 import { patiently, Reader, startUpstream } from './mirror-setup.ts';
+import { keysOf, metricsOf, openUploads, readerOf, startMirror } from './mirror-site.ts';
 import { bucketOf, cleanUp } from './stored-state.ts';
 import { lines, Uploader } from './uploader.ts';
 
 vi.setConfig({ testTimeout: 90_000 });
 
 const Bucket = 'hub';
-const weights = randomBytes(9 * MiB);
-const digest = hash('sha256', weights);
+const weights = randomBytes(2 * MiB);
 /** A file of this size is fetched only if a client asks for it. */
 const large = 'x'.repeat(MiB);
 const upstream = await startUpstream();
 const { relay } = upstream;
-const shared = await startMirror({ hubRefreshMs: 0 });
+const shared = await startMirror(upstream, { hubRefreshMs: 0 });
 const [reader, s3] = [readerOf(shared), shared.client()];
 const anonymous = new Reader(shared.server.endpoint);
 const everyone = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::hub/models/*' };
@@ -38,66 +37,8 @@ beforeEach(() => {
   relay.requests.length = 0;
 });
 
-async function startMirror(settings: Parameters<typeof TestSite.start>[1] = {}): Promise<TestSite> {
-  const site = await TestSite.start('mirror', { ...upstream.settings, ...settings });
-  await site.client().createBucket({ Bucket });
-  return site;
-}
-
-function readerOf({ server }: TestSite): Reader {
-  return new Reader(server.endpoint, server.credentials);
-}
-
-async function keysOf(client: S3, Prefix: string): Promise<string[]> {
-  return ((await client.listObjectsV2({ Bucket, Prefix })).Contents ?? []).map(({ Key = '' }) => Key);
-}
-
-async function openUploads(client: S3): Promise<number> {
-  return (await client.listMultipartUploads({ Bucket })).Uploads?.length ?? 0;
-}
-
-async function metricsOf(site: TestSite): Promise<string> {
-  return await (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text();
-}
-
-test.for([
-  { threads: 2, isSpecial: true },
-  { threads: 0, isSpecial: false },
-])('eight clients get a file as it arrives, from one fetch: %j', async ({ threads, isSpecial }) => {
-  const id = `acme/shared-${threads}`;
-  const commit = await upstream.add(id, { 'w.bin': weights });
-  await using site = await startMirror({ threads: process.platform === 'linux' ? threads : 0 });
-  const [client, own] = [site.client(), readerOf(site)];
-  if (isSpecial) {
-    await client.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
-    const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' as const } }];
-    await client.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });
-  }
-  const path = `${id}/resolve/main/w.bin`;
-  const resume = relay.stallAfter(weights.byteLength - 1);
-  const downloads = Array.from({ length: 8 }, () => own.download(path));
-  const lastByte = own.download(path, '-1');
-  await vi.waitUntil(() => downloads.every(({ bytes }) => bytes > 7 * MiB), patiently);
-  expect(await own.download(path, '100-199999').digest).toBe(hash('sha256', weights.subarray(100, 200_000)));
-  expect([lastByte.bytes, await keysOf(client, `models/${id}/${commit}`)]).toEqual([0, []]);
-
-  resume();
-  expect(await lastByte.digest).toBe(hash('sha256', weights.subarray(-1)));
-  const object = await client.getObject({ Bucket, Key: `models/${id}/${commit}/w.bin` });
-  expect(hash('sha256', (await object.Body?.transformToByteArray()) ?? '')).toBe(digest);
-  expect(object.ServerSideEncryption).toBe(isSpecial ? 'AES256' : undefined);
-  for (const download of downloads) expect(await download.digest).toBe(digest);
-  expect(relay.requests.map(({ path }) => /revision|tree|resolve/.exec(path)?.[0])).toEqual([
-    'revision',
-    'tree',
-    'revision',
-    'resolve',
-  ]);
-  expect(await metricsOf(site)).toContain(`copyset_hub_fetched_bytes_total ${weights.byteLength}\n`);
-});
-
 test('a fetch outlives its client and a broken connection, and a deleted file is fetched again', async () => {
-  const commit = await upstream.add('acme/again', { 'w.bin': weights.subarray(0, 2 * MiB), empty: '' });
+  const commit = await upstream.add('acme/again', { 'w.bin': weights, empty: '' });
   const Key = `models/acme/again/${commit}/w.bin`;
   relay.cutAfter = MiB;
   const response = await anonymous.get('acme/again/resolve/main/w.bin');
@@ -107,15 +48,13 @@ test('a fetch outlives its client and a broken connection, and a deleted file is
   expect(relay.downloads).toEqual(['w.bin', expect.stringMatching(/^w.bin bytes=[1-9]\d*-$/)]);
 
   await s3.deleteObject({ Bucket, Key });
-  expect(await reader.download('acme/again/resolve/main/w.bin').digest).toBe(
-    hash('sha256', weights.subarray(0, 2 * MiB)),
-  );
+  expect(await reader.download('acme/again/resolve/main/w.bin').digest).toBe(hash('sha256', weights));
   expect(await reader.text('acme/again/resolve/main/empty')).toBe('');
   expect(new Set(relay.requests.map(({ token }) => token))).toEqual(new Set([upstream.uploader.token]));
 });
 
 test('a file with a wrong hash is neither completed for a client nor stored, and cannot be resumed', async () => {
-  const commit = await upstream.add('acme/wrong', { 'w.bin': weights.subarray(0, 2 * MiB), small: 'text' });
+  const commit = await upstream.add('acme/wrong', { 'w.bin': weights, small: 'text' });
   relay.corrupts = true;
   expect(await reader.text('acme/wrong/resolve/main/small')).toBe('502 UpstreamFailed');
   const resume = relay.stallAfter(MiB);
@@ -132,11 +71,11 @@ test('a file with a wrong hash is neither completed for a client nor stored, and
   expect(await reader.text('acme/wrong/resolve/main/small')).toBe('text');
 
   // This upload stands for a good fetch after that minute.
-  const Metadata = { 'hub-hash': hash('sha256', weights.subarray(0, 2 * MiB)) };
+  const Metadata = { 'hub-hash': hash('sha256', weights) };
   await s3.putObject({
     Bucket,
     Key: `models/acme/wrong/${commit}/w.bin`,
-    Body: weights.subarray(0, 2 * MiB),
+    Body: weights,
     Metadata,
   });
   const later = (range: string) => reader.download('acme/wrong/resolve/main/w.bin', range).digest;
@@ -180,7 +119,7 @@ test('status says how to create the bucket', async () => {
 test('unknown names get the errors of the Hub, and only allowed repositories are asked for', async () => {
   await upstream.add('acme/known', { a: '1' });
   await upstream.add('other/known', { a: '1' });
-  await using site = await startMirror({ hubRepositories: 'ac*/*' });
+  await using site = await startMirror(upstream, { hubRepositories: 'ac*/*' });
   const own = readerOf(site);
   await site.client().createBucket({ Bucket: 'second' });
   const second = new Uploader(`${site.server.endpoint}/_hf/second`, site.server.credentials);
@@ -232,7 +171,7 @@ test('a private repository is fetched for and served to only those who may read 
 });
 
 test('a repository that becomes gated is closed to the public, also if clients ask only for a commit', async () => {
-  const commit = await upstream.add('acme/gated', { a: '1', 'w.bin': weights.subarray(0, 2 * MiB) });
+  const commit = await upstream.add('acme/gated', { a: '1', 'w.bin': weights });
   const path = `acme/gated/resolve/${commit}/a`;
   expect(await anonymous.text(path)).toBe('1');
   const resume = relay.stallAfter(MiB);
@@ -249,7 +188,7 @@ test('a repository that becomes gated is closed to the public, also if clients a
 
 test('the first request after a repository has become gated fetches no file for the public', async () => {
   const commit = await upstream.add('acme/closing', { a: '1' });
-  await using site = await startMirror();
+  await using site = await startMirror(upstream);
   await site.client().putBucketPolicy({ Bucket, Policy });
   const own = new Reader(site.server.endpoint);
   expect((await own.get('api/models/acme/closing')).status).toBe(200);
@@ -276,23 +215,6 @@ test('forged documents neither fetch a gated file for the public, nor change the
   await s3.deleteObject({ Bucket, Key: `${closed}.hub/repository.json` });
   relay.failsDescriptions = true;
   for (const at of ['main', commit]) expect(await anonymous.text(`acme/forged/resolve/${at}/a`)).toMatch(/^502/);
-});
-
-test('a client hears from a fetch that waits for its turn', async () => {
-  const contents = Array.from({ length: 9 }, (_, at) => weights.subarray(at, MiB + at + 1));
-  await upstream.add('acme/queue', Object.fromEntries(contents.entries()));
-  const started = [];
-  for (const at of contents.keys()) {
-    const resume = relay.stallAfter(64 * 1024);
-    const download = reader.download(`acme/queue/resolve/main/${at}`);
-    await vi.waitUntil(() => download.bytes > 0, patiently);
-    started.push({ resume, download });
-  }
-  expect(relay.downloads).toHaveLength(9);
-  for (const { resume } of started) resume();
-  const digests = await Promise.all(started.map(({ download }) => download.digest));
-  expect(digests).toEqual(contents.map((content) => hash('sha256', content)));
-  expect(relay.downloads.slice(9)).toEqual([expect.stringMatching(/^8 bytes=[1-9]/)]);
 });
 
 test('a download over Xet, which the largest files need, fetches the file too', async () => {
@@ -328,67 +250,4 @@ test('the cleanup removes the parts of a fetch that nobody has continued, but on
   expect(await owners()).toEqual(['local', 'mirrored']);
   await cleanUp(store);
   expect(await owners()).toEqual(['local']);
-});
-
-test('a full quota fails the download with its reason, and leaves no parts behind', async () => {
-  await upstream.add('acme/large', { 'w.bin': weights });
-  await using site = await startMirror();
-  await site.admin.setQuota({ bucket: Bucket, bytes: MiB });
-  const own = readerOf(site);
-  expect(await own.download('acme/large/resolve/main/w.bin').digest).not.toBe(digest);
-  expect(await own.text('acme/large/resolve/main/w.bin', '-1')).toMatch(/^4\d\d .*quota/i);
-  expect(await openUploads(site.client())).toBe(0);
-});
-
-test('a fetch ends with its server, and continues after the stored bytes', async () => {
-  await upstream.add('acme/stopped', { 'w.bin': weights });
-  await using site = await startMirror({ drainTimeoutMs: 0 });
-  relay.stallAfter(8 * MiB + 100);
-  const download = readerOf(site).download('acme/stopped/resolve/main/w.bin');
-  await vi.waitUntil(() => download.bytes > 7 * MiB, patiently);
-  await site.stop();
-  expect(await download.digest).toBe('cut');
-  await site.start();
-  expect(await readerOf(site).download('acme/stopped/resolve/main/w.bin').digest).toBe(digest);
-  expect([relay.downloads, await openUploads(site.client())]).toEqual([['w.bin', `w.bin bytes=${8 * MiB}-`], 0]);
-});
-
-test('clients hear from the mirror while the upstream is silent', async () => {
-  await upstream.add('acme/slow', { 'w.bin': weights, a: '1' });
-  expect(await reader.text('acme/slow/resolve/main/a')).toBe('1');
-  const resume = relay.stallAfter(MiB);
-  const download = reader.download('acme/slow/resolve/main/w.bin');
-  await vi.waitUntil(() => download.bytes > 0, patiently);
-  relay.failure = 'hang';
-  expect(await reader.text('acme/slow/resolve/main/a')).toBe('1');
-  const { bytes } = download;
-  await vi.waitUntil(() => download.bytes >= bytes + 2, patiently);
-  resume();
-  expect(await download.digest).toBe(digest);
-});
-
-test('a replica has its home fetch, keeps its branches current, and serves them while the home is down', async () => {
-  await using own = await startUpstream();
-  await own.uploader.create();
-  await own.uploader.commit([lines.file('same', 'kept'), lines.file('config', '1'), lines.file('unread', large)]);
-  await using sites = await startJoinedSites(['a', 'b'], { ...own.settings, hubRefreshMs: 0 });
-  await sites.a.client().createBucket({ Bucket });
-  await sites.a.admin.replicateBucket({ bucket: Bucket, sites: ['b'] });
-  const read = (path: string, site = sites.b) => readerOf(site).text(`team/model/resolve/main/${path}`);
-  const files = async () => (await keysOf(sites.b.client(), 'models/')).filter((key) => !key.includes('.hub/'));
-  await expect.poll(() => read('config'), patiently).toBe('1');
-  await expect.poll(files, patiently).toHaveLength(2);
-  expect([await read('same'), await read('same', sites.a)]).toEqual(['kept', 'kept']);
-
-  await own.uploader.commit([lines.file('config', '2')]);
-  await expect.poll(() => read('config'), patiently).toBe('2');
-  await expect.poll(files, patiently).toHaveLength(4);
-  expect(own.relay.downloads).toEqual(['config', 'same', 'config']);
-  // A replica forwards everything until its first copy of the bucket is complete.
-  const { ETag } = await sites.a.client().putObject({ Bucket, Key: 'last', Body: 'x' });
-  const atReplica = () => sites.b.client().headObject({ Bucket, Key: 'last' });
-  await expect.poll(atReplica, patiently).toMatchObject({ ETag, ReplicationStatus: 'REPLICA' });
-  await sites.a.stop();
-  expect([await read('config'), await read('missing')]).toEqual(['2', '404 EntryNotFound']);
-  expect(await read('unread')).toMatch(/^503 /);
 });

@@ -23,7 +23,7 @@ beforeEach(async () => {
   s3Api = await startTestS3Api();
   const { port } = s3Api.server.address;
   client = new LossyClient({ endpoint: `http://127.0.0.1:${port}`, ...testKey });
-  await client.createBucket(loadBucket);
+  await s3Api.storage.store.createBucket(loadBucket, { set: { blockBytes: 2 ** 20 } });
   load = new Load({ seed: 1, writers: 4, keysPerWriter: 8, multipartPerMille: 10 });
   await load.runFor(client, 60);
 });

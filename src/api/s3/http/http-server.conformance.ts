@@ -17,12 +17,22 @@ export function httpServerConformance(
   tls?: Certificate,
 ): void {
   const start: StartS3Api = (options) => startTestS3Api({ ...options, httpServer, tls });
-  describe(`the ${httpServer} HTTP server${tls === undefined ? '' : ' with TLS'}`, () => {
+  describe(titleOf(httpServer, tls), () => {
     requestConformance(start);
     pipeliningConformance(start, capabilities);
     clientConformance(start);
     lateReplyConformance(start);
     overloadConformance(start);
-    fairnessConformance(start);
   });
+}
+
+/** These tests fill the server's memory and wait for its real timers, so they belong in system tests. */
+export function httpServerFairness(httpServer: HttpServerKind, tls?: Certificate): void {
+  describe(titleOf(httpServer, tls), () => {
+    fairnessConformance((options) => startTestS3Api({ ...options, httpServer, tls }));
+  });
+}
+
+function titleOf(httpServer: HttpServerKind, tls: Certificate | undefined): string {
+  return `the ${httpServer} HTTP server${tls === undefined ? '' : ' with TLS'}`;
 }

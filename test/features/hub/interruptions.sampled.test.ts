@@ -14,6 +14,7 @@ import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { storeIncoming } from '../../../src/features/hub/incoming.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
+import { sized } from '../../support/size.ts';
 import { model } from './read-requests.ts';
 import { bucketOf, cleanUp, leftoversIn, movedModel, visibleCommits } from './stored-state.ts';
 import { pointerOf } from './uploader.ts';
@@ -68,9 +69,13 @@ const afterOther = (change: (other: Writer) => Promise<unknown>): Interruption =
   at: (call, { other }) => change(other).then(call),
 });
 
-/** Yields the outcome of one run for each call that the change makes. Every second run has versioning. */
-async function* runs(change: (writer: Writer, first: string) => Promise<unknown>, { at, isFatal }: Interruption) {
-  for (let chosen = 1; ; chosen++) {
+/** Yields the outcome of one run for each call of the change, in steps of `step`. Every second run has versioning. */
+async function* runs(
+  change: (writer: Writer, first: string) => Promise<unknown>,
+  { at, isFatal }: Interruption,
+  step = 1,
+) {
+  for (let chosen = 1; ; chosen += step) {
     const { store } = await startMemoryStorage({ volumes: 1, bucketDefaults: { copies: 1, writeQuorum: 1 } });
     await store.createBucket('bucket');
     if (chosen % 2 === 0) await store.changeBucket('bucket', { versioning: 'enabled' });
@@ -92,7 +97,7 @@ async function* runs(change: (writer: Writer, first: string) => Promise<unknown>
       throwIfBug(error);
       isDone = false;
     });
-    if (calls < chosen) return expect(chosen).toBeGreaterThan(3);
+    if (calls < chosen) return expect(chosen).toBeGreaterThan(3 * step);
     const state = await visibleCommits(store);
     yield { ...state, store, other, first, isDone };
     const last = await visibleCommits(store);
@@ -150,11 +155,13 @@ test('a prune or a deletion during which the server dies is finished later', asy
 });
 
 const move = (writer: Writer) => moveRepository(writer, model, movedModel);
+/** A move makes many calls, so a sample interrupts every fifth one. An odd step keeps the runs with versioning. */
+const moveStep = 5 / sized({ sample: 1, full: 5 });
 
 test.each(Object.entries(failures))(
   'a move loses nothing if %s, and can be repeated',
   async (_, interruption) => {
-    for await (const { main, commits, isDone, store, other } of runs(move, interruption)) {
+    for await (const { main, commits, isDone, store, other } of runs(move, interruption, moveStep)) {
       const moved = await visibleCommits(store, movedModel);
       expect([0, 3]).toContain(commits.size);
       expect([0, 3]).toContain(moved.commits.size);
@@ -180,7 +187,7 @@ test('a move takes along every commit that succeeds meanwhile, and no pruned one
     );
     if (isCommitted) await prune(other, model, 0, false);
   });
-  for await (const { main, isDone, store } of runs(move, overtake)) {
+  for await (const { main, isDone, store } of runs(move, overtake, moveStep)) {
     const moved = await visibleCommits(store, movedModel);
     expect([isDone, main, moved.main, moved.commits.size]).toEqual([
       true,
@@ -201,7 +208,7 @@ test.for(['the cleanup', 'the same move', 'a move back'] as const)(
   { timeout: 60_000 },
   async (name) => {
     const rival = afterOther((other) => rivals[name](other).catch(throwIfBug));
-    for await (const { main, store } of runs(move, rival))
+    for await (const { main, store } of runs(move, rival, moveStep))
       expect(main ?? (await visibleCommits(store, movedModel)).main).toEqual(before);
   },
 );

@@ -1,0 +1,3 @@
+import { httpServerFairness } from '../http-server.conformance.ts';
+
+httpServerFairness('fast');
