@@ -360,7 +360,8 @@ function endings(withKv: WithKv, open: () => Promise<Kv>, { reopen, dense }: KvC
     expect(new Set(revisions).size).toBeGreaterThanOrEqual(dense ? 20 : 1);
   });
 
-  test.runIf(reopen !== undefined)('commits are still there after closing and reopening the store', async () => {
+  test('commits are still there after closing and reopening the store', async ({ skip }) => {
+    skip(reopen === undefined, 'this driver keeps its data only in memory');
     const kv = await open();
     const first = await putOne(kv, 'a');
     const second = await putOne(kv, 'b');

@@ -31,8 +31,7 @@ function secret(name: string, stringData: object): object {
 
 function reasonToSkip(): string | undefined {
   const obstacle = whyNoDaemon() ?? installIfPossible('dnsmasq', 'dnsmasq-base') ?? installIfPossible('cc', 'gcc');
-  if (obstacle !== undefined || existsSync('/usr/lib/cni/bridge')) return obstacle;
-  return 'on Debian, run: apt-get install containernetworking-plugins';
+  return obstacle ?? installIfPossible('CNI', 'containernetworking-plugins', () => existsSync('/usr/lib/cni/bridge'));
 }
 
 const obstacle = reasonToSkip();

@@ -9,7 +9,7 @@ import { startDev } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';
 
 process.env.COPYSET_THREADS = '2';
-await import('../../api/s3/stock-clients/aws-sdk.nightly.test.ts');
+await import('../../api/s3/stock-clients/aws-sdk.test.ts');
 
 let folder: string;
 
