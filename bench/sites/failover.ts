@@ -2,6 +2,7 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Missing } from '../../test/api/s3/stock-clients/support/presence.ts';
 import { S3Client } from '../../test/support/client.ts';
+import { copyset } from '../../test/support/dev-process.ts';
 import { command, type LinkedSite, startLinkedSites } from '../../test/support/linked-sites.ts';
 import { bytesOf } from '../../test/support/load/content.ts';
 import { SteadyWrites } from '../../test/support/steady-writes.ts';
@@ -71,7 +72,9 @@ async function timeMove(bucket: string, target: LinkedSite, clients: readonly S3
     writing.use(new SteadyWrites(client, { buckets: [bucket], prefix: `${target.name}/${at}`, everyMs: writeEveryMs })),
   );
   await Promise.all(writers.map(nextAcknowledgement));
-  await command(target, 'failover', bucket);
+  // The command has its own process, so that it does not delay the writers whose pauses are measured.
+  const { code, out, err } = await copyset('failover', bucket, '--json', '--dir', target.dir);
+  if (code !== 0) throw new Error(`copyset failover ${bucket} ended with ${code}: ${err}${out}`);
   await Promise.all(writers.map(nextAcknowledgement));
   return Math.max(...writers.map(longestPauseMs));
 }

@@ -1,7 +1,8 @@
 /** Connects sites with the commands that an operator uses. */
 import { join } from 'node:path';
 import { freePorts } from '../../tools/engines/child.ts';
-import { copyset, type DevProcess, startDev } from './dev-process.ts';
+import { type DevProcess, startDev } from './dev-process.ts';
+import { runHere } from './run-command.ts';
 import type { End, SlowLink } from './slow-link.ts';
 
 /** A site's name, and the data directory of one of its nodes. */
@@ -14,9 +15,9 @@ export type LinkedSite = NamedSite & {
 };
 export type LinkedSites = AsyncDisposable & { readonly home: LinkedSite; readonly replica: LinkedSite };
 
-/** Runs a command for the site, and returns what it prints. Rejects if it fails. */
+/** Runs a command for the site in this process, and returns what it prints. Rejects if it fails. */
 export async function command({ dir }: NamedSite, ...args: readonly string[]): Promise<string> {
-  const { code, out, err } = await copyset(...args, '--json', '--dir', dir);
+  const { code, out, err } = await runHere(...args, '--json', '--dir', dir);
   if (code !== 0) throw new Error(`copyset ${args.join(' ')} ended with ${code}: ${err}${out}`);
   return out;
 }

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
-import { runCommand, runWithText } from '../../support/run-command.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { backup, backupFolder, digestOf, failure, filesIn, objectsIn } from './support.ts';
 
 async function fill(client: S3Client, keys: readonly string[]): Promise<void> {
@@ -60,7 +60,7 @@ test('a trial restore beside the running original changes neither it nor its bac
   expect(await restore('--dir', path('store'), '--force')).toMatchObject(failure('that the backup was taken of'));
   const taken = await restore('--dir', path('trial'), '--volumes', path('store', 'volumes', 'v1'));
   expect(taken).toMatchObject({ code: 2, err: expect.stringContaining('that the backup was taken of') });
-  expect(await copyset('backup', 'restore', ...from, '--dir', path('trial'), '--volumes', '1')).toMatchObject({
+  expect(await runHere('backup', 'restore', ...from, '--dir', path('trial'), '--volumes', '1')).toMatchObject({
     code: 0,
   });
 

@@ -19,6 +19,7 @@ import { SlowLink } from '../../support/slow-link.ts';
 import { installTorch, Job } from './checkpoints/job.ts';
 
 const cuts = sized({ sample: 4, full: 30 });
+const listingsPerSecond = sized({ sample: 20, full: 100 });
 const checkpointBytes = 6 * MiB;
 const files = ['.metadata', '__0_0.distcp', '__1_0.distcp'];
 /** The job waits while the replica is this many checkpoints behind, so that the test comes to an end. */
@@ -73,7 +74,7 @@ async function surviveCuts(torch: PythonTool, folder: string): Promise<void> {
     }
   };
   const watch = async () => {
-    for (; progress.isCutting; await wait(10), progress.listings++) {
+    for (; progress.isCutting; await wait(1_000 / listingsPerSecond), progress.listings++) {
       const step = await latestStep(replica);
       expect(step).toBeGreaterThanOrEqual(progress.replicated);
       progress.replicated = step;

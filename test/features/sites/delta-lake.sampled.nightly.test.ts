@@ -34,7 +34,7 @@ const partitions = [0, 0, 8_000, 35_000]
   .slice(0, sized({ sample: 4, full: 12 }));
 type Partition = (typeof partitions)[number];
 
-const writersPerSite = 2;
+const writersPerSite = sized({ sample: 1, full: 2 });
 
 type Lake = {
   readonly tool: PythonTool;

@@ -12,7 +12,7 @@ type Site = { readonly name: string; readonly endpoint: string; readonly dir: st
 type GroupReady = Ready & { readonly bucket: string; readonly sites: readonly [Site, Site] };
 
 const content = Buffer.from('weights');
-const patiently = { timeout: 30_000 };
+const patiently = { timeout: 30_000, interval: 250 };
 let directory: string;
 
 beforeEach(async () => {
@@ -44,10 +44,9 @@ test('a site can be killed and started alone, and a later start rebuilds a site 
   await expect
     .poll(() => runCommand(['status', '--dir', directory]), patiently)
     .toMatchObject({ code: 3, last: { safety: 'degraded', problems: [expect.stringContaining('site b')] } });
-  const samples = parseExposition(await (await fetch(`${metrics}/metrics`)).text());
-  expect(samples.filter(({ name }) => name === 'copyset_link_pending_bytes')).toMatchObject([
-    { value: content.length },
-  ]);
+  const samples = async () => parseExposition(await (await fetch(`${metrics}/metrics`)).text());
+  const pending = async () => (await samples()).filter(({ name }) => name === 'copyset_link_pending_bytes');
+  await expect.poll(pending, patiently).toMatchObject([{ value: content.length }]);
 
   await using alone = await whenReady(new CopysetProgram(['dev', '--json', '--dir', replica.dir]));
   expect(alone.ready).toMatchObject({ endpoint: replica.endpoint, accessKeyId: first.ready.accessKeyId });

@@ -5,7 +5,7 @@ import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { keysIn } from '../../support/test-edge.ts';
 
-const patiently = { timeout: 30_000, interval: 100 };
+const patiently = { timeout: 30_000, interval: 250 };
 
 const put = (site: TestSite, Bucket: string, Key: string) => site.client().putObject({ Bucket, Key, Body: Key });
 

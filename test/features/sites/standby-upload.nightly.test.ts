@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
@@ -11,6 +12,7 @@ import { command, type LinkedSite, type LinkedSites, startLinkedSites } from '..
 import { SlowLink } from '../../support/slow-link.ts';
 
 const Bucket = 'runs';
+const smallEveryMs = 150;
 const partBytes = 8 * MiB;
 const linkBytesPerSecond = 8 * MiB;
 
@@ -70,7 +72,8 @@ test.each(cases)(
     const impatient = clientOf(home, sites, 3_000);
     let [hasEnded, smallWrites] = [false, 0];
     const writeSmall = async () => {
-      for (; !hasEnded; smallWrites++) await impatient.putObject({ Bucket, Key: 'small', Body: randomBytes(1) });
+      for (; !hasEnded; smallWrites++)
+        await Promise.all([impatient.putObject({ Bucket, Key: 'small', Body: randomBytes(1) }), wait(smallEveryMs)]);
     };
     const writing = write(clientOf(sites[through], sites, 10_000), 'large', content).finally(() => (hasEnded = true));
     await Promise.all([writing, writeSmall()]);

@@ -77,6 +77,7 @@ describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTo
     await west.admin.setQuota({ bucket: Bucket, bytes: 1 << 30 });
     const keys = await fill(home);
     const before = await describeAll(home, keys);
+    await expect.poll(() => count(replica), patiently).toBe(keys.length);
     await expect.poll(async () => (await west.admin.listReplication())[0]?.links[0]?.state, patiently).toBe('in-sync');
 
     expect(await aws('rm', '--recursive', 's3://runs/data/')).toMatchObject({ code: 0, err: '' });

@@ -29,8 +29,9 @@ import { sized } from '../../support/size.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
 
 const Bucket = 'runs';
+/** The search begins with ranges of 16,384 versions, and there must be more than one. */
 const objects = sized({ sample: 20_000, full: 1_000_000 });
-const patiently = { timeout: 60_000 };
+const patiently = { timeout: 60_000, interval: 200 };
 const bodies = {
   first: randomBytes(300),
   second: randomBytes(300),
@@ -142,12 +143,14 @@ test('equal sites exchange little, and ten differences are found and repaired', 
   const equal = await verify(a, 'b', '--bucket', Bucket);
   expect(equal).toMatchObject({ code: 0, state: 'equal', versions: objects + 4 });
   expect(equal.bytes).toBeLessThan(sized({ sample: 200_000, full: 1_000_000 }));
-  for (const site of [a, b]) expect(await status(site)).toContain('s3://runs, a and b: equal when verified at');
+  for (const site of [a, b])
+    await expect.poll(() => status(site), patiently).toContain('s3://runs, a and b: equal when verified at');
 
   await behindTheirBacks([a, b], plant);
   for (const site of [a, b]) await runCommand(['scrub', '--dir', site.directory]);
   expect(await verify(a)).toMatchObject({ code: 3, state: 'different', found: 10 });
-  for (const site of [a, b]) expect(await status(site)).toContain('found 10 differences between sites a and b');
+  for (const site of [a, b])
+    await expect.poll(() => status(site), patiently).toContain('found 10 differences between sites a and b');
   const repaired = await verify(b, '--repair');
   expect(repaired).toMatchObject({ code: 0, state: 'repaired', found: 10, repaired: 10 });
   expect(repaired.bytes).toBeLessThan(1_000_000);

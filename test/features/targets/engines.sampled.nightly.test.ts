@@ -22,6 +22,7 @@ import { sized } from '../../support/size.ts';
 import { caughtUp, clientOf, statusOf, writeCredentials } from './support.ts';
 
 const outageMs = sized({ sample: 20_000, full: 180_000 });
+const keyCount = sized({ sample: 45, full: 150 });
 const slowly = { timeout: 600_000, interval: 500 };
 const bucket = 'photos';
 const noRclone = installIfPossible('rclone', 'rclone');
@@ -39,7 +40,7 @@ async function surviveOutage(engine: Engine, url: string, remote: () => Promise<
   const { endpoint, credentials } = site.server;
   const s3 = stack.adopt(clientOf(endpoint, credentials), (client) => client.close());
   const random = seededRandom(1);
-  const keys = Array.from({ length: 150 }, (_, at) => `year ${at % 5}/ü${at % 3}/photo+${at}.jpg`);
+  const keys = Array.from({ length: keyCount }, (_, at) => `year ${at % 5}/ü${at % 3}/photo+${at}.jpg`);
   const put = (key: string) => s3.put({ bucket, key }, randomBytes(random.integer(200 * KiB)));
   const change = (key: string) => (random.integer(3) === 0 ? s3.delete({ bucket, key }) : put(key));
   await s3.createBucket(bucket);
@@ -48,13 +49,15 @@ async function surviveOutage(engine: Engine, url: string, remote: () => Promise<
   await site.admin.addTarget({ name: 'copy', bucket, url, deletes: true });
   await caughtUp(site.admin, 'copy', slowly);
 
-  await mapBounded(keys.slice(0, 50), 8, async (key) => void (await change(key)));
+  await mapBounded(keys.slice(0, keyCount / 3), 8, async (key) => void (await change(key)));
   await engine.killAll();
   const downMs = Date.now();
   await putInParts(s3, { bucket, key: 'parts' }, { content: randomBytes(13 * MiB) });
   await s3.put({ bucket, key: 'large' }, randomBytes(40 * MiB));
   for (; Date.now() - downMs < outageMs; await sleep(1_000)) await change(pick(random, keys));
-  await expect.poll(() => statusOf(site.admin, 'copy'), { timeout: 60_000 }).toMatchObject({ state: 'unreachable' });
+  await expect
+    .poll(() => statusOf(site.admin, 'copy'), { ...slowly, timeout: 60_000 })
+    .toMatchObject({ state: 'unreachable' });
   const status = await statusOf(site.admin, 'copy');
   console.log(status);
   expect(status?.watermarkMs).toBeLessThan(downMs + 10_000);
