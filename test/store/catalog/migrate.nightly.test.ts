@@ -9,6 +9,7 @@ import { type LocalPostgres, startLocalPostgres } from '../../../src/store/stora
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
 
 const missing = whyNoPostgres();
 const key = ['--root-access-key-id', 'MIGRATION'];
@@ -61,34 +62,34 @@ describe.skipIf(missing !== undefined)(`a catalog${missing === undefined ? '' : 
   test('moves to PostgreSQL and back, with all that was written in between, also with volumes elsewhere', async () => {
     await mkdir(join(folder, 'disks'));
     const volumes = ['--volumes', ['a', 'b', 'c'].map((name) => join(folder, 'disks', name)).join()];
-    const migrate = (...args: readonly string[]) => copyset('catalog', 'migrate', ...args, ...at('store'));
+    const migrate = (...args: readonly string[]) => runHere('catalog', 'migrate', ...args, ...at('store'));
     expect(await write('store', 'a', ...volumes)).toEqual(['a']);
     for (let repeated = 0; repeated < 2; repeated++)
       expect(await migrate(postgres.url)).toMatchObject({ code: 0, err: '' });
-    expect(await copyset('catalog', 'verify', ...at('store'), ...inPostgres())).toMatchObject({ code: 0, err: '' });
+    expect(await runHere('catalog', 'verify', ...at('store'), ...inPostgres())).toMatchObject({ code: 0, err: '' });
     expect((await copyset(...dev, ...at('store'))).err).toContain('start it with --catalog');
     expect(await write('store', 'b', ...inPostgres())).toEqual(['a', 'b']);
-    expect((await copyset('catalog', 'verify', ...at('store'), ...inPostgres())).out).toContain('records differ');
+    expect((await runHere('catalog', 'verify', ...at('store'), ...inPostgres())).out).toContain('records differ');
     expect((await migrate('sqlite')).out).toContain('set --catalog');
     expect(await migrate('sqlite', ...inPostgres())).toMatchObject({ code: 0, err: '' });
     const root = [...key, '--root-secret-key-file', join(folder, 'secret')];
     expect((await copyset(...dev, ...at('store'), ...inPostgres(), ...root)).err).toContain('was moved to SQLite');
     expect(await write('store', 'c')).toEqual(['a', 'b', 'c']);
-    expect(await copyset('catalog', 'verify', ...at('store'))).toMatchObject({ code: 0 });
+    expect(await runHere('catalog', 'verify', ...at('store'))).toMatchObject({ code: 0 });
   });
 
   test('is not replaced by that of another store', async () => {
     expect(await write('first', 'a')).toEqual(['a']);
     expect(await write('second', 'b')).toEqual(['b']);
-    expect(await copyset('catalog', 'migrate', postgres.url, ...at('first'))).toMatchObject({ code: 0 });
-    expect((await copyset('catalog', 'migrate', postgres.url, ...at('second'))).out).toContain(
+    expect(await runHere('catalog', 'migrate', postgres.url, ...at('first'))).toMatchObject({ code: 0 });
+    expect((await runHere('catalog', 'migrate', postgres.url, ...at('second'))).out).toContain(
       'already has the catalog',
     );
     expect(await write('first', 'c', ...inPostgres())).toEqual(['a', 'c']);
   });
 
   test('cannot be used at the old and the new place, whenever its move is interrupted', async () => {
-    const migrate = (...args: readonly string[]) => copyset('catalog', 'migrate', ...args, ...at('store'));
+    const migrate = (...args: readonly string[]) => runHere('catalog', 'migrate', ...args, ...at('store'));
     const move = { there: () => migrate(postgres.url), back: () => migrate('sqlite', ...inPostgres()) };
     const places = { sqlite: [], postgres: inPostgres() };
     expect(await write('store', 'a')).toEqual(['a']);

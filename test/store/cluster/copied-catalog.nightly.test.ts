@@ -1,9 +1,10 @@
 /** A second store starts on a copy of the catalog, while both can reach the volumes. */
-import { cp, mkdir, readFile, rm } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { followAdvice, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
@@ -26,18 +27,25 @@ async function startEngine(stack: AsyncDisposableStack, folder: string) {
   return { client, read, usedAtMs, url: (await volumesIn(ready, folder))('v1'), list: () => client.list('volumes') };
 }
 
+let postgres: LocalPostgres;
+let databases = 0;
+
+async function createDatabase(): Promise<string> {
+  const name = `catalog${++databases}`;
+  await run('psql', ['--command', `CREATE DATABASE ${name}`, postgres.url]);
+  return Object.assign(new URL(postgres.url), { pathname: `/${name}` }).href;
+}
+
 /** `copy` dumps the catalog, and returns the URL of a database that has the dump. */
 async function startDatabase(stack: AsyncDisposableStack) {
   const site = stack.use(await ServedSite.create(''));
-  const postgres = await startLocalPostgres({ directory: join(site.folder, 'postgres'), settings: ['fsync=off'] });
-  stack.defer(() => postgres.stop());
+  const catalog = await createDatabase();
   const copy = async () => {
-    const url = Object.assign(new URL(postgres.url), { pathname: '/copy' }).href;
-    await run('psql', ['--command', 'CREATE DATABASE copy', postgres.url]);
-    await (await dumpPostgres(postgres.url, site.folder))(url);
+    const url = await createDatabase();
+    await (await dumpPostgres(catalog, site.folder))(url);
     return url;
   };
-  return { site, catalog: postgres.url, copy };
+  return { site, catalog, copy };
 }
 
 async function startRealSite(stack: AsyncDisposableStack) {
@@ -57,6 +65,15 @@ type Stop = { readonly signal: 'SIGKILL' | 'SIGTERM'; readonly later: readonly s
 const take = ['catalog', 'take-volumes', '--other-site-is-gone'];
 
 describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skipped: ${missing}` : ''}`, () => {
+  beforeAll(async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-copied-'));
+    postgres = await startLocalPostgres({ directory: join(folder, 'postgres'), settings: ['fsync=off'] });
+    return async () => {
+      await postgres.stop();
+      await rm(folder, { recursive: true });
+    };
+  });
+
   test('takes no volume of a site that runs or is stopped, until that site is declared gone', async () => {
     await using stack = new AsyncDisposableStack();
     const { engine, start, real, copy } = await startRealSite(stack);

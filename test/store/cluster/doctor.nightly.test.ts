@@ -13,7 +13,7 @@ import { runHere } from '../../support/run-command.ts';
 import { ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
-const waiting = { timeout: 60_000, interval: 250 };
+const waiting = { timeout: 60_000, interval: 1_000 };
 const singleEtcd = expect.stringMatching(/^The catalog has no redundancy/);
 const oneDisk = ['--volumes', '1'];
 

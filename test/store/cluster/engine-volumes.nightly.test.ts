@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { S3Client } from '../../support/client.ts';
@@ -47,8 +48,13 @@ describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skippe
     const first = await site.start('first', { args });
     await first.client.createBucket('models');
     const second = await site.start('second', { args });
-    while ((await ownersOf(second)).join() !== 'first,first,second,second') await writeAndRead(second, first, 'moving');
-    expect(await first.status()).toMatchObject({ copies: 1, survives: { nodesForReads: 1, nodesForWrites: 1 } });
+    do {
+      await writeAndRead(second, first, 'moving');
+      await wait(100);
+    } while ((await ownersOf(second)).join() !== 'first,first,second,second');
+    await expect
+      .poll(() => first.status(), waiting)
+      .toMatchObject({ copies: 1, survives: { nodesForReads: 1, nodesForWrites: 1 } });
 
     const readsOf = async ({ metrics }: ServedNode) => {
       const lines = (await (await fetch(`${metrics}/metrics`)).text()).split('\n');

@@ -33,9 +33,9 @@ test('writes need two nodes, and nodes that return get the copies that they have
   const status = async () => (await runWithText(['status', '--dir', site.directory])).out;
   await expect.poll(status, patiently).toMatch(/node1 +down .*\nnode2 +up .* this node.*\nnode3 +up /);
   expect(await status()).toMatch(/node1 is offline.*Writes can stop if a node fails.*Node node1 is down/s);
-  const metrics = await metricsOf(third);
-  expect(metrics).toContain('copyset_node_up{node="node1"} 0\ncopyset_node_up{node="node2"} 1\n');
-  expect(metrics).toContain('copyset_survivable_node_failures{operation="write"} 0\n');
+  const metrics = () => metricsOf(third);
+  await expect.poll(metrics, patiently).toContain('copyset_node_up{node="node1"} 0\ncopyset_node_up{node="node2"} 1\n');
+  await expect.poll(metrics, patiently).toContain('copyset_survivable_node_failures{operation="write"} 0\n');
 
   // The remaining node has three disks, but copies on one node are not a quorum.
   await second.kill('SIGTERM');

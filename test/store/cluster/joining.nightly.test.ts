@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { S3Client } from '../../support/client.ts';
-import { copyset, startDev } from '../../support/dev-process.ts';
+import { startDev } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -38,14 +38,14 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
       await client.createBucket('models');
       for (const [at, body] of bodies.entries()) await client.put('models', `part-${at}`, body);
     }
-    expect(await copyset('catalog', 'migrate', catalog('growth'), '--dir', directory)).toMatchObject({ code: 0 });
+    expect(await runHere('catalog', 'migrate', catalog('growth'), '--dir', directory)).toMatchObject({ code: 0 });
     site.key = JSON.parse(await readFile(join(directory, 'root-key.json'), 'utf8'));
 
     const old = await site.start('old');
     expect((await old.status()).survives).toMatchObject({ nodesForReads: 0, nodesForWrites: 0, volumes: 2 });
     const [second, third] = await Promise.all([site.start('second'), site.start('third')]);
     await untilSafe(second);
-    const running = await copyset(
+    const running = await runHere(
       'catalog',
       'migrate',
       'sqlite',

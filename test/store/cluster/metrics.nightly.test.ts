@@ -3,6 +3,8 @@ import { expect, test, vi } from 'vitest';
 import { parseExposition } from '../../../planner/exposition.ts';
 import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
 
+const slowly = { ...patiently, interval: 1_000 };
+
 async function scrape({ admin, name }: DevNode) {
   const { metrics, volumes } = await admin.status();
   const samples = parseExposition(await (await fetch(`${metrics}/metrics`)).text());
@@ -25,7 +27,7 @@ test('each node exports its own volumes, and three nodes export the site, also w
     const counts = scrapes.map(({ named }) => named('copyset_node_up').length);
     expect(counts.toSorted((left, right) => left - right)).toEqual([0, 4, 4, 4]);
     return counts;
-  }, patiently);
+  }, slowly);
 
   const [reporter, spare] = [4, 0].map((count) => site.nodes[nodesSeen.indexOf(count)]) as [DevNode, DevNode];
   await reporter.kill();
@@ -37,5 +39,5 @@ test('each node exports its own volumes, and three nodes export the site, also w
       of('copyset_volume_state').map(({ labels }) => labels.state),
     ];
   };
-  await expect.poll(aboutReporter, patiently).toEqual([[0], ['gone', 'gone']]);
+  await expect.poll(aboutReporter, slowly).toEqual([[0], ['gone', 'gone']]);
 }, 400_000);

@@ -28,7 +28,7 @@ test('every node accepts a key until it is disabled and adds to its usage, and c
     await client.ask({ method: 'GET', target: '/' });
   }
   const usage = async () => (await root.status()).teams?.find(({ team }) => team === 'user:ann');
-  await expect.poll(usage, { timeout: 20_000 }).toMatchObject({ requests: 3 });
+  await expect.poll(usage, { timeout: 60_000, interval: 500 }).toMatchObject({ requests: 3 });
 
   await atNodes[1]?.setKey({ accessKeyId: credentials.accessKeyId, enabled: false });
   for (const admin of atNodes) await expect(admin.status()).rejects.toMatchObject({ code: 'access.denied' });

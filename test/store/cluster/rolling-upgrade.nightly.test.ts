@@ -29,7 +29,7 @@ describe.skipIf(missing !== undefined)(`a rolling upgrade${missing ? `, skipped:
     for (const at of [0, 1]) await restart(at);
     expect((await convert()).text).toContain('node2');
     await restart(2);
-    await expect.poll(convert, { timeout: 90_000 }).toMatchObject({ code: 0 });
+    await expect.poll(convert, { timeout: 90_000, interval: 500 }).toMatchObject({ code: 0 });
     for (const at of nodes.keys()) await restart(at);
     await nodes[2].stop();
     await expect(start(2, old)).rejects.toThrow(/newer|format/);

@@ -69,7 +69,7 @@ describe.skipIf(missing !== undefined)(`a site on a slow engine${missing ? `, sk
     const { start, slowDown } = await siteBehindProxy(stack);
     slowDown();
     const a = await start('a');
-    await expect.poll(() => ownersOf(a), waiting).toEqual(['a', 'a']);
+    await expect.poll(() => ownersOf(a), { ...waiting, interval: 2_000 }).toEqual(['a', 'a']);
     await a.client.createBucket('models');
     const b = await start('b');
     await writeAndRead(b, a, 'first');

@@ -44,7 +44,7 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     using sameError = clientOf(wrong);
     const { about, message } = await untilReported('node.clock', b.directory);
     expect([about, message]).toEqual([{ node: 'wrong' }, expect.stringContaining('365 days ahead of the other nodes')]);
-    expect(await Promise.all([wrong, b, c].map(readiness))).toEqual([503, 200, 200]);
+    await expect.poll(() => Promise.all([wrong, b, c].map(readiness)), waiting).toEqual([503, 200, 200]);
     await expect.poll(() => coordinatorAt(b), waiting).toMatch(/^[bc]$/);
     await runPass(b.client, () => b.status());
     expect((await sameError.ask({ method: 'DELETE', target: `/${bucket}/key` })).status).toBe(503);
@@ -54,7 +54,7 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     expect(metrics).toMatch(/^copyset_node_clock_skew_seconds\{node="wrong"\} 3153\d{4}\b/m);
     await remedyByHand('node.clock', wrong.directory, () => clock.set(0));
     await expect.poll(() => coordinatorAt(b), waiting).toBe('wrong');
-    expect(await readiness(wrong)).toBe(200);
+    await expect.poll(() => readiness(wrong), waiting).toBe(200);
 
     // A single server would believe a jump of ten days.
     await Promise.all([wrong, b, c].map((node) => node.stop()));

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { describe, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
@@ -12,7 +13,7 @@ import { allocatedBytes, checkFiles, syncFiles, whySkipped, writeFiles } from '.
 
 /** The conversion must take long enough to be killed before its end. */
 const dataBytes = sized({ sample: 96, full: 1024 }) * MiB;
-const patiently = { timeout: sized({ sample: 120_000, full: 600_000 }), interval: 250 };
+const patiently = { timeout: sized({ sample: 120_000, full: 600_000 }), interval: 1_000 };
 const Bucket = 'models';
 /** Downloads that have begun need the old blocks for a moment. */
 const flags = ['--volumes', '6', '--collect-period', '1s', '--keep-deleted', `${sized({ sample: 8, full: 20 })}s`];
@@ -51,10 +52,18 @@ async function stateOf(dev: DevProcess) {
 }
 
 /** Lets rclone check the bucket again and again until the work has ended. */
-async function whileChecking(dev: DevProcess, files: string, work: () => Promise<unknown>): Promise<void> {
+async function whileChecking(
+  dev: DevProcess,
+  files: string,
+  pauseMs: number,
+  work: () => Promise<unknown>,
+): Promise<void> {
   let isWorking = true;
   const check = async () => {
-    while (isWorking) await checkFiles(dev.ready, files, Bucket);
+    while (isWorking) {
+      await checkFiles(dev.ready, files, Bucket);
+      if (isWorking) await wait(pauseMs);
+    }
   };
   const working = work().finally(() => {
     isWorking = false;
@@ -67,8 +76,8 @@ async function killDuring(dev: DevProcess, files: string, command: readonly stri
   let isKilled = false;
   const following = runHere(...command);
   const done = async () => (await dev.status()).jobs.find(({ kind }) => kind === 'move')?.done ?? 0;
-  await whileChecking(dev, files, async () => {
-    await expect.poll(done, { ...patiently, interval: 10 }).toBeGreaterThan(dataBytes / 8);
+  await whileChecking(dev, files, 0, async () => {
+    await expect.poll(done, { ...patiently, interval: 25 }).toBeGreaterThan(dataBytes / 8);
     isKilled = true;
     await dev.end('SIGKILL');
   }).catch((error: unknown) => (isKilled ? dev.end('SIGKILL') : Promise.reject(error)));
@@ -99,7 +108,7 @@ describe.skipIf(whySkipped)(`a conversion${whySkipped ? `, skipped: ${whySkipped
       for (const { change, erasure, space } of steps) {
         await killDuring(dev, files, ['bucket', 'placement', Bucket, ...change, '--dir', store]);
         dev = stack.use(await startDev(store, ...flags));
-        await whileChecking(dev, files, () => expect.poll(codes, patiently).toEqual(new Set([erasure])));
+        await whileChecking(dev, files, 2_000, () => expect.poll(codes, patiently).toEqual(new Set([erasure])));
         await expect.poll(live, patiently).toBeCloseTo(space, 1);
         // An idle volume keeps a segment of which less than a quarter is garbage. The journals take space, too.
         await expect.poll(onDisk, patiently).toBeLessThan((space * 4) / 3 + (6 * 16 * 2 ** 20) / bytes);

@@ -13,7 +13,7 @@ import { checkFiles, syncFiles, whySkipped } from './stock-tools.ts';
 
 /** The AWS CLI sends ten parts of 8 MiB at once, and some parts must begin after the kill. */
 const dataBytes = sized({ sample: 128, full: 1024 }) * MiB;
-const patiently = { timeout: sized({ sample: 120_000, full: 600_000 }), interval: 250 };
+const patiently = { timeout: sized({ sample: 120_000, full: 600_000 }), interval: 1_000 };
 const missing = whySkipped ?? whyNoEtcd();
 
 describe.skipIf(missing)(`three nodes with 5+4${missing ? `, skipped: ${missing}` : ''}`, () => {
@@ -33,7 +33,7 @@ describe.skipIf(missing)(`three nodes with 5+4${missing ? `, skipped: ${missing}
     const uploading = syncFiles({ ...site.key, ...a }, files, 'coded');
     const get = async (target: string) => (await a.client.ask({ method: 'GET', target })).body.toString();
     const parts = async () => get(`/coded/weights?uploadId=${findText(await get('/coded?uploads='), 'UploadId')}`);
-    await Promise.race([uploading, expect.poll(parts, { ...patiently, interval: 10 }).toContain('<Part>')]);
+    await Promise.race([uploading, expect.poll(parts, { ...patiently, interval: 25 }).toContain('<Part>')]);
     await b.stop('SIGKILL');
     await uploading;
     expect((await a.status()).underReplicatedBlocks, 'blocks that were written after the kill').toBeGreaterThan(0);

@@ -20,10 +20,17 @@ skipWithoutEtcd();
 const timeoutMs = 600_000;
 
 test(
-  'a site grows to three voters under load, promises no more than they survive, and replaces a wiped one',
+  'a site grows to three voters under load, promises only what they survive, and heals wiped, moved and damaged ones',
   async () => {
     await using site = await ManagedSite.create({ disks: 1 });
     const a = await site.init('a');
+    const { member } = await a.file();
+    await a.stop();
+    a.host += '01';
+    const newAddress = ['--listen', new URL(a.endpoint).host];
+    await a.start(newAddress);
+    await site.invite(a);
+
     const b = await site.join('b');
     await clientOf(site, a).createBucket(bucket);
     using writes = writeTo(site, b);
@@ -32,13 +39,22 @@ test(
 
     const c = await site.join('c');
     await untilVoters(b, 'a b c');
+    expect((await a.file()).member).toEqual(member);
     expect((await runWithText(['node', 'ls', '--dir', b.directory])).out).toContain('Copyset runs etcd on 3 nodes.');
     expect((await b.run('node', 'drain', 'c')).err).toContain('the catalog would be on a single node');
 
-    await untilReplaced(a, (folder) => rm(folder, { recursive: true }));
+    await untilReplaced(a, (folder) => rm(folder, { recursive: true }), newAddress);
     await untilVoters(b, 'a b c');
     await untilWritten(writes);
     await expectIntact(writes, clientOf(site, c));
+
+    b.host += '01';
+    await untilReplaced(b, () => undefined, ['--listen', new URL(b.endpoint).host]);
+    await untilVoters(a, 'a b c');
+
+    await untilReplaced(c, (folder) => writeFile(`${folder}/member/snap/db`, Buffer.alloc(65_536, 'damage')));
+    await untilVoters(a, 'a b c');
+    expect(await readdir(`${c.directory}/etcd/removed`)).toEqual(['member']);
   },
   timeoutMs,
 );
@@ -106,31 +122,6 @@ test(
     await untilVoters(b, 'b');
     await untilWritten(writes);
     await expectIntact(writes, clientOf(site, b));
-  },
-  timeoutMs,
-);
-
-test(
-  'members survive new addresses and a damaged folder',
-  async () => {
-    await using site = await ManagedSite.create({ disks: 1 });
-    const a = await site.init('a');
-    const { member } = await a.file();
-    await a.stop();
-    a.host += '01';
-    await a.start(['--listen', new URL(a.endpoint).host]);
-    await site.invite(a);
-    const [b, c] = [await site.join('b'), await site.join('c')];
-    await untilVoters(a, 'a b c');
-    expect((await a.file()).member).toEqual(member);
-
-    b.host += '01';
-    await untilReplaced(b, () => undefined, ['--listen', new URL(b.endpoint).host]);
-    await untilVoters(a, 'a b c');
-
-    await untilReplaced(c, (folder) => writeFile(`${folder}/member/snap/db`, Buffer.alloc(65_536, 'damage')));
-    await untilVoters(a, 'a b c');
-    expect(await readdir(`${c.directory}/etcd/removed`)).toEqual(['member']);
   },
   timeoutMs,
 );
