@@ -7,6 +7,7 @@ import type { BlockCopies } from '../../src/clients/admin/object-data.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, type DevProcess, startDev } from '../support/dev-process.ts';
 import { bytesOf } from '../support/load/content.ts';
+import { runHere } from '../support/run-command.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 
 const keys = Array.from({ length: 4 }, (_, at) => `shard-${at}`);
@@ -28,7 +29,9 @@ afterAll(async () => {
 
 /** Runs a command on the store and returns the JSON lines that it printed. */
 async function command<Line>(...args: readonly string[]) {
-  const { code, out, err } = await copyset(...args, '--dir', join(folder, 'store'), '--json');
+  // These commands may open the store themselves, so they get their own process.
+  const run = args[0] === 'catalog' ? copyset : runHere;
+  const { code, out, err } = await run(...args, '--dir', join(folder, 'store'), '--json');
   const lines = out.split('\n').filter((line) => line !== '');
   return { code, err, lines: lines.map((line) => JSON.parse(line) as Line) };
 }
@@ -128,6 +131,6 @@ test('a store with TLS can be used on its own machine without its certificate', 
   await writeFile(key, testCertificate.key);
   await using secure = await startDev(directory, '--tls-cert', cert, '--tls-key', key);
   expect(secure.ready.endpoint).toMatch(/^https:/);
-  expect((await copyset('bucket', 'create', 'models', '--dir', directory)).code).toBe(0);
+  expect((await runHere('bucket', 'create', 'models', '--dir', directory)).code).toBe(0);
   expect(await copyset('cp', cert, 's3://models/', '--dir', directory)).toMatchObject({ code: 0 });
 });

@@ -1,9 +1,9 @@
 import { mkdtemp, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { S3Client } from '../support/client.ts';
-import { CopysetProgram, copyset, launchDev, startDev, whenReady } from '../support/dev-process.ts';
+import { CopysetProgram, copyset, type DevProcess, launchDev, startDev, whenReady } from '../support/dev-process.ts';
 import { runHere } from '../support/run-command.ts';
 
 let folder: string;
@@ -36,13 +36,19 @@ test('prints one line when it is ready, and nothing else', async () => {
   expect([dev.out.trimEnd().split('\n').length, dev.err]).toEqual([1, '']);
 });
 
-test.each(['SIGTERM', 'SIGINT'] as const)('stops cleanly after %s and can be started again', async (signal) => {
-  await using dev = await startDev(folder);
-  const { ready } = dev;
-  expect(await dev.end(signal)).toBe(0);
-  await using again = await startDev(folder);
-  expect(again.ready).toMatchObject({ accessKeyId: ready.accessKeyId, secretAccessKey: ready.secretAccessKey });
-  expect(again.ready.volumes.map(({ id }) => id).toSorted()).toEqual(ready.volumes.map(({ id }) => id).toSorted());
+test('stops cleanly after SIGTERM and SIGINT, and can be started again, also after kill -9', async () => {
+  const identityOf = ({ ready }: DevProcess) => [
+    ready.accessKeyId,
+    ready.secretAccessKey,
+    ready.volumes.map(({ id }) => id).toSorted(),
+  ];
+  await using first = await startDev(folder);
+  expect(await first.end('SIGKILL')).toBeNull();
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGTERM'] as const) {
+    await using again = await startDev(folder);
+    expect(identityOf(again)).toEqual(identityOf(first));
+    expect(await again.end(signal), signal).toBe(0);
+  }
 });
 
 test('saves its compiled code while it runs, so that it starts quickly after it was killed', async () => {
@@ -79,26 +85,10 @@ test('can be stopped while it waits for journals, and starts when they are back'
   expect((await again.status()).problems).toEqual([]);
 });
 
-test('recovers after kill -9', async () => {
-  await using dev = await startDev(folder);
-  expect(await dev.end('SIGKILL')).toBeNull();
-  await using again = await startDev(folder);
-  expect(again.ready.accessKeyId).toBe(dev.ready.accessKeyId);
-});
-
 test('creates the requested number of volumes and copies; M is 3, or N if that is less', async () => {
   await using dev = await startDev(folder, '--volumes', '2');
   expect(dev.ready.volumes).toHaveLength(2);
   expect(await dev.status()).toMatchObject({ copies: 2, writeQuorum: 2, state: 'serving' });
-});
-
-test.each([
-  [[], 'fast', 'selected automatically'],
-  [['--s3-front', 'portable'], 'portable', 'as configured'],
-])('speaks HTTP as told by %j, and says how and why', async (given, kind, reason) => {
-  await using dev = await startDev(folder, ...given);
-  expect((await dev.status()).front).toMatchObject({ kind, reason });
-  expect((await fetch(dev.ready.endpoint)).status).toBe(403);
 });
 
 test('keeps the number of copies it was created with', async () => {
@@ -111,7 +101,7 @@ test('keeps the number of copies it was created with', async () => {
   expect(await again.status()).toMatchObject({ copies: 2 });
 });
 
-test('uses BLAKE3 for block names, or the hash it was created with', async () => {
+test('keeps the hash for block names that it was created with', async () => {
   await using dev = await startDev(folder, '--name-hash', 'sha256');
   using client = new S3Client(dev.ready);
   await client.createBucket('bucket');
@@ -125,8 +115,6 @@ test('uses BLAKE3 for block names, or the hash it was created with', async () =>
   expect(other.err).toContain('this store was created with sha256');
   await using again = await startDev(folder);
   expect(await again.status()).toMatchObject({ nameHash: { names: 'sha256', engine: 'native' } });
-  await using fresh = await startDev(join(folder, 'fresh'));
-  expect(await fresh.status()).toMatchObject({ nameHash: { names: 'blake3' } });
 });
 
 test('the error names a path that cannot be a directory', async () => {
@@ -139,30 +127,55 @@ test('the error names a path that cannot be a directory', async () => {
   }
 });
 
-test('other users cannot read its directory', async () => {
-  const deep = join(folder, 'store');
-  await using dev = await startDev(deep);
-  expect((await stat(deep)).mode & 0o777).toBe(0o700);
-  for (const { path } of dev.ready.volumes) expect((await stat(path)).mode & 0o777).toBe(0o700);
-  const secrets = (await readdir(deep)).filter((name) => /key/.test(name));
-  expect(secrets).not.toEqual([]);
-  for (const name of secrets) expect((await stat(join(deep, name))).mode & 0o777).toBe(0o600);
+describe('with default settings', () => {
+  let directory: string;
+  let dev: DevProcess;
+
+  beforeAll(async () => {
+    const parent = await mkdtemp(join(tmpdir(), 'copyset-dev-'));
+    directory = join(parent, 'store');
+    dev = await startDev(directory);
+    return async () => {
+      await dev.end('SIGKILL');
+      await rm(parent, { recursive: true });
+    };
+  });
+
+  test('selects the fast HTTP front and BLAKE3', async () => {
+    expect(await dev.status()).toMatchObject({
+      front: { kind: 'fast', reason: 'selected automatically' },
+      nameHash: { names: 'blake3' },
+    });
+    expect((await fetch(dev.ready.endpoint)).status).toBe(403);
+  });
+
+  test('other users cannot read its directory', async () => {
+    expect((await stat(directory)).mode & 0o777).toBe(0o700);
+    for (const { path } of dev.ready.volumes) expect((await stat(path)).mode & 0o777).toBe(0o700);
+    const secrets = (await readdir(directory)).filter((name) => /key/.test(name));
+    expect(secrets).not.toEqual([]);
+    for (const name of secrets) expect((await stat(join(directory, name))).mode & 0o777).toBe(0o600);
+  });
+
+  test('a second process for the same directory is rejected', async () => {
+    const second = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', directory);
+    expect([second.code, second.out]).toEqual([2, '']);
+    expect(second.err).toContain('another process uses this directory');
+    expect(await dev.status()).toMatchObject({ state: 'serving' });
+  });
+
+  test('the error names a port that is in use', async () => {
+    const listen = new URL(dev.ready.endpoint).host;
+    const second = await copyset('dev', '--dir', join(folder, 'other'), '--listen', listen);
+    expect([second.code, second.out]).toEqual([2, '']);
+    expect(second.err).toContain(listen);
+  });
 });
 
-test('a second process for the same directory is rejected', async () => {
-  await using dev = await startDev(folder);
-  const second = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', folder);
-  expect([second.code, second.out]).toEqual([2, '']);
-  expect(second.err).toContain('another process uses this directory');
-  expect(await dev.status()).toMatchObject({ state: 'serving' });
-});
-
-test('the error names a port that is in use', async () => {
-  await using dev = await startDev(folder);
-  const listen = new URL(dev.ready.endpoint).host;
-  const second = await copyset('dev', '--dir', join(folder, 'other'), '--listen', listen);
-  expect([second.code, second.out]).toEqual([2, '']);
-  expect(second.err).toContain(listen);
+test('uses the configured HTTP front, and says so', async () => {
+  await using dev = await startDev(folder, '--s3-front', 'portable');
+  expect((await dev.status()).front).toMatchObject({ kind: 'portable', reason: 'as configured' });
+  expect((await fetch(dev.ready.endpoint)).status).toBe(403);
 });
 
 test('listens on an IPv6 address and any free port', async () => {

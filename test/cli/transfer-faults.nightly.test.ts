@@ -5,6 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
 import { CopysetProgram, type DevProcess, startDev } from '../support/dev-process.ts';
 import { bytesOf } from '../support/load/content.ts';
+import { runWithText } from '../support/run-command.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
 import { UnrulyProxy } from '../support/unruly-proxy.ts';
 
@@ -16,7 +17,7 @@ let proxy: UnrulyProxy;
 
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-faults-'));
-  dev = await startDev(join(folder, 'store'));
+  dev = await startDev(join(folder, 'store'), '--volumes', '1');
   proxy = await UnrulyProxy.start(Number(new URL(dev.ready.endpoint).port));
   await writeFile(join(folder, 'file'), body);
   expect((await run(['bucket', 'create', 'models', '--dir', join(folder, 'store')])).code).toBe(0);
@@ -28,14 +29,16 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-/** Runs a command with the proxy as its endpoint; `under` is a command that starts it, such as `strace`. */
+/** Runs a command with the proxy as its endpoint. It gets its own process only if `under` names a wrapper. */
 async function run(args: readonly string[], under: readonly string[] = []) {
-  const variables = [
-    `AWS_ENDPOINT_URL=${proxy.endpoint}`,
-    `AWS_ACCESS_KEY_ID=${dev.ready.accessKeyId}`,
-    `AWS_SECRET_ACCESS_KEY=${dev.ready.secretAccessKey}`,
-    `COPYSET_STATE_DIR=${join(folder, 'state')}`,
-  ];
+  const environment = {
+    AWS_ENDPOINT_URL: proxy.endpoint,
+    AWS_ACCESS_KEY_ID: dev.ready.accessKeyId,
+    AWS_SECRET_ACCESS_KEY: dev.ready.secretAccessKey,
+    COPYSET_STATE_DIR: join(folder, 'state'),
+  };
+  if (under.length === 0) return await runWithText(args, environment, false);
+  const variables = Object.entries(environment).map((pair) => pair.join('='));
   const program = new CopysetProgram(args, { under: ['env', ...variables, ...under] });
   const code = await program.ended;
   return { code, out: program.out, err: program.err };

@@ -182,9 +182,9 @@ describe('cp', () => {
   test('an interrupted upload continues with the parts that exist', async () => {
     const path = join(folder, 'large');
     await writeFile(path, large);
-    const args = ['cp', path, 's3://models/large', '--part-bytes', '5MiB', '--dir', join(store, 'store')];
-    const first = launch([...args, '--parallel', '1']);
-    while ((await openBytes()) < 20 * MiB) await systemClock.sleep(10);
+    const args = ['cp', path, 's3://models/large', '--part-bytes', '5MiB'];
+    const first = launch([...args, '--parallel', '1', '--dir', join(store, 'store')]);
+    while ((await openBytes()) < 20 * MiB) await systemClock.sleep(25);
     first.signal('SIGKILL');
     expect(await first.ended).toBeNull();
     const held = await settledBytes();
@@ -194,7 +194,7 @@ describe('cp', () => {
     expect(used.lines).toEqual([
       { where: 's3://models/', objects: 0, bytes: 0, distinctBytes: 0, uploads: 1, uploadBytes: held },
     ]);
-    const again = await ended(launch(args));
+    const again = await run(...args);
     expect([again.code, again.lines.at(-1)], again.err).toMatchObject([0, { bytes: largeBytes, state: 'done' }]);
     expect(again.lines.at(-1)?.resumedBytes).toBeGreaterThanOrEqual(20 * MiB);
     const back = await client.getBytes({ bucket: 'models', key: 'large' }, { maxBytes: largeBytes });
@@ -205,14 +205,14 @@ describe('cp', () => {
   test('if the file has changed, the upload starts again and the old parts are deleted', async () => {
     const path = join(folder, 'large');
     await writeFile(path, large.subarray(0, 60 * MiB));
-    const args = ['cp', path, 's3://models/large', '--part-bytes', '5MiB', '--dir', join(store, 'store')];
-    const first = launch([...args, '--parallel', '1']);
-    while ((await openBytes()) < 10 * MiB) await systemClock.sleep(10);
+    const args = ['cp', path, 's3://models/large', '--part-bytes', '5MiB'];
+    const first = launch([...args, '--parallel', '1', '--dir', join(store, 'store')]);
+    while ((await openBytes()) < 10 * MiB) await systemClock.sleep(25);
     first.signal('SIGKILL');
     await first.ended;
     const other = bytesOf({ seed: 8, bytes: 30 * MiB });
     await writeFile(path, other);
-    const again = await ended(launch(args));
+    const again = await run(...args);
     expect([again.code, again.lines.at(-1)?.resumedBytes], again.err).toEqual([0, 0]);
     expect(other.equals(await client.getBytes({ bucket: 'models', key: 'large' }, { maxBytes: largeBytes }))).toBe(
       true,
@@ -222,10 +222,10 @@ describe('cp', () => {
 
   test('an interrupted download continues from its partial file if the object is the same', async () => {
     await put('large', large);
-    const args = ['cp', 's3://models/large', join(folder, 'to/large'), '--dir', join(store, 'store')];
+    const args = ['cp', 's3://models/large', join(folder, 'to/large')];
     await mkdir(join(folder, 'to'));
     const [, partBytes] = await killed(args);
-    const again = await ended(launch(args));
+    const again = await run(...args);
     expect([again.code, again.lines.at(-1)?.resumedBytes], again.err).toEqual([0, partBytes]);
     expect(await readdir(join(folder, 'to'))).toEqual(['large']);
     expect(large.equals(await readFile(join(folder, 'to/large')))).toBe(true);
@@ -234,7 +234,7 @@ describe('cp', () => {
     await killed(args);
     const other = bytesOf({ seed: 9, bytes: 9 * MiB });
     await put('large', other);
-    const anew = await ended(launch(args));
+    const anew = await run(...args);
     expect([anew.code, anew.lines.at(-1)?.resumedBytes]).toEqual([0, 0]);
     expect(other.equals(await readFile(join(folder, 'to/large')))).toBe(true);
   });
@@ -243,21 +243,21 @@ describe('cp', () => {
     const path = join(folder, 'from');
     await writeFile(path, large);
     expect((await run('cp', path, 's3://models/large')).code).toBe(0);
-    const args = ['cp', 's3://models/large', join(folder, 'to/large'), '--dir', join(store, 'store')];
+    const args = ['cp', 's3://models/large', join(folder, 'to/large')];
     await mkdir(join(folder, 'to'));
     const [part, partBytes] = await killed(args);
     await truncate(part, partBytes - 1);
     await writeFile(part, 'x', { flag: 'a' });
-    const { code, err } = await ended(launch(args));
+    const { code, err } = await run(...args);
     expect([code, err]).toEqual([2, expect.stringContaining('does not match the checksum from its upload')]);
     expect(await readdir(join(folder, 'to'))).toEqual([]);
-    expect((await ended(launch(args))).code).toBe(0);
+    expect((await run(...args)).code).toBe(0);
     expect(large.equals(await readFile(join(folder, 'to/large')))).toBe(true);
   });
 
   /** Kills a download in the middle. Returns the partial file and its size. */
   async function killed(args: readonly string[]): Promise<[string, number]> {
-    const first = launch([...args, '--parallel', '1']);
+    const first = launch([...args, '--parallel', '1', '--dir', join(store, 'store')]);
     const find = async () => (await readdir(join(folder, 'to'))).find((name) => name.endsWith('.part'));
     const sizeOf = async (name: string | undefined) =>
       name === undefined ? 0 : (await stat(join(folder, 'to', name)).catch(() => ({ size: 0 }))).size;

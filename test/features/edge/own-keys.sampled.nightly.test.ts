@@ -56,16 +56,11 @@ describeClient({ name: 'a real model', debianPackage: 'awscli' }, await realMode
     return clients;
   }
 
-  async function copyEverywhere(fleet: DevFleet, ...uploadFlags: readonly string[]): Promise<Client[]> {
+  async function copyEncrypted(fleet: DevFleet): Promise<Client[]> {
     const url = `s3://${fleet.bucket}/${Key}`;
-    await awsCopy(rootAtSite(fleet), model.path, url, ...uploadFlags);
+    await awsCopy(rootAtSite(fleet), model.path, url, '--sse', 'AES256');
     return await loadEverywhere(fleet, (client) => awsCopy(client, url, join(client.home, name)));
   }
-
-  test('crosses once with aws s3 cp', async () => {
-    await using fleet = await startDevFleet(4);
-    await copyEverywhere(fleet);
-  });
 
   test('crosses once with hf download', async () => {
     const tool = await hubClient();
@@ -80,11 +75,11 @@ describeClient({ name: 'a real model', debianPackage: 'awscli' }, await realMode
     await loadEverywhere(fleet, (client) => hf(client, 'download', 'team/gpt', '--local-dir', client.home));
   });
 
-  test('crosses once if it is encrypted, and stays hidden from disks and other keys', async () => {
+  test('crosses once with aws s3 cp if it is encrypted, and stays hidden from disks and other keys', async () => {
     await using fleet = await startDevFleet(4);
     const at = { Bucket: fleet.bucket, Key };
     const other = await createReader(fleet, 'other', 'another-bucket');
-    for (const client of await copyEverywhere(fleet, '--sse', 'AES256')) {
+    for (const client of await copyEncrypted(fleet)) {
       await fleet.admin.setKey({ accessKeyId: client.key.accessKeyId, enabled: false });
       for (const key of [client.key, other, fleet.edge])
         expect(await statusOf(fleet.client(client, key).getObject(at))).toBe(403);

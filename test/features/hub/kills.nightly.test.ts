@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
@@ -74,7 +75,7 @@ async function killUploads(tool: PythonTool, root: string): Promise<void> {
     const next = await writeVersion(folder);
     const known = new Set(await list(server.s3));
     const { child, ended } = upload();
-    while (child.exitCode === null && ((await list(server.s3)) ?? []).every((each) => known.has(each)));
+    while (child.exitCode === null && ((await list(server.s3)) ?? []).every((each) => known.has(each))) await sleep(10);
     if (victim === 'server') await server.dev.end('SIGKILL');
     child.kill('SIGKILL');
     await ended;

@@ -1,4 +1,5 @@
 /** Moves the home of a bucket back and forth while clients commit through both sites. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { hubEndpoint, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
@@ -21,8 +22,10 @@ test('planned moves lose no acknowledged commit, and a refused one can be repeat
     for (let round = 0; isMoving; round++) {
       const files = { [`${name}/1`]: `${round}`, [`${name}/2`]: `${round}` };
       const send = () => hubAt(site).commit(Object.entries(files).map(([path, text]) => lines.file(path, text)));
-      for (let reply = await send(); reply.status !== 200; reply = await send())
+      for (let reply = await send(); reply.status !== 200; reply = await send()) {
         failures.push(`${reply.status} ${reply.body.error}`);
+        await sleep(20);
+      }
       Object.assign(expected, files);
     }
   };

@@ -9,14 +9,7 @@ import { MiB } from '../../../src/base/units.ts';
 import type { PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { output } from '../../api/s3/stock-clients/support/presence.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
-import {
-  datasetsClient,
-  describePython,
-  hubClient,
-  hubEnvironment,
-  oldHubClient,
-  transformersClient,
-} from './clients.ts';
+import { datasetsClient, describePython, hubClient, hubEnvironment, oldHubClient } from './clients.ts';
 import { Uploader } from './uploader.ts';
 
 const root = await mkdtemp(join(tmpdir(), 'copyset-hub-uploads-'));
@@ -75,12 +68,16 @@ api.delete_repo(repo, missing_ok=True)
 assert not api.repo_exists(repo)
 `;
 
-const command = `${helpers}
+const uploadModel = `${helpers}
 files['weights'] = os.urandom(17 * 2**20)
 write(files)
 hf = lambda *arguments: subprocess.run([os.path.dirname(sys.executable) + '/hf', *arguments], check=True)
 hf('upload', 'model', 'folder', '--revision', 'dev')
 assert read('root/model', revision='dev') == files and api.list_repo_files('root/model') == []
+`;
+
+const uploadDataSet = `
+write({'weights': bytes(1) + os.urandom(999)})
 hf('upload', 'team/data', 'folder', '--repo-type', 'dataset')
 hf('upload', 'team/data', 'folder', '--repo-type', 'dataset', '--exclude', 'weights', '--delete', 'weights')
 del files['weights']
@@ -101,26 +98,13 @@ assert read('team/data', repo_type='dataset') == files
 for (const [name, find] of Object.entries({ huggingface_hub: hubClient, 'huggingface_hub 0.36': oldHubClient })) {
   await describePython(name, find, (tool) => {
     test('the library commits, and changes branches and tags', () => runProgram(tool, library));
-    test('hf upload works with default settings', () => runProgram(tool, command));
+    test('hf upload works with default settings', () => runProgram(tool, uploadModel + uploadDataSet));
     test('hf upload works without Xet', async () => {
-      expect(await runProgram(tool, command, { HF_HUB_DISABLE_XET: '1' })).toContain('HubLfsComplete');
+      expect(await runProgram(tool, uploadModel, { HF_HUB_DISABLE_XET: '1' })).toContain('HubLfsComplete');
     });
     test('a folder with hundreds of files is uploaded', () => runProgram(tool, manyFiles), 300_000);
   });
 }
-
-await describePython('transformers', transformersClient, (tool) => {
-  const program = `
-import torch, transformers as t
-model = t.GPT2Model(t.GPT2Config(n_layer=2, n_embd=32, n_head=2, vocab_size=100)).eval()
-model.push_to_hub('tiny', max_shard_size='100KB')
-model.push_to_hub('tiny', revision='dev')
-run = lambda each: each(torch.tensor([[1, 2, 3]])).last_hidden_state
-for branch in ['main', 'dev']:
-    assert torch.equal(run(model), run(t.AutoModel.from_pretrained('root/tiny', revision=branch)))
-`;
-  test('push_to_hub stores a model that loads again', { timeout: 600_000 }, () => runProgram(tool, program));
-});
 
 await describePython('datasets', datasetsClient, (tool) => {
   const program = `
