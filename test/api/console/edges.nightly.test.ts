@@ -21,7 +21,7 @@ describe.skipIf(noBrowser)(`edges on the page Sites${needsBrowser}`, () => {
     await expect.poll(() => rows.count()).toBe(18);
     // The members must keep calling, because they count as silent after 30 seconds.
     const firstRow = () => syncAll().then(() => rows.nth(1).textContent());
-    await expect.poll(firstRow, { timeout: 60_000 }).toMatch(/gpu9.*skipped.*of 100/);
+    await expect.poll(firstRow, { timeout: 60_000, interval: 1_000 }).toMatch(/gpu9.*skipped.*of 100/);
   });
 
   test('shows an edge, and removes it', async () => {

@@ -33,7 +33,7 @@ test.skipIf(missing !== undefined)(
       // Tests cannot pull the image of HAProxy.
       await shell('docker-compose up -d copyset1 copyset2 copyset3');
       await expect
-        .poll(async () => JSON.parse(await copyset('status --json || true')), { timeout: 240_000, interval: 2_000 })
+        .poll(async () => JSON.parse(await copyset('status --json || true')), { timeout: 240_000, interval: 5_000 })
         .toMatchObject({ safety: 'safe', survives: { nodesForWrites: 1 } });
     };
 

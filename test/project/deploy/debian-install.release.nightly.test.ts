@@ -30,7 +30,7 @@ describe.skipIf(missing !== undefined)(title, () => {
 
   const inside = (command: string) => daemon.docker('exec', 'server', 'bash', '-euc', command);
   const waitFor = (command: string, expected: string) =>
-    vi.waitFor(async () => expect(await inside(command)).toContain(expected), { timeout: 60_000, interval: 500 });
+    vi.waitFor(async () => expect(await inside(command)).toContain(expected), { timeout: 60_000, interval: 2_000 });
 
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-systemd-'));

@@ -9,6 +9,7 @@ import { DockerDaemon, whyNoDaemon } from './docker.ts';
 import { releaseFile } from './release-files.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
+const patience = { timeout: 60_000, interval: 500 };
 const missing = whyNoDaemon();
 const title = missing === undefined ? 'the Docker image' : `the Docker image, skipped: ${missing}`;
 
@@ -39,7 +40,7 @@ describe.skipIf(missing !== undefined)(title, () => {
     await shell(run);
     const endpoint = 'http://127.0.0.1:9000';
     const answers = () => daemon.run('curl', ['--silent', '--fail-with-body', '--max-time', '1', `${endpoint}/`]);
-    await vi.waitFor(async () => expect(await answers().catch(String)).toContain('AccessDenied'), 60_000);
+    await vi.waitFor(async () => expect(await answers().catch(String)).toContain('AccessDenied'), patience);
     const startMs = Math.round(performance.now() - startedMs);
     const bytes = Number(await daemon.docker('image', 'inspect', '--format', '{{.Size}}', 'copyset'));
     console.log(`image: ${Math.round(bytes / 1e6)} MB, answers ${startMs} ms after docker run`);
@@ -52,13 +53,13 @@ describe.skipIf(missing !== undefined)(title, () => {
 
   test('becomes healthy, and keeps objects when it is restarted', async () => {
     const health = () => daemon.docker('inspect', '--format', '{{.State.Health.Status}}', 'copyset');
-    await vi.waitFor(async () => expect(await health()).toBe('healthy'), { timeout: 90_000, interval: 500 });
+    await vi.waitFor(async () => expect(await health()).toBe('healthy'), { timeout: 90_000, interval: 2_000 });
     const inside = (...command: readonly string[]) => daemon.docker('exec', 'copyset', ...command);
     expect(await inside('id', '--user')).toBe('1000');
     await inside('copyset', 'bucket', 'create', 'bucket');
     await inside('copyset', 'cp', '/etc/hostname', 's3://bucket/key');
     await daemon.docker('restart', 'copyset');
-    const read = await vi.waitFor(() => inside('copyset', 'cat', 's3://bucket/key'), { timeout: 60_000 });
+    const read = await vi.waitFor(() => inside('copyset', 'cat', 's3://bucket/key'), patience);
     expect(read).toBe(await inside('cat', '/etc/hostname'));
   });
 });

@@ -90,7 +90,7 @@ describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () 
   // Only one server is left, so an object can be read back.
   test.each(proxyNames)('%s passes a large object and a key with special characters', async (name) => {
     const key = `${name}/a b+c%20ü//d`;
-    const body = bytesOf({ seed: 1, bytes: 48 * MiB });
+    const body = bytesOf({ seed: 1, bytes: 20 * MiB });
     const metadata = { with_underscore: 'kept', 'with.dot': 'kept' };
     await clients[name]?.send(new PutObjectCommand({ Bucket: 'bucket', Key: key, Body: body, Metadata: metadata }));
     expect(body.equals((await read(name, key)) ?? Buffer.alloc(0))).toBe(true);

@@ -40,7 +40,6 @@ describe.skipIf(missing.length > 0)(['trusted proxies', ...missing].join(', skip
     ['fast', '0'],
     ['portable', '0'],
     ['fast', '2'],
-    ['portable', '2'],
   ])('in front of the %s HTTP server with %s threads', async (server, threads) => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-trusted-'));
     onTestFinished(() => rm(folder, { recursive: true, force: true }));

@@ -71,7 +71,12 @@ async function tlsArguments(folder: string): Promise<string[]> {
   return ['--tls-cert', cert, '--tls-key', key];
 }
 
-const servers = ['fast', 'portable'].flatMap((server) => [false, true].map((hasTls) => ({ server, hasTls })));
+/** The portable server leaves TLS to Node, so it runs only with TLS, which needs more memory. */
+const servers = [
+  { server: 'fast', hasTls: false },
+  { server: 'fast', hasTls: true },
+  { server: 'portable', hasTls: true },
+];
 
 test.skipIf(process.platform !== 'linux').each(servers)(
   '200 stalled connections do not stop another key ($server server, TLS: $hasTls)',

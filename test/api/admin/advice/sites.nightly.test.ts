@@ -15,7 +15,7 @@ import { withCatalog } from '../../../support/stopped-catalog.ts';
 import { download, keysIn, TestEdge } from '../../../support/test-edge.ts';
 
 const Bucket = 'runs';
-const patiently = { timeout: 60_000 };
+const patiently = { timeout: 60_000, interval: 250 };
 type Change = Omit<Parameters<TestSite['admin']['replicateBucket']>[0], 'bucket'>;
 
 const put = (site: TestSite, Key: string) => site.client().putObject({ Bucket, Key, Body: Key });

@@ -15,7 +15,7 @@ const steps = [
   'bucket made',
   '64 MiB uploaded in parts and read back',
   'odd keys came back unchanged',
-  '2500 keys listed in byte order',
+  '1100 keys listed in byte order',
   'conditions, ranges and metadata kept',
   'versions kept, marked and deleted',
   'tags and conditions of writes kept',

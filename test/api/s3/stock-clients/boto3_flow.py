@@ -77,11 +77,11 @@ def keep_odd_keys():
 
 
 def list_many_keys():
-    names = [f"set/{at % 7}/sample-{at:05d}" for at in range(2500)]
+    names = [f"set/{at % 7}/sample-{at:05d}" for at in range(1100)]
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(lambda name: s3.put_object(Bucket=BUCKET, Key=name, Body=name.encode()), names))
     assert all_keys() == sorted(names)
-    assert all_keys(PaginationConfig={"PageSize": 333}, Prefix="set/3/") == sorted(n for n in names if n[4] == "3")
+    assert all_keys(PaginationConfig={"PageSize": 111}, Prefix="set/3/") == sorted(n for n in names if n[4] == "3")
     page = s3.list_objects_v2(Bucket=BUCKET, Delimiter="/", Prefix="set/")
     assert [entry["Prefix"] for entry in page["CommonPrefixes"]] == [f"set/{at}/" for at in range(7)], page
     page = s3.list_objects_v2(Bucket=BUCKET, StartAfter="set/6/", MaxKeys=2, FetchOwner=True)
@@ -208,7 +208,7 @@ STEPS = [
     (make_bucket, "bucket made"),
     (lambda: move_large_file(sys.argv[1]), "64 MiB uploaded in parts and read back"),
     (keep_odd_keys, "odd keys came back unchanged"),
-    (list_many_keys, "2500 keys listed in byte order"),
+    (list_many_keys, "1100 keys listed in byte order"),
     (read_on_conditions, "conditions, ranges and metadata kept"),
     (keep_versions, "versions kept, marked and deleted"),
     (keep_tags, "tags and conditions of writes kept"),

@@ -31,11 +31,16 @@ const byName = (route: AnyOperation) => [route.name, route] as const;
 
 let folder: string;
 let store: WireStore;
+/** What the store returns before any malformed request. */
+let digest: Readonly<Record<string, string>>;
+let served: string;
 let slowLoris: Promise<RawResponse>;
 
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-wire-'));
   store = await WireStore.start(join(folder, 'store'));
+  digest = await store.digest();
+  served = await store.serve();
   slowLoris = beginSlowLoris();
 });
 
@@ -60,8 +65,6 @@ function wanted({ method }: Wire, { code }: Defect): string {
  * unnoticed.
  */
 async function attack(route: AnyOperation, defects: readonly Defect[]): Promise<void> {
-  const digest = await store.digest();
-  const served = await store.serve();
   const seen: Record<string, string> = {};
   const expected: Record<string, string> = {};
   for (const defect of defects) {
@@ -110,7 +113,6 @@ describe('a malformed document', () => {
 
 describe('a client that disconnects', () => {
   test.concurrent.each(takingBodies.map(byName))('in the middle of the body of %s leaves nothing', async (_, route) => {
-    const before = await store.digest();
     const draft = draftOf(route, store.names);
     const headers = draft.headers.filter(([name]) => name !== 'content-length');
     const connection = await store.connect();
@@ -118,7 +120,7 @@ describe('a client that disconnects', () => {
     await systemClock.sleep(20);
     connection.end();
     await systemClock.sleep(20);
-    expect(await store.digest()).toEqual(before);
+    expect(await store.digest()).toEqual(digest);
   });
 
   test('in the middle of the head gets a timeout', async () => {
