@@ -3,6 +3,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { seededRandom } from '../../src/base/random.ts';
@@ -22,7 +23,7 @@ const withoutNative = new URL('../support/without-native.mjs', import.meta.url).
 const under = ['env', `NODE_OPTIONS=--import=${withoutNative}`];
 const objects = Array.from({ length: 8 }, (_, number) => seededRandom(number).bytes(1_500_000));
 const objectBytes = objects.reduce((sum, { byteLength }) => sum + byteLength, 0);
-const patience = { timeout: 60_000, interval: 100 };
+const patience = { timeout: 60_000, interval: 250 };
 
 describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
   let folder: string;
@@ -66,11 +67,6 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     await readAll();
     return (await metric('hit_bytes_total')) - before;
   }
-
-  test('the second pass over a data set comes from Redis', async () => {
-    expect(await bytesFromRedis()).toBe(0);
-    await expect.poll(bytesFromRedis, patience).toBe(objectBytes);
-  });
 
   async function inRedis<T>(use: (client: Redis) => Promise<T>): Promise<T> {
     const client = new Redis({ host: '127.0.0.1', port: redis.port });
@@ -179,11 +175,12 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     }
   });
 
-  test('no read fails while Redis is killed and restarted, and then it serves reads again', async () => {
-    await readAll();
+  test('repeated reads come from Redis, also after it was killed and restarted, and none fails', async () => {
+    expect(await bytesFromRedis()).toBe(0);
+    await expect.poll(bytesFromRedis, patience).toBe(objectBytes);
     let isDone = false;
     const reading = (async () => {
-      while (!isDone) await readAll();
+      for (; !isDone; await sleep(500)) await readAll();
     })();
     await redis.kill();
     await expect.poll(() => metric('offline_servers'), patience).toBe(1);

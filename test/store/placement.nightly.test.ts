@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../src/base/random.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
@@ -37,6 +38,7 @@ test('a bucket moves between kinds of storage while it is in use', async () => {
       const bytes = objects[number] as Uint8Array;
       expect((await client.get('models', `${number}`))?.body.equals(bytes), `object ${number}`).toBe(true);
       await client.put('models', `${number}`, bytes);
+      await sleep(20);
     }
   })();
   const progress = await place('s3=1');

@@ -2,8 +2,8 @@
 import { readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
-import { copyset, type DevProcess, launchDev, startDev, whenReady } from '../../support/dev-process.ts';
-import { runWithText } from '../../support/run-command.ts';
+import { type DevProcess, launchDev, startDev, whenReady } from '../../support/dev-process.ts';
+import { runHere, runWithText } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
 
@@ -19,7 +19,7 @@ async function move(folder: string, names: readonly string[], from: string, to: 
 /** Resolves when the server has three journals again. */
 async function journalsRestored(dev: DevProcess): Promise<void> {
   const states = async () => (await dev.status()).catalog.journals.map(({ state }) => state);
-  await expect.poll(states, { timeout: 60_000 }).toEqual(['ok', 'ok', 'ok']);
+  await expect.poll(states, { timeout: 60_000, interval: 250 }).toEqual(['ok', 'ok', 'ok']);
 }
 
 test('the store continues with the remaining journal, and ignores those that return', () =>
@@ -28,7 +28,7 @@ test('the store continues with the remaining journal, and ignores those that ret
     const objects = new StoredObjects();
     await objects.write(first, 40);
     await first.end('SIGKILL');
-    const healthy = await copyset('catalog', 'accept-loss', '--yes', '--dir', folder);
+    const healthy = await runHere('catalog', 'accept-loss', '--yes', '--dir', folder);
     expect(healthy).toMatchObject({ code: 0, out: '{"accepted":false,"loss":null}\n' });
 
     await move(folder, ['v2', 'v3'], '', '-away');
@@ -37,7 +37,7 @@ test('the store continues with the remaining journal, and ignores those that ret
     const commands = [...(await readFile(page, 'utf8')).matchAll(/^ {4}copyset (.*)$/gm)].map(([, line = '']) => line);
     expect(commands).toEqual(['catalog accept-loss', 'catalog accept-loss --yes', 'status']);
     const [look = '', accept = '', status = ''] = commands;
-    const run = (command: string) => copyset(...command.split(' '), '--dir', folder, '--json');
+    const run = (command: string) => runHere(...command.split(' '), '--dir', folder, '--json');
     const seen = await run(look);
     expect(seen.code).toBe(3);
     const { accepted, loss } = JSON.parse(seen.out);
@@ -73,7 +73,7 @@ test('the store continues with its database if all journals are lost', () =>
     });
     expect(outdated).toMatchObject({ code: 2, err: expect.stringContaining('have changed meanwhile') });
     await move(folder, ['v1'], '', '-away');
-    const accepted = await copyset('catalog', 'accept-loss', '--yes', '--dir', folder);
+    const accepted = await runHere('catalog', 'accept-loss', '--yes', '--dir', folder);
     expect(accepted).toMatchObject({ code: 0, out: expect.stringContaining('"source":"database"') });
     const second = await startDev(folder, '--lost-after', '600s');
     expect((await second.status()).catalog.journals.length).toBeGreaterThan(0);

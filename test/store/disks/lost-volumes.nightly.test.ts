@@ -19,7 +19,7 @@ test('a volume with the only copy of a block is not given up or forgotten, and i
     const [first, second] = ['v3', 'v4'].map((name) => join(folder, 'volumes', name)) as [string, string];
     for (const path of [first, second]) await rename(path, `${path}-away`);
     const kept = async () => (await dev.status()).volumes.filter(({ reason }) => reason?.includes('The store waits'));
-    await expect.poll(kept, { timeout: 60_000 }).toHaveLength(2);
+    await expect.poll(kept, { timeout: 60_000, interval: 250 }).toHaveLength(2);
     const waiting = await runHere('volume', 'retire', first, '--dir', folder);
     expect([waiting.code, waiting.out + waiting.err]).toEqual([3, expect.stringContaining(`waits for ${second}`)]);
     await runHere('volume', 'retire', second, '--dir', folder);
@@ -32,7 +32,7 @@ test('a volume with the only copy of a block is not given up or forgotten, and i
     expect(await runHere('volume', 'forget', second, '--dir', folder)).toMatchObject({ code: 0 });
 
     await expect
-      .poll(() => dev.status(), { timeout: 60_000 })
+      .poll(() => dev.status(), { timeout: 60_000, interval: 250 })
       .toMatchObject({ problems: [], underReplicatedBlocks: 0 });
     await loseVolumes(dev, [first]);
     await objects.verify(dev); // not earlier: a read repairs what it misses
@@ -70,9 +70,9 @@ test('a lost volume is taken back when it returns, also after a restart, unless 
 
     await using second = await start();
     for (const path of [retired, returning]) await rename(`${path}-away`, path);
-    await expect.poll(() => second.err, { timeout: 60_000 }).toContain('Lost volume has returned');
+    await expect.poll(() => second.err, { timeout: 60_000, interval: 250 }).toContain('Lost volume has returned');
     await expect
-      .poll(() => second.status(), { timeout: 60_000 })
+      .poll(() => second.status(), { timeout: 60_000, interval: 250 })
       .toMatchObject({ problems: [], underReplicatedBlocks: 0 });
     expect((await second.status()).volumes.filter(({ state }) => state !== 'active')).toMatchObject([
       { path: retired },

@@ -53,7 +53,7 @@ test('a volume restored from a copy that was made seconds before the last writes
 });
 
 async function survivesLossOf(volume: string, dev: DevProcess): Promise<void> {
-  await expect.poll(() => problemsOf(dev), { timeout: 60_000 }).toEqual([]);
+  await expect.poll(() => problemsOf(dev), { timeout: 60_000, interval: 250 }).toEqual([]);
   await loseVolumes(dev, [join(directory, 'volumes', volume)]);
   await objects.verify(dev);
 }

@@ -9,10 +9,11 @@ import { followAdvice, remedyByHand } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
+import { runHere } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
 
-const waiting = { timeout: 60_000, interval: 200 };
+const waiting = { timeout: 60_000, interval: 500 };
 
 test('volumes in one storage engine are one failure domain, and are used again after an outage', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-engine-'));
@@ -72,7 +73,7 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     expect((await copyset(...accept, join(folder, 'other'))).err).toContain('still has a disk');
     await using second = await startDev(store);
     await objects.verify(second);
-    expect(await copyset('volume', 'replace', lost, disk, '--dir', store)).toMatchObject({ code: 0, err: '' });
+    expect(await runHere('volume', 'replace', lost, disk, '--dir', store)).toMatchObject({ code: 0, err: '' });
     await objects.write(second, 5);
     expect((await second.status()).problems).toEqual(problems);
     await second.end();

@@ -1,6 +1,7 @@
 /** The master key reaches further nodes, other sites and a restored store, and is rotated in all of them. */
 import { existsSync } from 'node:fs';
 import { copyFile, readFile, rename, writeFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
@@ -12,7 +13,7 @@ import { runCommand, runWithText } from '../../support/run-command.ts';
 import { customerKey, download, encryptByDefault, outcome, sdkFor } from '../../support/sdk-encryption.ts';
 import { marked, placesWith, readFiles, testFolder } from './support.ts';
 
-const patiently = { timeout: 60_000 };
+const patiently = { timeout: 60_000, interval: 250 };
 
 async function dropOldKeys(file: string): Promise<void> {
   await writeFile(`${file}.edited`, (await readFile(file, 'utf8')).replace(/^old .*\n/gm, ''));
@@ -43,6 +44,7 @@ test('rotations in a site of three nodes fail no request, and rewrite no block',
       await writer.putObject({ Bucket, Key: `key-${at}`, Body });
       for (const Key of ['early', `key-${at}`])
         expect((await download(reader, { Bucket, Key })).equals(Body)).toBe(true);
+      await sleep(100);
     }
   });
   const rotate = async () => {

@@ -5,6 +5,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { mapBounded } from '../../../src/base/async/promises.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
@@ -65,8 +66,10 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
         isMoving = false;
       },
     );
-    do await check('check', '--download');
-    while (isMoving);
+    do {
+      await check('check', '--download');
+      await Promise.race([move, sleep(1_000)]);
+    } while (isMoving);
     expect((await move).at(-1)).toMatchObject({ kind: 'move', state: 'done' });
     await check('check', '--download');
     const locations = await Array.fromAsync(admin.objectLocations({ bucket: 'models', key: '39' }));

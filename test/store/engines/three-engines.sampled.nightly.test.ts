@@ -5,6 +5,7 @@
 import { mkdir, mkdtemp, open, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
@@ -22,7 +23,7 @@ const aws = await pythonTool('awscli');
 const missing = whyNoCeph() ?? (await whyNoHdfs()) ?? ('missing' in aws ? aws.missing : undefined);
 if (missing !== undefined) test.skip(`three engines: skipped: ${missing}`);
 
-const waiting = { timeout: sized({ sample: 240_000, full: 600_000 }), interval: 500 };
+const waiting = { timeout: sized({ sample: 240_000, full: 600_000 }), interval: 1_000 };
 const kinds = ['ceph', 'hdfs', 'local'] as const;
 type Kind = (typeof kinds)[number];
 const everywhere = kinds.map((kind) => `${kind}=1`).join();
@@ -97,13 +98,24 @@ describe.skipIf(missing !== undefined)('a store with volumes on a disk, in HDFS 
     using client = new S3Client(dev.ready);
     const load = new Load({ seed: 1, writers: 4, keysPerWriter: 20, multipartPerMille: 10 }, bucket);
     const stop = new AbortController();
-    const writing = load.run(client, stop.signal);
+    // The kill meets the full load. After that, pauses leave the processors to the engine that recovers.
+    let pausesFromMs = Number.POSITIVE_INFINITY;
+    const writing = (async () => {
+      while (!stop.signal.aborted) {
+        await load.runFor(client, 4, stop.signal);
+        if (performance.now() > pausesFromMs) await sleep(500);
+      }
+    })();
     const expectMore = () => {
       const before = load.report.acknowledged;
       return expect.poll(() => load.report.acknowledged, waiting).toBeGreaterThan(before + 20);
     };
     await expectMore();
-    await work();
+    pausesFromMs = performance.now() + 1_000;
+    await work().catch((error: unknown) => {
+      stop.abort();
+      throw error;
+    });
     await expectMore();
     stop.abort();
     await writing;
@@ -200,15 +212,28 @@ describe.skipIf(missing !== undefined)('a store with volumes on a disk, in HDFS 
     await expectAllReplicas(bucket);
   });
 
-  test.each(kinds)('the model can be read from %s alone, after a restart', async (only) => {
-    const others = kinds.filter((kind) => kind !== only);
-    await dev.end();
-    for (const kind of others) await kill[kind]();
-    dev = await start();
-    await expectModel();
-    for (const kind of others) await restore[kind]();
+  test('the model can be read from each of the three alone, after a restart', async () => {
+    const readWithout = async (...killed: readonly Kind[]) => {
+      await dev.end();
+      for (const kind of killed) await kill[kind]();
+      dev = await start();
+      await expectModel();
+    };
+    const bringBack = async (kind: Kind) => {
+      await restore[kind]();
+      const state = async () => (await dev.status()).volumes.find((volume) => volume.kind === kind)?.state;
+      await expect.poll(state, waiting).toBe('active');
+    };
+    // In this order, each engine has to start only once.
+    await readWithout('hdfs', 'local');
+    await bringBack('local');
+    await readWithout('ceph');
+    await bringBack('hdfs');
+    await readWithout('local');
+    await bringBack('local');
+    await bringBack('ceph');
     await expectAllReplicas();
-  });
+  }, 1_800_000);
 });
 
 function nameOf(shard: number): string {

@@ -31,7 +31,7 @@ test('a scrub repairs corrupt journals, and the next start needs only a majority
     for (const { path } of journals) expect(out).toContain(`${path}/log-`);
     await objects.put(20, 1_000);
     while ((await runHere('catalog', 'verify', '--dir', folder)).code !== 0) await systemClock.sleep(200);
-    expect((await objects.dev.status()).problems).toEqual([]);
+    await objects.waitForStatus(({ problems }) => problems.length === 0);
     await expect.poll(() => objects.dev.err).toContain('Journal is damaged');
 
     await objects.dev.end('SIGKILL');

@@ -174,6 +174,6 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     await objects.verify();
     await objects.waitForRepairs();
     const journalStates = async () => (await objects.dev.status()).catalog.journals.map(({ state }) => state);
-    await expect.poll(journalStates, { timeout: 60_000 }).toEqual(['ok', 'ok', 'ok']);
+    await expect.poll(journalStates, { timeout: 60_000, interval: 250 }).toEqual(['ok', 'ok', 'ok']);
   });
 });

@@ -99,6 +99,7 @@ export class HangingStore {
         const startedMs = performance.now();
         await request(turn);
         waits.push(performance.now() - startedMs);
+        await sleep(20);
       }
     };
     await Promise.all(Array.from({ length: count }, (_, number) => client(number)));

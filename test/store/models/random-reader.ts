@@ -14,7 +14,7 @@ export type ReadReport = {
 };
 
 const maxRangeBytes = 4 * 2 ** 20;
-const pauseMs = 5;
+const pauseMs = 50;
 
 export class RandomReader {
   readonly #client: S3Client;

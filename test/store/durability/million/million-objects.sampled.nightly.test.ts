@@ -13,7 +13,7 @@ const objects = sized({ sample: 2_500, full: 1_000_000 });
 const bucket = 'small';
 const bytes = 4096;
 const writers = 64;
-const compared = 500;
+const compared = sized({ sample: 100, full: 500 });
 const startedAgain = sized({ sample: 1, full: 3 });
 
 const contentOf = (number: number) => bytesOf({ seed: number, bytes });

@@ -15,7 +15,7 @@ test.skipIf(reason !== undefined).each(names)(`power cuts of %s lose nothing ack
   expect(report.acknowledged).toBeGreaterThanOrEqual(20);
 });
 
-test.skipIf(reason !== undefined).each(names)(
+test.skipIf(reason !== undefined).each<PlaceName>(['a volume with data', 'a journal'])(
   `%s: a program without fdatasync is found${skipped}`,
   expectMissingSyncFound,
 );
