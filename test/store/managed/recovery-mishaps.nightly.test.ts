@@ -49,7 +49,8 @@ test('an old majority stops when it hears of the recovery, and new machines make
   await c.json('node', 'replace', 'a', 'd');
   await c.json('node', 'replace', 'b', 'e');
   await expect.poll(() => c.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
-  expect((await c.file()).record.nodes.map(({ name }) => name).sort()).toEqual(['c', 'd', 'e']);
+  const namesInFile = async () => (await c.file()).record.nodes.map(({ name }) => name).sort();
+  await expect.poll(namesInFile, patience).toEqual(['c', 'd', 'e']);
   await untilCopied(c, 3);
   await c.destroy();
   await expectObject(d, 'before');
