@@ -13,7 +13,7 @@ function project(name: string, groupOrder: number, include: string[], timeoutMin
     sequence: { groupOrder },
     pool: 'forks',
     execArgv: [`--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
-    setupFiles: ['tools/test/setup.ts'],
+    setupFiles: ['tools/test/setup.ts', ...(name === 'quick' ? [] : ['tools/test/system-setup.ts'])],
     testTimeout: timeoutMs,
     hookTimeout: timeoutMs,
     // The default of one second is too short on a busy machine.

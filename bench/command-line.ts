@@ -1,6 +1,8 @@
 /** Command-line options that all benchmarks have. */
+
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
+import type { Missing } from '../test/api/s3/stock-clients/support/presence.ts';
 
 const wrongUse = 2;
 
@@ -66,7 +68,7 @@ export function optionsOrExit<T>(read: (args: readonly string[]) => T): T {
 }
 
 /** Returns a tool that the benchmark needs. Throws if it could not be installed. */
-export function installed<T extends object>(tool: T | { readonly missing: string }): T {
+export function installed<T extends object>(tool: T | Missing): T {
   if ('missing' in tool) throw new Error(tool.missing);
   return tool;
 }

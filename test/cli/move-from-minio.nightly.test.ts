@@ -16,7 +16,7 @@ const minioWithKeyOfPage: S3Service = {
 };
 const programs = await programsOf('minio', [minio.condaPackage]);
 
-describeClient({ name: 'MinIO', debianPackage: 'minio' }, programs, ({ bin }) => {
+describeClient('MinIO', programs, ({ bin }) => {
   test('every command of the page works, and both servers are equal at the end', async () => {
     const server = await startS3Service(minioWithKeyOfPage, bin);
     onTestFinished(() => server.stop());

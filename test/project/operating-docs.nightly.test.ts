@@ -204,7 +204,7 @@ async function turnOnBackups(): Promise<void> {
   await expect.poll(() => shell('copyset backup ls'), { timeout: 30_000, interval: 200 }).not.toBe('');
 }
 
-describeClient({ name: 'Backups', debianPackage: 'python3-venv' }, await pythonTool('awscli'), (found) => {
+describeClient('Backups', await pythonTool('awscli'), (found) => {
   test('can be made and restored', async () => {
     environment.PATH = `${dirname((found as { python: string }).python)}:${environment.PATH}`;
     await runPage('back-up', async (command, printed) => {
@@ -219,7 +219,7 @@ describeClient({ name: 'Backups', debianPackage: 'python3-venv' }, await pythonT
   });
 });
 
-describeClient({ name: 'Encryption', debianPackage: 'python3-venv' }, await pythonTool('awscli'), (found) => {
+describeClient('Encryption', await pythonTool('awscli'), (found) => {
   test('can be turned on and rotated', async () => {
     environment.PATH = `${dirname((found as { python: string }).python)}:${environment.PATH}`;
     await runPage('encryption', async (command) => {

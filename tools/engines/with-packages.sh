@@ -3,17 +3,13 @@
 # As root on Debian, this script installs the packages that tests need. Then it runs the command.
 set -euo pipefail
 
-wanted_packages() {
-  grep -v '^#' "$(dirname "$0")/packages.txt" | awk '{print $1}'
-}
-
 missing_packages() {
-  wanted_packages | while read -r name; do
+  awk '!/^#/ {print $1}' "$(dirname "$0")/packages.txt" | while read -r name; do
     dpkg-query -W -f '${Status}' "$name" 2>/dev/null | grep -q 'ok installed' || echo "$name"
   done
 }
 
-# Tells the tests which packages could not be installed. Any other missing client is a failure.
+# A failure ends the run. Otherwise the tests of the engines would be skipped, and the run would pass without them.
 install_packages() {
   command -v apt-get >/dev/null && [ "$(id -u)" = 0 ] || return 0
   local missing
@@ -21,10 +17,10 @@ install_packages() {
   [ -n "$missing" ] || return 0
   export DEBIAN_FRONTEND=noninteractive
   { apt-get update -q && apt-get install -q -y --no-install-recommends $missing; } >&2 && return 0
-  echo "Could not install all of:" $missing "- the tests that need them are skipped" >&2
-  COPYSET_ABSENT_PACKAGES=$(missing_packages | tr '\n' ' ')
-  export COPYSET_ABSENT_PACKAGES
+  echo "These packages could not be installed:" $missing >&2
+  echo "To skip the tests that need them, run: $*" >&2
+  return 1
 }
 
-install_packages
+install_packages "$@"
 exec "$@"

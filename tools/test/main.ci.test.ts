@@ -8,8 +8,9 @@ import { copyProgram } from '../../test/support/planted-program.ts';
 
 /** Each file records its starts, and knows whether it runs for the first time. */
 const prelude = (name: string) => `
+import { spawn, spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 const isFirst = !readFileSync('starts', 'utf8').includes('${name}');
 appendFileSync('starts', '${name} ');
 const hang = () => new Promise(() => {});
@@ -21,7 +22,7 @@ async function runAll(files: Record<string, string>) {
   await copyProgram(folder.path, ['bin', 'tools', 'vitest.config.ts', 'package.json']);
   await writeFile(join(folder.path, 'starts'), '');
   for (const [name, text] of Object.entries(files))
-    await writeFile(join(folder.path, `example-${name}.test.ts`), prelude(name) + text);
+    await writeFile(join(folder.path, `tools/example-${name}.test.ts`), prelude(name) + text);
   const options = { cwd: folder.path, env: { PATH: process.env.PATH }, encoding: 'utf8', timeout: 120_000 } as const;
   const { status, stdout } = spawnSync(process.execPath, ['tools/test/main.ts', 'all', 'example-'], options);
   const starts = (await readFile(join(folder.path, 'starts'), 'utf8')).trim().split(' ');
@@ -36,9 +37,9 @@ test('a system test that times out is repeated, and reported as flaky if it then
     quiet: "test('prints', () => console.log('chatter')); test('absent', ({ skip }) => skip('no engine'));",
   });
   expect([status, lines.at(-1), repeated]).toEqual([0, '3 passed, 0 failed, 1 skipped', ['body.ci', 'hook.nightly']]);
-  expect(lines).toContain('flaky: example-body.ci.test.ts');
-  expect(lines).toContain('flaky: example-hook.nightly.test.ts');
-  expect(lines).toContain('skipped: example-quiet.test.ts: absent: no engine');
+  expect(lines).toContain('flaky: tools/example-body.ci.test.ts');
+  expect(lines).toContain('flaky: tools/example-hook.nightly.test.ts');
+  expect(lines).toContain('skipped: tools/example-quiet.test.ts: absent: no engine');
   expect(lines).not.toContain('chatter');
 });
 
@@ -47,13 +48,29 @@ test('nothing else is repeated, and nothing is repeated twice', async () => {
     unit: timesOutOnce,
     'mixed.ci': `${timesOutOnce} test('wrong', () => expect(isFirst).toBe(false));`,
     'poll.ci': "test('lost', () => expect.poll(() => isFirst, { timeout: 10 }).toBe(false));",
+    'outlasting.ci': "test('lost', () => expect.poll(() => ({ isFirst })).toMatchObject({ isFirst: false }), 100);",
+    'cleanup.ci': "test('wrong', async () => { try { expect(1).toBe(2); } finally { await hang(); } }, 10);",
     'message.ci': "test('wrong', () => { if (isFirst) throw new Error('Test timed out in 10ms.'); });",
     'unloadable.ci': "throw new Error('broken');",
     'always.ci': "test('slow', hang, 10);",
     'vanishing.ci': "test.runIf(isFirst)('slow', hang, 10);",
   });
-  expect([status, lines.at(-1), repeated]).toEqual([1, '0 passed, 8 failed, 0 skipped', ['always.ci', 'vanishing.ci']]);
+  expect([status, lines.at(-1), repeated]).toEqual([
+    1,
+    '0 passed, 10 failed, 0 skipped',
+    ['always.ci', 'vanishing.ci'],
+  ]);
   expect(lines.filter((line) => line.startsWith('flaky'))).toEqual([]);
+});
+
+test('the processes of a file that has timed out are gone when it is repeated', async () => {
+  const text = `test('slow', async () => {
+    if (!isFirst) return expect.poll(() => isRunning(readFileSync('pid', 'utf8'))).toBe(false);
+    appendFileSync('pid', String(spawn('sleep', ['60']).pid));
+    await hang();
+  }, isFirst ? 10 : 60_000);
+  const isRunning = (pid) => /^[^Z]/.test(spawnSync('ps', ['-o', 'stat=', '-p', pid]).stdout);`;
+  expect(await runAll({ 'child.ci': text })).toMatchObject({ status: 0, repeated: ['child.ci'] });
 });
 
 test.each([

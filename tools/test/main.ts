@@ -2,6 +2,7 @@
  * `npm test` and the other test runs, which CONTRIBUTING.md describes. The last line of the output is for scripts:
  * `N passed, N failed, N skipped`. Each static check counts as one test.
  */
+import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { type CheckCounts, runChecks } from '../check.ts';
@@ -25,6 +26,10 @@ async function runTests(run: Run, filters: readonly string[], options: Options):
   process.env.TEST_SIZE = run === 'long' ? 'full' : 'sample';
   // A green run should predict the next one, so only the longer runs let property tests draw new inputs.
   if (run === 'quick' || run === 'ci') process.env.TEST_PROPERTY_SEED ??= '1';
+  else {
+    process.env.TEST_PROPERTY_SEED ??= String(randomInt(2 ** 31));
+    console.log(`This run uses TEST_PROPERTY_SEED=${process.env.TEST_PROPERTY_SEED}.`);
+  }
   if (run === 'release') process.env.COPYSET_RELEASE ??= join(root, 'dist');
 
   const checks = run === 'ci' && filters.length === 0 ? await runChecks() : { passed: 0, failed: 0 };

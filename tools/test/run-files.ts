@@ -33,7 +33,7 @@ export type RunOptions = {
 };
 
 /**
- * The first two errors are Vitest's, and the last comes from `AbortSignal.timeout` or `until`. An `expect.poll` that
+ * The first two errors are Vitest's, and the last comes from `AbortSignal.timeout`. An `expect.poll` that
  * expires is not a timeout: it has seen a wrong value, which may mean that data is lost.
  */
 const timeoutErrors = ['TestTimeoutError', 'HookTimeoutError', 'TimeoutError'];

@@ -36,7 +36,7 @@ export type Shard = { readonly number: number; readonly count: number };
 /** Returns the paths of all test files, relative to the project. */
 export function findTestFiles(): string[] {
   const exclude = (path: string) => ['node_modules', 'dist'].includes(basename(path));
-  return globSync('**/*.test.ts', { cwd: root, exclude }).toSorted();
+  return globSync('{bench,bin,console,deploy,planner,src,test,tools}/**/*.test.ts', { cwd: root, exclude }).toSorted();
 }
 
 /**

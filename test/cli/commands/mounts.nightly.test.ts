@@ -16,7 +16,7 @@ async function mount(program: string, args: readonly string[], folder: string): 
   return { [Symbol.asyncDispose]: async () => void (await output('fusermount', ['-uz', folder], environment)) };
 }
 
-describeClient({ name: 's3fs', debianPackage: 's3fs' }, s3fs, ({ path }) => {
+describeClient('s3fs', s3fs, ({ path }) => {
   async function mountBucket(box: CommandSandbox): Promise<AsyncDisposable> {
     await mkdir(box.path(), { recursive: true });
     await writeFile(box.path('key'), `${testKey.accessKeyId}:${testKey.secretAccessKey}`, { mode: 0o600 });
@@ -62,35 +62,31 @@ describeClient({ name: 's3fs', debianPackage: 's3fs' }, s3fs, ({ path }) => {
   });
 });
 
-describeClient(
-  { name: 'rclone', debianPackage: 'rclone' },
-  'missing' in s3fs ? s3fs : findProgram('rclone'),
-  ({ path }) => {
-    test('mv loses nothing through a mount of the bucket that delays its writes', async () => {
-      await using box = await CommandSandbox.start();
-      const objects = { 'q/a': 'the only copy' };
-      await box.putObjects(objects);
-      const key = `access_key_id=${testKey.accessKeyId},secret_access_key='${testKey.secretAccessKey}'`;
-      const remote = `:s3,provider=Other,endpoint='${box.proxy.endpoint}',${key}:bucket/home`;
-      const cache = ['--vfs-cache-mode', 'writes', '--vfs-write-back', '1h', '--cache-dir', box.path('cache')];
-      await using _ = await mount(path, ['mount', '--daemon', ...cache, remote, box.path('mount')], box.path('mount'));
-      const ends = [box.path('mount/q'), box.url('q')];
-      for (const args of [ends, ends.toReversed()]) expect((await box.run('mv', '-r', ...args)).code).toBe(3);
-      expect(await box.objects()).toEqual(objects);
-    });
+describeClient('rclone', 'missing' in s3fs ? s3fs : findProgram('rclone'), ({ path }) => {
+  test('mv loses nothing through a mount of the bucket that delays its writes', async () => {
+    await using box = await CommandSandbox.start();
+    const objects = { 'q/a': 'the only copy' };
+    await box.putObjects(objects);
+    const key = `access_key_id=${testKey.accessKeyId},secret_access_key='${testKey.secretAccessKey}'`;
+    const remote = `:s3,provider=Other,endpoint='${box.proxy.endpoint}',${key}:bucket/home`;
+    const cache = ['--vfs-cache-mode', 'writes', '--vfs-write-back', '1h', '--cache-dir', box.path('cache')];
+    await using _ = await mount(path, ['mount', '--daemon', ...cache, remote, box.path('mount')], box.path('mount'));
+    const ends = [box.path('mount/q'), box.url('q')];
+    for (const args of [ends, ends.toReversed()]) expect((await box.run('mv', '-r', ...args)).code).toBe(3);
+    expect(await box.objects()).toEqual(objects);
+  });
 
-    test('a file system that ignores case, like that of macOS, loses no object and no file', async () => {
-      await using box = await CommandSandbox.start();
-      await box.writeFiles({ 'below/synced/README': 'same' });
-      await box.putObjects({ 'one/readme': 'same', 'two/A': 'upper', 'two/a': 'lower' });
-      const cache = ['--vfs-cache-mode', 'writes', '--cache-dir', box.path('cache')];
-      const args = ['mount', '--daemon', '--vfs-case-insensitive', ...cache, box.path('below'), box.path('mount')];
-      await using _ = await mount(path, args, box.path('mount'));
-      expect((await box.run('sync', box.url('one'), box.path('mount/synced'), '--delete')).code).toBe(0);
-      expect(await readdir(box.path('mount/synced'))).toHaveLength(1);
-      expect((await box.run('mv', '-r', box.url('two'), box.path('mount/moved'), '--parallel', '1')).code).toBe(3);
-      expect(await readFile(box.path('mount/moved/A'), 'utf8')).toBe('upper');
-      expect(await box.objects()).toMatchObject({ 'two/a': 'lower' });
-    });
-  },
-);
+  test('a file system that ignores case, like that of macOS, loses no object and no file', async () => {
+    await using box = await CommandSandbox.start();
+    await box.writeFiles({ 'below/synced/README': 'same' });
+    await box.putObjects({ 'one/readme': 'same', 'two/A': 'upper', 'two/a': 'lower' });
+    const cache = ['--vfs-cache-mode', 'writes', '--cache-dir', box.path('cache')];
+    const args = ['mount', '--daemon', '--vfs-case-insensitive', ...cache, box.path('below'), box.path('mount')];
+    await using _ = await mount(path, args, box.path('mount'));
+    expect((await box.run('sync', box.url('one'), box.path('mount/synced'), '--delete')).code).toBe(0);
+    expect(await readdir(box.path('mount/synced'))).toHaveLength(1);
+    expect((await box.run('mv', '-r', box.url('two'), box.path('mount/moved'), '--parallel', '1')).code).toBe(3);
+    expect(await readFile(box.path('mount/moved/A'), 'utf8')).toBe('upper');
+    expect(await box.objects()).toMatchObject({ 'two/a': 'lower' });
+  });
+});

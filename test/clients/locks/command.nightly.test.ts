@@ -100,7 +100,7 @@ test('the TypeScript example works', async () => {
   expect(await Array.fromAsync(locksAt(dev.ready).list('models', { prefix: 'publish' }))).toEqual([]);
 });
 
-describeClient({ name: 'AWS CLI', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('AWS CLI', await pythonTool('awscli'), ({ python }) => {
   test('the shell example works', async () => {
     const script = `cd ${folder}; echo {} > config.json; PATH=${dirname(python)}:$PATH
       copyset() { ${process.execPath} ${root}bin/copyset.mjs "$@"; }; ${example('sh')}`;
@@ -134,7 +134,7 @@ with contextlib.suppress(copyset.LockLost), copyset.lock("s3://models/paused", t
     print("The holder has not noticed its loss.")
 `;
 
-describeClient({ name: 'boto3', debianPackage: 'python3-venv' }, await pythonTool('boto3'), ({ python }) => {
+describeClient('boto3', await pythonTool('boto3'), ({ python }) => {
   test('the example works, and a holder that was paused for three TTLs gets 412', async () => {
     const env = { ...awsEnvironment(dev.ready), PYTHONPATH: join(root, 'python/src') };
     const running = run(python, ['-c', example('python') + pausedHolder], env);

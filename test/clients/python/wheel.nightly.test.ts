@@ -24,7 +24,7 @@ function environmentOf({ server }: TestSite): NodeJS.ProcessEnv {
   return awsEnvironment({ endpoint: server.endpoint, ...server.credentials });
 }
 
-describeClient({ name: 'the Python package', debianPackage: 'python3-venv' }, await installUv(), () => {
+describeClient('the Python package', await installUv(), () => {
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-wheel-'));
     await uv('venv', join(folder, 'env'));

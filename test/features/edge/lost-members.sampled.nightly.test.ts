@@ -9,7 +9,7 @@ import { sized } from '../../support/size.ts';
 
 const maxBytes = sized({ sample: 170, full: 340 }) * MiB;
 
-describeClient({ name: 'distilgpt2', debianPackage: 'ca-certificates' }, await realModel(maxBytes), (model) => {
+describeClient('distilgpt2', await realModel(maxBytes), (model) => {
   test('two members finish while one is killed and one frozen, and the model crosses at most twice', async () => {
     await using fleet = await startDevFleet(4);
     const object = { Bucket: fleet.bucket, Key: 'model.safetensors' };

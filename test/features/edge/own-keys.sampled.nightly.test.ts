@@ -42,7 +42,7 @@ function rootAtSite({ site, scratch }: DevFleet): Client {
 
 const maxBytes = sized({ sample: 64, full: 340 }) * MiB;
 
-describeClient({ name: 'a real model', debianPackage: 'awscli' }, await realModel(maxBytes), (model) => {
+describeClient('a real model', await realModel(maxBytes), (model) => {
   /** `load` must put the model into the client's folder. */
   async function loadEverywhere(fleet: DevFleet, load: (client: Client) => Promise<unknown>): Promise<Client[]> {
     const clients: Client[] = [];

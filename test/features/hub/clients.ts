@@ -50,7 +50,7 @@ export async function describePython(
   find: () => Promise<PythonTool | Missing>,
   suite: (tool: PythonTool) => void,
 ) {
-  describeClient({ name, debianPackage: 'python3-venv' }, await find(), suite);
+  describeClient(name, await find(), suite);
 }
 
 /** Returns the path of the command `hf`. */

@@ -89,7 +89,7 @@ async function resumeTrainers({ python }: PythonTool, site: TestSite, env: NodeJ
   expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/_SUCCESS');
 }
 
-describeClient({ name: 'huggingface_hub', debianPackage: 'python3-venv' }, await installTools(), (tools) => {
+describeClient('huggingface_hub', await installTools(), (tools) => {
   test('the examples of the guide work', { timeout: 600_000 }, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-guide-'));
     onTestFinished(() => rm(folder, { recursive: true }));

@@ -98,7 +98,7 @@ async function killUploads(tool: PythonTool, root: string): Promise<void> {
 
 const client = await hubClient();
 
-describeClient({ name: 'hf upload', debianPackage: 'python3-venv' }, client, (tool) => {
+describeClient('hf upload', client, (tool) => {
   test('a kill never shows a mixed revision, and the upload can be repeated', async () => {
     const root = await mkdtemp(join(tmpdir(), 'copyset-hub-kills-'));
     onTestFinished(() => rm(root, { recursive: true, force: true }));

@@ -59,7 +59,7 @@ function describeAll(s3: S3, keys: readonly string[]) {
 
 const copyset = (site: TestSite, line: string) => runWithText([...line.split(/ +/), '--dir', site.directory]);
 
-describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
   test('`aws s3 rm --recursive` at the home is undone from the replica', async () => {
     await using cleanup = new AsyncDisposableStack();
     const folder = await mkdtemp(join(tmpdir(), 'copyset-undo-'));

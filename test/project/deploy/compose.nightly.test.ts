@@ -7,21 +7,17 @@ import { describeClient, findProgram, output } from '../../api/s3/stock-clients/
 const folder = fileURLToPath(new URL('../../../deploy/compose/', import.meta.url));
 const secrets = { COPYSET_ROOT_SECRET_KEY: 'root-secret', COPYSET_SITE_KEY: 'site-key' };
 
-describeClient(
-  { name: 'docker-compose', debianPackage: 'docker-compose' },
-  findProgram('docker-compose'),
-  ({ path }) => {
-    test.each([
-      ['one-machine.yaml', ['copyset']],
-      ['site.yaml', ['copyset1', 'copyset2', 'copyset3', 'haproxy']],
-    ])('accepts %s', async (file, services) => {
-      const environment = { ...process.env, ...secrets };
-      const text = await output(path, ['-f', `${folder}${file}`, 'config'], environment);
-      expect(Object.keys((parse(text) as { services: object }).services).toSorted()).toEqual(services);
-    });
-  },
-);
+describeClient('docker-compose', findProgram('docker-compose'), ({ path }) => {
+  test.each([
+    ['one-machine.yaml', ['copyset']],
+    ['site.yaml', ['copyset1', 'copyset2', 'copyset3', 'haproxy']],
+  ])('accepts %s', async (file, services) => {
+    const environment = { ...process.env, ...secrets };
+    const text = await output(path, ['-f', `${folder}${file}`, 'config'], environment);
+    expect(Object.keys((parse(text) as { services: object }).services).toSorted()).toEqual(services);
+  });
+});
 
-describeClient({ name: 'HAProxy', debianPackage: 'haproxy' }, findProgram('haproxy'), ({ path }) => {
+describeClient('HAProxy', findProgram('haproxy'), ({ path }) => {
   test('accepts the configuration', () => output(path, ['-c', '-f', `${folder}haproxy.cfg`], process.env));
 });

@@ -26,7 +26,7 @@ beforeAll(async () => {
 
 afterAll(() => rm(folder, { recursive: true }));
 
-describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin }) => {
+describeClient('Helm', programs, ({ bin }) => {
   const helm = join(bin, 'helm');
   const render = (...values: readonly string[]) => output(helm, ['template', 'copyset', chart, ...values], process.env);
 
@@ -137,7 +137,7 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
 
 const tools = { ...programs, ...(await pythonTool('kubernetes-validate', ['kubernetes-validate==1.37.0'])) };
 
-describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv' }, tools, (found) => {
+describeClient('The schemas of Kubernetes', tools, (found) => {
   const { bin, python } = found as { bin: string; python: string };
 
   test.each(['1.25', '1.37'])('version %s accepts the manifests', async (kubernetes) => {

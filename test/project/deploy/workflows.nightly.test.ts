@@ -7,7 +7,7 @@ import { programsOf } from './conda.ts';
 
 const programs = await programsOf('actionlint', ['actionlint=1.7', 'shellcheck=0.11']);
 
-describeClient({ name: 'actionlint', debianPackage: 'python3-venv' }, programs, ({ bin }) => {
+describeClient('actionlint', programs, ({ bin }) => {
   test('accepts the workflows', async () => {
     await shell(root, 'PATH="$1:$PATH" actionlint .github/workflows/*.yaml', bin);
   });

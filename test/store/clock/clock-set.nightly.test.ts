@@ -42,7 +42,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-describeClient({ name: 'a clock that is set', debianPackage: 'faketime' }, findFakeTime(), (fakeTime) => {
+describeClient('a clock that is set', findFakeTime(), (fakeTime) => {
   test('only the wall clock of the process changes', async () => {
     const clock = new FakeClock(fakeTime, join(folder, 'time'));
     const [command = '', ...under] = clock.under;

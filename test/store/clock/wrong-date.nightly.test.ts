@@ -39,7 +39,7 @@ async function newServer(fakeTime: FakeTime) {
   return { folder, directory, clock, startAt };
 }
 
-describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime(), (fakeTime) => {
+describeClient('a wrong date', findFakeTime(), (fakeTime) => {
   test('a year ahead ends nothing until it is confirmed, and a year back makes nothing expire early', async () => {
     const { directory, clock, startAt } = await newServer(fakeTime);
     const first = await startAt(0);

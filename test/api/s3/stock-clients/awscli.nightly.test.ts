@@ -5,7 +5,7 @@ import { awsEnvironment, pythonTool } from './python-tool.ts';
 import { type FolderClient, testFolderClient, type Workplace } from './support/folder-client.conformance.ts';
 import { describeClient, output } from './support/presence.ts';
 
-describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
   const aws = ({ ready }: Workplace, ...args: readonly string[]) =>
     output(python, ['-m', 'awscli', ...args], awsEnvironment(ready));
   const api = (at: Workplace, operation: string, options: Readonly<Record<string, string>>) =>

@@ -27,7 +27,7 @@ const steps = [
   'all deleted',
 ];
 
-describeClient({ name: 'boto3', debianPackage: 'python3-venv' }, await pythonTool('boto3'), ({ python }) => {
+describeClient('boto3', await pythonTool('boto3'), ({ python }) => {
   test('does its work', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-boto3-'));
     try {

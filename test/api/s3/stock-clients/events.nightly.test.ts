@@ -10,7 +10,7 @@ import { describeClient } from './support/presence.ts';
 const page = await readFile(new URL('../../../../docs/operating/events.md', import.meta.url), 'utf8');
 const [createSecret = '', chooseEvents = ''] = [...page.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block);
 
-describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
   test('a secret is created, and the chosen events arrive', async () => {
     await using receiver = await Receiver.start();
     const { webhooks, webhookSecrets } = receiver.settings;

@@ -54,12 +54,11 @@ function environment(): NodeJS.ProcessEnv {
 /** Declares the test of one example. */
 function testExample<T extends object>(
   client: string,
-  debianPackage: string,
   tool: T | Missing,
   runExample: (tool: T, example: string) => Promise<unknown>,
 ): void {
   tested.push(client);
-  describeClient({ name: client, debianPackage }, tool, (found) => {
+  describeClient(client, tool, (found) => {
     test('the example works', () => runExample(found, examples.get(client) ?? ''));
   });
 }
@@ -84,43 +83,41 @@ async function runNode(_tool: object, example: string): Promise<void> {
 
 test('every example is tested', () => expect(tested.toSorted()).toEqual([...examples.keys()].toSorted()));
 
-testExample('AWS CLI', 'python3-venv', await pythonTool('awscli'), ({ python }, example) =>
+testExample('AWS CLI', await pythonTool('awscli'), ({ python }, example) =>
   runShell(`PATH=${dirname(python)}:$PATH\n${example}`),
 );
 for (const program of ['rclone', 's3cmd', 'restic']) {
-  testExample(program, program, findProgram(program), (_tool, example) => runShell(example));
+  testExample(program, findProgram(program), (_tool, example) => runShell(example));
 }
-testExample('s3fs (FUSE)', 's3fs', findS3fs(), async (_tool, example) => {
+testExample('s3fs (FUSE)', findS3fs(), async (_tool, example) => {
   await runShell(example);
   await waitUntilMounted(join(folder, 'mnt'));
   await runShell('fusermount -u mnt');
 });
-testExample('Hugging Face', 'python3-venv', await hubClient(), async ({ python }, example) => {
+testExample('Hugging Face', await hubClient(), async ({ python }, example) => {
   const main = fileURLToPath(new URL('../../../../src/cli/main.ts', import.meta.url));
   const settings = await runInFolder(process.execPath, main, 'hub', 'token', 'models', '--export');
   await runShell(`PATH=${dirname(python)}:$PATH\n${settings}${example}`);
 });
 
-testExample('boto3', 'python3-venv', await pythonTool('boto3'), runPython);
+testExample('boto3', await pythonTool('boto3'), runPython);
 const libraries = await dataLibraries();
 for (const client of ['PyArrow', 'Delta Lake', 's3fs (fsspec)']) {
-  testExample(client, 'python3-venv', libraries, runPython);
+  testExample(client, libraries, runPython);
 }
-testExample('DuckDB', 'python3-venv', libraries, async (tool, example) => {
+testExample('DuckDB', libraries, async (tool, example) => {
   await installHttpfs(tool.python, folder);
   await runPython(tool, example);
 });
-testExample('PyTorch', 'python3-torch', await torchConnector(), runPython);
+testExample('PyTorch', await torchConnector(), runPython);
 
-testExample('AWS SDK for JavaScript', '', {}, runNode);
-testExample('MinIO for JavaScript', '', {}, runNode);
-testExample('AWS SDK for Java', 'maven', await newestAwsSdk(), runJava);
-testExample('Hadoop and Spark', 'maven', await hadoop(), runJava);
-testExample('minio-go', 'golang-go', findGo(), async ({ path }, example) =>
-  runInFolder(await buildGo(path, example, folder)),
-);
+testExample('AWS SDK for JavaScript', {}, runNode);
+testExample('MinIO for JavaScript', {}, runNode);
+testExample('AWS SDK for Java', await newestAwsSdk(), runJava);
+testExample('Hadoop and Spark', await hadoop(), runJava);
+testExample('minio-go', findGo(), async ({ path }, example) => runInFolder(await buildGo(path, example, folder)));
 
-testExample('Container registry', 'docker-registry', findProgram('docker-registry'), async ({ path }, example) => {
+testExample('Container registry', findProgram('docker-registry'), async ({ path }, example) => {
   const configuration = join(folder, 'registry.yml');
   await writeFile(configuration, example.replace('http://127.0.0.1:9000', dev.ready.endpoint));
   await pushAndPull(path, configuration, environment());

@@ -32,11 +32,11 @@ async function runProgram(classpath: string, name: string): Promise<void> {
 }
 
 // Hadoop brings the AWS SDK 2.29, which still compares the ETag with an MD5 of its own.
-describeClient({ name: 'Hadoop', debianPackage: 'maven' }, await hadoop(), ({ classpath }) => {
+describeClient('Hadoop', await hadoop(), ({ classpath }) => {
   test('S3A writes, renames, reads and deletes the output of a job', () => runProgram(classpath, 'HadoopS3a'));
   test('the AWS SDK for Java 2.29 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
 });
 
-describeClient({ name: 'AWS SDK for Java', debianPackage: 'maven' }, await newestAwsSdk(), ({ classpath }) => {
+describeClient('AWS SDK for Java', await newestAwsSdk(), ({ classpath }) => {
   test('version 2.60 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
 });

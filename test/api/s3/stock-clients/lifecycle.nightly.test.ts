@@ -12,7 +12,7 @@ import { describeClient } from './support/presence.ts';
 const page = await readFile(new URL('../../../../docs/operating/lifecycle.md', import.meta.url), 'utf8');
 const example = /```json\n(.*?)```/s.exec(page)?.[1] ?? '';
 
-describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
   test('rules are explained, set, read back and applied', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-lifecycle-'));
     const [dir, file] = [join(folder, 'store'), join(folder, 'rules.json')];

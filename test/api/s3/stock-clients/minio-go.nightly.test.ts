@@ -10,7 +10,7 @@ import { describeClient, output } from './support/presence.ts';
 
 const source = await readFile(new URL('./programs/minio-go/main.go', import.meta.url), 'utf8');
 
-describeClient({ name: 'minio-go', debianPackage: 'golang-go' }, findGo(), ({ path }) => {
+describeClient('minio-go', findGo(), ({ path }) => {
   test('uploads with every checksum, lists, reads and deletes', { timeout: 600_000 }, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-minio-go-'));
     try {

@@ -30,7 +30,7 @@ async function runProgram(python: string, name: string): Promise<void> {
   await output(python, [program], { ...awsEnvironment(dev.ready), HOME: folder });
 }
 
-describeClient({ name: 'data libraries', debianPackage: 'python3-venv' }, await dataLibraries(), ({ python }) => {
+describeClient('data libraries', await dataLibraries(), ({ python }) => {
   test('pyarrow writes, filters, lists and deletes a partitioned data set', () =>
     runProgram(python, 'pyarrow_dataset'));
 
@@ -44,7 +44,7 @@ describeClient({ name: 'data libraries', debianPackage: 'python3-venv' }, await 
   test("s3fs creates a file exclusively with mode 'xb'", () => runProgram(python, 's3fs_exclusive'));
 });
 
-describeClient({ name: 'PyTorch', debianPackage: 'python3-torch' }, await torchConnector(), ({ python }) => {
+describeClient('PyTorch', await torchConnector(), ({ python }) => {
   test('the S3 connector saves a checkpoint and reads samples', () => runProgram(python, 'torch_dataset'));
 });
 
@@ -52,7 +52,7 @@ for (const [name, packages] of [
   ['boto3', ['boto3']],
   ['boto3-2023', ['boto3==1.28.17']],
 ] as const) {
-  describeClient({ name, debianPackage: 'python3-venv' }, await pythonTool(name, packages), ({ python }) => {
+  describeClient(name, await pythonTool(name, packages), ({ python }) => {
     test('presigns URLs with its default settings', () => runProgram(python, 'boto3_presigned'));
     test('uploads empty files between others', () => runProgram(python, 'boto3_empty_file'));
   });

@@ -27,7 +27,7 @@ function environment({ endpoint, accessKeyId, secretAccessKey }: Ready): NodeJS.
   };
 }
 
-describeClient({ name: 'rclone', debianPackage: 'rclone' }, findProgram('rclone'), ({ path }) => {
+describeClient('rclone', findProgram('rclone'), ({ path }) => {
   const rclone = ({ ready }: Workplace, ...args: readonly string[]) => output(path, args, environment(ready));
   const open = async (at: Workplace): Promise<FolderClient> => ({
     makeBucket: async (bucket) => void (await rclone(at, 'mkdir', `c:${bucket}`)),

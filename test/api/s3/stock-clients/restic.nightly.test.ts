@@ -16,7 +16,7 @@ import {
 import { describeClient, findProgram, output } from './support/presence.ts';
 import { timed } from './support/timed.ts';
 
-describeClient({ name: 'restic', debianPackage: 'restic' }, findProgram('restic'), ({ path }) => {
+describeClient('restic', findProgram('restic'), ({ path }) => {
   test('backs up, checks every byte, restores and prunes', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-restic-'));
     try {

@@ -5,7 +5,7 @@ import { oddNames } from './support/contents.ts';
 import { type FolderClient, testFolderClient, type Workplace } from './support/folder-client.conformance.ts';
 import { describeClient, findProgram, output } from './support/presence.ts';
 
-describeClient({ name: 's3cmd', debianPackage: 's3cmd' }, findProgram('s3cmd'), ({ path }) => {
+describeClient('s3cmd', findProgram('s3cmd'), ({ path }) => {
   const environment = { PATH: process.env.PATH, HOME: '/nonexistent', LC_ALL: 'C.UTF-8', PYTHONUTF8: '1' };
   const s3cmd = ({ folder }: Workplace, ...args: readonly string[]) =>
     output(path, ['-c', join(folder, 's3cfg'), '--no-progress', ...args], environment);

@@ -57,7 +57,7 @@ async function filesBelow(folder: string): Promise<string[]> {
     .map((entry) => join(entry.parentPath, entry.name).slice(folder.length + 1));
 }
 
-describeClient({ name: 's3fs', debianPackage: 's3fs' }, findS3fs(), ({ path }) => {
+describeClient('s3fs', findS3fs(), ({ path }) => {
   const open = async (at: Workplace): Promise<FolderClient> => {
     const mounts = new Mounts(path, at);
     const own = new S3Client(at.ready);

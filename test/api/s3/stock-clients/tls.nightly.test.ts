@@ -24,7 +24,7 @@ const untrusted = 60;
 
 const listBuckets = 'import boto3; print(boto3.client("s3").list_buckets()["Buckets"])';
 
-describeClient({ name: 'curl, awscli and boto3 over TLS', debianPackage: 'python3-venv' }, tools, (found) => {
+describeClient('curl, awscli and boto3 over TLS', tools, (found) => {
   test('verify the certificate, also a renewed one without a restart', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-tls-'));
     const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];

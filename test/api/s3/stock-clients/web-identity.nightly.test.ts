@@ -33,7 +33,7 @@ async function podEnvironment(claims = {}): Promise<NodeJS.ProcessEnv> {
   };
 }
 
-describeClient({ name: 'boto3', debianPackage: 'python3-venv' }, await pythonTool('boto3'), ({ python }) => {
+describeClient('boto3', await pythonTool('boto3'), ({ python }) => {
   test('needs only a token file, a role and the endpoint', async () => {
     const script = fileURLToPath(new URL('./programs/boto3_web_identity.py', import.meta.url));
     const out = expect.stringMatching(/^weights\narn:aws:sts::\d{12}:assumed-role\/trainer\/botocore-session/);
@@ -42,7 +42,7 @@ describeClient({ name: 'boto3', debianPackage: 'python3-venv' }, await pythonToo
   });
 });
 
-describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTool('awscli'), ({ python }) => {
+describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
   test('assumes a role with a token file and with an access key', async () => {
     const aws = async (command: string, environment: NodeJS.ProcessEnv) => {
       const { out, err } = await run(python, ['-m', 'awscli', 'sts', ...command.split(' ')], environment);

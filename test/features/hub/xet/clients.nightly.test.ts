@@ -67,10 +67,9 @@ async function startHub(options: Parameters<typeof startTestS3Api>[0] = {}) {
 }
 
 const upload = ['upload', 'team/model', folder];
-const description = { name: 'hf_xet', debianPackage: 'python3-venv' };
 const client = await hubClient();
 
-describeClient(description, client, (tool) => {
+describeClient('hf_xet', client, (tool) => {
   test('hf uploads with a narrow key to an encrypted, versioned bucket, and downloads over Xet', async () => {
     await using hub = await startHub();
     await hub.store.changeBucket('bucket', { versioning: 'enabled', encryption: { kind: 'sse-s3' } });
@@ -127,7 +126,7 @@ describeClient(description, client, (tool) => {
   });
 });
 
-describeClient(description, client, (tool) => {
+describeClient('hf_xet', client, (tool) => {
   test('an upload works if each request goes to another node', async () => {
     await using site = await startDevSite();
     await site.nodes[0].s3.createBucket('bucket');
@@ -182,7 +181,7 @@ describeClient(description, client, (tool) => {
 
 const oldClient = await oldHubClient();
 
-describeClient({ ...description, name: 'huggingface_hub 0.36' }, oldClient, (tool) => {
+describeClient('huggingface_hub 0.36', oldClient, (tool) => {
   test('the old client downloads over Xet, too', async () => {
     await using hub = await startHub();
     await storeRepository(hub.store, model, files);

@@ -59,7 +59,7 @@ async function storeHugeFile(store: ObjectStore): Promise<Buffer[]> {
   return order.map((at) => sources[at] as Buffer);
 }
 
-describeClient({ name: 'hf download', debianPackage: 'python3-venv' }, client, (tool) => {
+describeClient('hf download', client, (tool) => {
   test('a file that is too large for plain HTTP arrives intact', async () => {
     await using api = await startTestS3Api({ limits: minBytes > 50e9 ? {} : { maxPlainHubFileBytes: minBytes - 1 } });
     const parts = await storeHugeFile(api.storage.store);

@@ -29,20 +29,15 @@ function isExecutable(path: string): boolean {
   }
 }
 
-/** Whether .ci/run can install packages here and did install this one. */
-function canHave(debianPackage: string): boolean {
-  const mayInstall = process.platform === 'linux' && process.getuid?.() === 0 && 'path' in findProgram('apt-get');
-  return mayInstall && process.env.COPYSET_ABSENT_PACKAGES?.split(' ').includes(debianPackage) !== true;
+/** Whether .ci/run can install packages here. */
+function mayInstall(): boolean {
+  return process.platform === 'linux' && process.getuid?.() === 0 && 'path' in findProgram('apt-get');
 }
 
 /** Defines the tests of a client. */
-export function describeClient<T extends object>(
-  { name, debianPackage }: { readonly name: string; readonly debianPackage: string },
-  tool: T | Missing,
-  suite: (tool: T) => void,
-): void {
+export function describeClient<T extends object>(name: string, tool: T | Missing, suite: (tool: T) => void): void {
   if (!('missing' in tool)) describe(name, () => suite(tool));
-  else if (process.env.CI !== undefined && tool.cannotHave !== true && canHave(debianPackage)) {
+  else if (process.env.CI !== undefined && tool.cannotHave !== true && mayInstall()) {
     test(`${name} is there`, () => expect.fail(tool.missing));
   } else test.skip(`${name}, skipped: ${tool.missing}`, () => undefined);
 }
