@@ -17,7 +17,6 @@ import { newAccessKey } from '../../src/store/storage/directory/root-key.ts';
 import { type MemoryStorage, type MemoryStorageOptions, startMemoryStorage } from './memory-storage.ts';
 import { RawConnection, type RawResponse } from './raw-http.ts';
 import { emptySha256, type HeaderList, type Signed, sha256Hex, sign } from './s3-signer.ts';
-import { runsInThread } from './thread-store.ts';
 
 export const testKey: AccessKey = { accessKeyId: 'AKIDTEST', secretAccessKey: 'a-secret-of-the-test' };
 
@@ -195,7 +194,6 @@ function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: T
     credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store: parts.store }),
     accountId: () => testAccountId,
     random: seededRandom(1),
-    sharesBodies: runsInThread(),
     openHub,
     ...bucketRules(parts.store),
     ...choices,

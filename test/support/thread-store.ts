@@ -8,12 +8,7 @@ import { connectStore } from '../../src/server/threads/thread-store.ts';
 import type { ObjectStore } from '../../src/store/object/store.ts';
 
 export function storeAsAsked(store: ObjectStore): ObjectStore {
-  return runsInThread() ? connectStore(portTo(store)).store : store;
-}
-
-/** Whether sites provide a store behind messages. */
-export function runsInThread(): boolean {
-  return process.env.COPYSET_TEST_STORE !== undefined;
+  return process.env.COPYSET_TEST_STORE === undefined ? store : connectStore(portTo(store)).store;
 }
 
 /** A port whose other end serves the store. */

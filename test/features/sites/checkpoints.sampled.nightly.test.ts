@@ -85,7 +85,7 @@ async function surviveCuts(torch: PythonTool, folder: string): Promise<void> {
       const goal = link.arrived.far + (0.1 + 1.4 * random.float()) * checkpointBytes;
       await expect.poll(() => link.arrived.far, patiently).toBeGreaterThan(goal);
       // The replica needs half a minute to notice a silent cut, so there are only a few.
-      link.cut(cut % 10 === 5 ? 'silent' : 'reset');
+      link.cut(cut % 10 === 3 ? 'silent' : 'reset');
       const step = await loadLatest(loader, replica);
       traceTo()?.(`${new Date().toISOString()} cut ${cut}: step ${step} loads, and the job is at ${progress.saved}`);
       loaded.add(step);

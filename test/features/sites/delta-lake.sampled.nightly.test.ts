@@ -28,10 +28,13 @@ import { seedsToRun, trace } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
 import { bucket, createTable, nextCommitFrom, readTable, TableWriter } from './delta-lake/table.ts';
 
-/** `dropPackets` drops only what the home sends. The longest partitions outlast the connections between the sites. */
-const partitions = [0, 0, 8_000, 35_000]
-  .flatMap((ms) => (['cut', 'removeRoutes', 'dropPackets'] as const).map((how) => ({ how, ms })))
-  .slice(0, sized({ sample: 4, full: 12 }));
+/** `dropPackets` drops only what the home sends. */
+const methods = ['cut', 'removeRoutes', 'dropPackets'] as const;
+/** The longest partitions outlast the connections between the sites. The sample has every method and every duration. */
+const partitions = [
+  ...methods.map((how) => ({ how, ms: 0 })),
+  ...methods.flatMap((how) => [8_000, 35_000, 0].map((ms) => ({ how, ms }))),
+].slice(0, sized({ sample: 5, full: 12 }));
 type Partition = (typeof partitions)[number];
 
 const writersPerSite = sized({ sample: 1, full: 2 });
@@ -85,7 +88,7 @@ async function writeDuringPartitions(lake: Lake): Promise<void> {
   for (const home of sites) {
     await progress(writers);
     if (home === b) await command(b, 'failover', bucket);
-    for (const fault of planned.splice(0, partitions.length / sites.length)) {
+    for (const fault of planned.splice(0, Math.ceil(partitions.length / sites.length))) {
       await progress(writers);
       await partition(lake, home, writers, fault);
     }

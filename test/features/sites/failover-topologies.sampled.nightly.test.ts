@@ -22,7 +22,9 @@ async function expectLinearizable({ faults, ...plan }: Omit<Plan, 'seed'>): Prom
 
 describe.skipIf(missing !== undefined)(`failover${missing ? `, skipped: ${missing}` : ''}`, () => {
   test('three sites with an arbiter in PostgreSQL stay linearizable during faults and failovers', async () => {
-    const faults = [...harmlessFaults, ...homeFaults.slice(-sized({ sample: 1, full: 5 }))];
+    // The two faults that no other sample has come first.
+    const ordered = [...new Set(['routes removed', 'answers dropped', ...homeFaults] as const)];
+    const faults = [...harmlessFaults, ...ordered.slice(0, sized({ sample: 2, full: 5 }))];
     await expectLinearizable({ arbiter: 'postgres', sites: [a, b, c], faults });
   });
 

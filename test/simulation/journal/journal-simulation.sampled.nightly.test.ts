@@ -9,7 +9,8 @@ test('120 stores lose no acknowledged commit through crashes, power cuts and dis
 
 test('stores lose no acknowledged commit in six lives each', async () => {
   const seeds = sized({ sample: 40, full: 3_000 });
-  const counts = await simulateRuns({ first: 1_000, seeds, lives: 6, operations: 30 });
+  // The planted faults in test/planted/journal.json rely on the seeds from 100 to 139.
+  const counts = await simulateRuns({ first: 100, seeds, lives: 6, operations: 30 });
   expect(Object.entries(counts).filter(([, times]) => times === 0)).toEqual([]);
 });
 

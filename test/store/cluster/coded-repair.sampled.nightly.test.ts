@@ -11,7 +11,7 @@ import { type ServedNode, ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
 const remaining = ['a', 'b', 'c', 'd', 'e', 'f'];
-/** Together, the three pairs make reads rely on every node's fragments. */
+/** Without a pair, reads rely on the fragments of the other four nodes. Only the full size thus reads from all six. */
 const pairs = [0, 2, 4].slice(0, sized({ sample: 1, full: 3 })).map((at) => remaining.slice(at, at + 2));
 const args = ['--volumes', '1', '--node-lost-after', '15s'];
 

@@ -5,15 +5,19 @@ import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startHdfs, whyNoHdfs } from '../../../tools/engines/hdfs.ts';
 import { ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
+const noHdfs = missing ?? (await whyNoHdfs());
+const storage = noHdfs === undefined ? 'HDFS and shared disks' : 'shared disks';
 const waiting = { timeout: 60_000, interval: 200 };
 
 test.skipIf(missing !== undefined)(
-  `a second node takes over shared disks${missing === undefined ? '' : `, skipped: ${missing}`}`,
+  `a second node takes over ${storage}${missing === undefined ? '' : `, skipped: ${missing}`}`,
   async () => {
     await using stack = new AsyncDisposableStack();
+    const hdfs = noHdfs === undefined ? stack.adopt(await startHdfs(), (running) => running.stop()) : undefined;
     const etcd = stack.adopt(await startEtcd(), (running) => running.stop());
     const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
     const [shared, local, config] = ['shared', 'local', 'copyset.yaml'].map((name) => join(site.folder, name)) as [
@@ -21,7 +25,7 @@ test.skipIf(missing !== undefined)(
       string,
       string,
     ];
-    const remote = join(site.folder, 'remote');
+    const remote = hdfs?.volume ?? join(site.folder, 'remote');
     const volumes = [remote, shared, local].map((path, at) => ({
       path,
       domain: `site/zone/rack/filer${at}/disk`,

@@ -26,10 +26,13 @@ describe.skipIf(whySkipped)(`six disks with 4+2${whySkipped ? `, skipped: ${whyS
       console.log(`The store takes ${space.toFixed(3)} times its ${dataBytes} bytes of data.`);
       // The journals take the same space in a smaller run.
       expect.soft(space).toBeLessThanOrEqual(1.5 + 0.05 * Math.max(1, 2 ** 30 / dataBytes));
+      const disks = dev.ready.volumes.map(({ path }) => path);
+      let segmentBytes = 0;
+      for (const disk of disks) segmentBytes += await allocatedBytes(join(disk, 'segments'));
+      expect.soft(segmentBytes / dataBytes, 'the space without the journals and the catalog').toBeLessThanOrEqual(1.55);
 
       // Each pair is removed from the store as the kill has left it, so no earlier start has repaired anything.
       await cp(store, killed, { recursive: true, filter: (path) => !path.endsWith('.sock') });
-      const disks = dev.ready.volumes.map(({ path }) => path);
       const pairs = disks.flatMap((first, at) => disks.slice(at + 1).map((second) => [first, second]));
       expect(pairs).toHaveLength(15);
       for (const pair of shuffled(seededRandom(1), pairs).slice(0, lostPairs)) {

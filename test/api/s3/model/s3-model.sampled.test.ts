@@ -11,7 +11,7 @@ const file = 'test/api/s3/model/s3-model.sampled.test.ts';
 
 const count = sized({ sample: 25, full: 5_000 });
 
-/** These results show that the test is meaningful. The rare ones need thousands of sequences. */
+/** These results show that the test is meaningful. The seed is fixed, and the sample misses eight of them. */
 const mustHappen = [
   'complete 200',
   'complete 400 EntityTooSmall',
@@ -51,7 +51,7 @@ test(`${count} random sequences of S3 operations have the same results as the mo
   tell(count, outcomes);
   const missing = mustHappen.filter((outcome) => !outcomes.has(outcome));
   expect(mustHappen.length - missing.length, `missing: ${missing.join(', ')}`).toBeGreaterThanOrEqual(
-    sized({ sample: 5, full: mustHappen.length }),
+    sized({ sample: 23, full: mustHappen.length }),
   );
 });
 

@@ -1,0 +1,68 @@
+/** Interrupts commits, tags, prunes and deletions at each of their calls of the store. */
+
+import { expect, test } from 'vitest';
+import { deleteRepository, prune } from '../../../src/features/hub/changes/discard.ts';
+import { createRef } from '../../../src/features/hub/changes/refs.ts';
+import { createRepository, type Writer } from '../../../src/features/hub/changes/repository.ts';
+import {
+  after,
+  afterOther,
+  before,
+  commitTo,
+  failure,
+  failures,
+  large,
+  runs,
+  small,
+  upload,
+} from './interrupted-runs.ts';
+import { model } from './read-requests.ts';
+import { cleanUp, visibleCommits } from './stored-state.ts';
+
+test.each(Object.entries(failures))('a commit is whole or invisible if %s', async (_, interruption) => {
+  const outcomes = new Set<string>();
+  for await (const { main, isDone, store, other } of runs(upload, interruption)) {
+    expect(isDone ? [after] : [before, after]).toContainEqual(main);
+    outcomes.add(main?.replaced ?? '');
+    await upload(other);
+    const retried = await visibleCommits(store);
+    expect([retried.main, retried.commits.size]).toEqual([after, 4]);
+  }
+  expect(outcomes).toEqual(new Set(['old', 'new']));
+});
+
+test('a commit keeps the changes of another one, whose parent is pruned at once', async () => {
+  const overtake = afterOther(async (other) => {
+    await commitTo(other, small('kept', 'changed'), await large(other, 'same', 'large'));
+    await prune(other, model, 0, false);
+  });
+  for await (const { main, isDone } of runs(upload, overtake))
+    expect([isDone, main]).toEqual([true, { ...after, kept: 'changed', same: 'large' }]);
+});
+
+test('a commit fails if its repository is deleted and created again, or if it is taken for a leftover', async () => {
+  const replace = afterOther((other) => deleteRepository(other, model).then(() => createRepository(other, model)));
+  for await (const { main } of runs(upload, replace)) expect(main).toEqual({});
+  const clean = afterOther(({ bucket }) => cleanUp(bucket.store));
+  for await (const { main, isDone } of runs(upload, clean)) expect(main).toEqual(isDone ? after : before);
+});
+
+test('a new tag and a prune never both succeed for one commit', async () => {
+  const tag = (writer: Writer, first: string) => createRef(writer, model, { kind: 'tag', name: 'v1' }, first);
+  const pruneAll = (writer: Writer) => prune(writer, model, 0, false);
+  for await (const { commits, first, isDone } of runs(tag, afterOther(pruneAll)))
+    expect(commits.has(first)).toBe(isDone);
+  const tagOld = afterOther(async (other) => {
+    const { commits } = await visibleCommits(other.bucket.store);
+    for (const [id, files] of commits) if (Object.keys(files).length === 1) await tag(other, id);
+  });
+  for await (const { main, isDone } of runs(pruneAll, tagOld)) expect([isDone, main]).toEqual([true, before]);
+});
+
+test('a prune or a deletion during which the server dies is finished later', async () => {
+  const dies = { at: failure, isFatal: true };
+  for await (const { main, commits } of runs((writer) => prune(writer, model, 0, false), dies))
+    expect([main, [1, 3].includes(commits.size)]).toEqual([before, true]);
+  for await (const { commits } of runs((writer) => deleteRepository(writer, model), dies))
+    expect([0, 3]).toContain(commits.size);
+});
