@@ -7,7 +7,7 @@
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { cp, glob, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, glob, mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -113,7 +113,8 @@ export async function packPackage(folder: string): Promise<string> {
 
 /** Packs a folder that `buildPackage` has written. Returns the path of the tarball. */
 export async function packContent(folder: string, content: string): Promise<string> {
-  const { stdout } = await execute('npm', ['pack', '--silent', '--pack-destination', folder, content]);
+  // npm silently leaves out the bundled dependencies if the path leads through a symbolic link.
+  const { stdout } = await execute('npm', ['pack', '--silent', '--pack-destination', folder, await realpath(content)]);
   return join(folder, stdout.trim());
 }
 
