@@ -17,6 +17,8 @@ export type S3Service = {
   readonly name: string;
   /** The package of conda-forge, with its version. */
   readonly condaPackage: string;
+  /** This path answers with a server error until the service is ready. The default is the root. */
+  readonly healthPath?: string;
   /** Writes the configuration, and returns the program with its arguments. */
   configure(at: Installation): Promise<readonly string[]>;
   /** Runs once, after the first start. */
@@ -35,6 +37,7 @@ export type RunningS3Service = {
 export const minio: S3Service = {
   name: 'MinIO',
   condaPackage: 'minio-server=2025.01.20',
+  healthPath: '/minio/health/cluster',
   configure: async ({ bin, folder, ports }) => [
     ...['env', `MINIO_ROOT_USER=${serviceKey.accessKeyId}`, `MINIO_ROOT_PASSWORD=${serviceKey.secretAccessKey}`],
     ...['MINIO_UPDATE=off', 'MINIO_BROWSER=off', join(bin, 'minio'), 'server', '--quiet'],
@@ -96,6 +99,7 @@ export async function startS3Service(service: S3Service, bin: string): Promise<R
   const folder = await mkdtemp(join(tmpdir(), 'copyset-s3-service-'));
   const at = { bin, folder, ports: await freePorts(8) };
   const endpoint = `http://127.0.0.1:${at.ports[0]}`;
+  const healthUrl = endpoint + (service.healthPath ?? '/');
   const [program = '', ...args] = await service.configure(at);
   const launch = () =>
     spawn(program, args, { stdio: 'ignore', cwd: folder, env: { PATH: process.env.PATH, HOME: folder } });
@@ -105,7 +109,7 @@ export async function startS3Service(service: S3Service, bin: string): Promise<R
     await rm(folder, { recursive: true, force: true });
   };
   try {
-    await untilAnswered(child, endpoint);
+    await untilAnswered(child, healthUrl);
     await service.initialize?.(at);
   } catch (error) {
     await stop();
@@ -114,12 +118,12 @@ export async function startS3Service(service: S3Service, bin: string): Promise<R
   const restart = async () => {
     await kill(child);
     child = launch();
-    await untilAnswered(child, endpoint);
+    await untilAnswered(child, healthUrl);
   };
   return { endpoint, folder, restart, stop };
 }
 
-/** A server that is ready refuses the anonymous request. */
+/** A server that is ready may still refuse the anonymous request. */
 async function untilAnswered(child: ChildProcess, endpoint: string): Promise<void> {
   for (const start = performance.now(); performance.now() < start + readyWithinMs; await wait(100)) {
     if (hasEnded(child)) throw new Error(`${child.spawnargs.join(' ')} ended`);
