@@ -148,18 +148,23 @@ describe.skipIf(missing !== undefined)('a store with volumes on a disk, in HDFS 
   });
 
   test('a block that is corrupt in Ceph and one that is corrupt in HDFS are found and repaired', async () => {
-    const key = nameOf(0);
+    // A shard would not do: its header becomes a small block, which Ceph holds inside a pack.
+    const object = { bucket: 'corrupted', key: 'one-block' };
+    const content = Buffer.from(bytesOf({ seed: shards, bytes: 8 * MiB }));
+    await createBucket(object.bucket, everywhere);
+    using client = new S3Client(dev.ready);
+    await client.put(object.bucket, object.key, content);
     const badCopies = async () => {
-      const blocks = await Array.fromAsync(admin().verifyObject({ bucket: 'models', key }));
+      const blocks = await Array.fromAsync(admin().verifyObject(object));
       return blocks.flatMap(({ copies }) => copies.flatMap(({ kind, state }) => (state === 'good' ? [] : [kind])));
     };
-    const blocks = await Array.fromAsync(admin().objectLocations({ bucket: 'models', key }));
+    await expect.poll(badCopies, waiting).toEqual([]);
+    const blocks = await Array.fromAsync(admin().objectLocations(object));
     await ceph.corrupt(blocks.find(({ holds }) => holds === 'data')?.block ?? '', 100_000);
     expect(await badCopies()).toEqual(['ceph']);
     await expect.poll(badCopies, waiting).toEqual([]);
 
-    await using shard = await open(join(folder, 'model', key));
-    const { buffer } = await shard.read(Buffer.alloc(400), 0, 400, 100_000);
+    const buffer = content.subarray(100_000, 100_400);
     const corrupt = async () => {
       await hdfs.corrupt(buffer); // again, because HDFS replaces a corrupt replica as long as it has a good one
       return await badCopies();
