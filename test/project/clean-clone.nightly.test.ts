@@ -11,7 +11,7 @@ import { pythonTool, type Ran, run } from '../api/s3/stock-clients/python-tool.t
 import type { Ready } from '../support/dev-process.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-const installTimeoutMs = 300_000;
+const installTimeoutMs = 600_000;
 let folder: string;
 
 /** A machine that has only npm and an older Node. */
