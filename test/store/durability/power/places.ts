@@ -6,10 +6,12 @@ import { cp, mkdir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { launchDev, whenReady } from '../../../support/dev-process.ts';
 
+type Mount = (path: string) => Promise<void>;
+
 export type Place = {
   readonly options: readonly string[];
   /** Mounts the device in or beside the data directory `store`, which does not exist yet. */
-  readonly begin: (store: string, mount: (path: string) => Promise<void>) => Promise<void>;
+  readonly begin: (store: string, mount: Mount) => Promise<void>;
   /** Paths in the data directory that are lost too, because they are only copies. */
   readonly alsoLost: readonly string[];
 };
@@ -19,20 +21,14 @@ export type PlaceName = keyof typeof places;
 export const places = {
   'a volume with data': {
     options: ['--volumes', '4', '--replicas', '1'],
-    begin: (store, mount) => mount(join(store, 'volumes', 'v4')),
+    // The first weights follow the capacities. A volume that began on the small device would get almost no data.
+    begin: (store, mount): Promise<void> => createAndMove('a volume with data', store, 'volumes/v4', mount),
     alsoLost: [],
   },
 
   'a journal': {
     options: ['--volumes', '1', '--replicas', '1'],
-    begin: async (store, mount) => {
-      const [journal, aside] = [join(store, 'volumes', 'v1', 'journal'), join(store, 'aside')];
-      await (await whenReady(launchDev(store, places['a journal'].options))).end();
-      await rename(journal, aside);
-      await mkdir(journal);
-      await mount(journal);
-      await cp(aside, journal, { recursive: true });
-    },
+    begin: (store, mount): Promise<void> => createAndMove('a journal', store, 'volumes/v1/journal', mount),
     alsoLost: ['catalog'],
   },
 
@@ -42,3 +38,13 @@ export const places = {
     alsoLost: [],
   },
 } as const satisfies Record<string, Place>;
+
+/** Creates the store, and then moves one of its folders onto the device. */
+async function createAndMove(place: PlaceName, store: string, folder: string, mount: Mount): Promise<void> {
+  const [moved, aside] = [join(store, folder), join(store, 'aside')];
+  await (await whenReady(launchDev(store, places[place].options))).end();
+  await rename(moved, aside);
+  await mkdir(moved);
+  await mount(moved);
+  await cp(aside, moved, { recursive: true });
+}
