@@ -35,16 +35,12 @@ async function mustBeFound(list: List, fault: PlantedFault): Promise<void> {
   const seeds = seedsToRun(fault.seed ?? 1, simulations[list].seedsTried);
   const found = await withPlanted(fault.edits, (directory) => firstFailure(list, seeds, directory));
   if (found === undefined)
-    throw new Error(
-      `no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replay(seeds[0] as number)}`,
-    );
+    throw new Error(`no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replay(seeds[0] as number)}`);
   const { seed, failure } = found;
   expect(failure, 'how it was found').toMatch(
     /^((Violation|CopysetError): |Error: (at [\d.]+ ms|the sites do not settle))/,
   );
-  console.log(
-    `${fault.name}: found by seed ${seed}; replay it with: ${replay(seed)}\n  ${failure.split('\n')[0]}`,
-  );
+  console.log(`${fault.name}: found by seed ${seed}; replay it with: ${replay(seed)}\n  ${failure.split('\n')[0]}`);
 }
 
 async function mustFindNothing(list: List, faults: readonly PlantedFault[]): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Tokens that are granted after a restore are higher than all earlier ones, also those that the copy has not seen.
- * test/store/catalog/old-catalog.nightly.test.ts covers a catalog that its database has restored.
+ * test/store/catalog/old-catalog.ci.test.ts covers a catalog that its database has restored.
  */
 
 import { expect, test, vi } from 'vitest';

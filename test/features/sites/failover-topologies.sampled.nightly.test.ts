@@ -1,6 +1,6 @@
 /**
  * Automatic and forced failovers between real sites. `COPYSET_SEED=N` chooses other faults and requests, and
- * `COPYSET_TRACE=1` prints each step. failover.sampled.nightly.test.ts has the simplest setup, with two sites of one
+ * `COPYSET_TRACE=1` prints each step. failover.sampled.ci.test.ts has the simplest setup, with two sites of one
  * node each.
  */
 import { describe, expect, test } from 'vitest';

@@ -1,6 +1,6 @@
 /** Runs the tests with malformed requests on a server with S3 threads. */
 
 process.env.COPYSET_THREADS = '2';
-await import('../../api/s3/wire/wire.nightly.test.ts');
+await import('../../api/s3/wire/wire.ci.test.ts');
 
 export {};

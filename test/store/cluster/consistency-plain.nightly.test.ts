@@ -1,4 +1,4 @@
-/** consistency.nightly.test.ts runs the same tests with TLS and threads. */
+/** consistency.ci.test.ts runs the same tests with TLS and threads. */
 import { testConsistency } from './consistency.conformance.ts';
 
 testConsistency({ usesTls: false, threads: 0 });

@@ -1,5 +1,5 @@
 /**
- * Seeded runs with each database. The first run of each and failures.nightly.test.ts together cause every failure once.
+ * Seeded runs with each database. The first run of each and failures.ci.test.ts together cause every failure once.
  * The later runs combine every failure with each database. The test prints how long clients waited;
  * docs/operating/nodes.md has the results. `npm run test:long -- cluster/more-failures -t "etcd, disks, seed 5"`
  * repeats one run.

@@ -1,4 +1,4 @@
-/** The rarer recoveries of a site with managed etcd. recovery.nightly.test.ts has the usual one. */
+/** The rarer recoveries of a site with managed etcd. recovery.ci.test.ts has the usual one. */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -1,5 +1,5 @@
 /** Runs the tests with malformed requests on the portable HTTP server. */
 process.env.COPYSET_S3_FRONT = 'portable';
-await import('./wire.nightly.test.ts');
+await import('./wire.ci.test.ts');
 
 export {};

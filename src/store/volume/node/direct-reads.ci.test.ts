@@ -1,4 +1,4 @@
-/** Direct reads from a volume at an S3 endpoint. The tests with HDFS are in hdfs-volume.nightly.test.ts. */
+/** Direct reads from a volume at an S3 endpoint. The tests with HDFS are in hdfs-volume.ci.test.ts. */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
