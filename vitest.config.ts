@@ -34,8 +34,9 @@ export default defineConfig({
     maxWorkers: isFullSize ? 1 : Math.max(3, availableParallelism() - 1),
     projects: [
       { test: { ...project('quick', 1, files.quick ?? [], 1), isolate: false } },
-      { test: project('system', 2, files.system ?? [], 5) },
-      { test: { ...project('alone', 3, files.alone ?? [], 5), maxWorkers: 1 } },
+      // The limit is well above that of `until`, so that a wait fails with its own error and is not repeated.
+      { test: project('system', 2, files.system ?? [], 10) },
+      { test: { ...project('alone', 3, files.alone ?? [], 10), maxWorkers: 1 } },
     ],
   },
 });

@@ -33,10 +33,10 @@ export type RunOptions = {
 };
 
 /**
- * The first two errors are Vitest's, and the last comes from `AbortSignal.timeout`. An `expect.poll` that
+ * Vitest reports these errors when a test or a hook exceeds its time limit. An `expect.poll` that
  * expires is not a timeout: it has seen a wrong value, which may mean that data is lost.
  */
-const timeoutErrors = ['TestTimeoutError', 'HookTimeoutError', 'TimeoutError'];
+const timeoutErrors = ['TestTimeoutError', 'HookTimeoutError'];
 
 /** Runs the files. Afterwards, each system test whose failures were all timeouts runs once more, alone. */
 export async function runFiles(paths: readonly string[], options: RunOptions): Promise<RunResult> {

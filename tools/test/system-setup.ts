@@ -28,7 +28,9 @@ for (const name of Object.getOwnPropertyNames(matchers).filter((each) => /^to[A-
 beforeEach(({ onTestFailed, signal }) => {
   failedAssertions.clear();
   onTestFailed(() => {
-    if (signal.aborted && failedAssertions.size > 0) throw [...failedAssertions.values()].at(-1);
+    if (!signal.aborted || failedAssertions.size === 0) return;
+    const cause = [...failedAssertions.values()].at(-1);
+    throw new Error('An assertion failed before the timeout, possibly in a wait that succeeded later.', { cause });
   });
 });
 

@@ -9,7 +9,8 @@ const pollMs = 200;
 
 /**
  * Returns the folder `.tools/NAME`. It is installed if it is missing or was made from another `recipe`. If several
- * processes need it, one of them installs it and the others wait.
+ * processes need it, one of them installs it and the others wait. In CI, a failed installation rejects, because
+ * the run would otherwise pass without its tests.
  */
 export async function installOnce(
   name: string,
@@ -29,6 +30,7 @@ export async function installOnce(
       await install(folder);
       await writeFile(stamp, recipe);
     } catch (error) {
+      if (process.env.CI !== undefined) throw error;
       return { missing: `${name} could not be installed: ${error instanceof Error ? error.message : String(error)}` };
     } finally {
       await rm(lock, { force: true });
