@@ -25,7 +25,7 @@ describe.skipIf(missing !== undefined)(`two nodes that are down${missing ? `, sk
     await expect.poll(() => again.status(), waiting).toMatchObject({ safety: 'lost' });
 
     const refused = await commandOn(again, 'node', 'forget', 'a');
-    expect(refused.text).toContain('such as models/recent, have no copy on the available disks');
+    expect(refused.text).toContain('Some objects of bucket models have no copy on the available disks');
     await Promise.all(['a', 'b'].map(start));
     await untilSettled(again);
     expect((await again.client.get('models', 'recent'))?.body.equals(body)).toBe(true);
