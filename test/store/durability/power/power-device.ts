@@ -86,9 +86,12 @@ export class PowerDevice {
   async #attach(): Promise<void> {
     const { folder, seed, leak } = this.#options;
     const socket = join(folder, 'socket');
-    await rm(socket, { force: true });
+    // The socket exists before nbdkit listens on it, but the PID file appears only afterwards.
+    const pidFile = join(folder, 'pid');
+    for (const path of [socket, pidFile]) await rm(path, { force: true });
     this.#start('nbdkit', [
       '-f',
+      `--pidfile=${pidFile}`,
       '-U',
       socket,
       'python',
@@ -97,7 +100,7 @@ export class PowerDevice {
       `seed=${seed}`,
       `leak=${leak}`,
     ]);
-    await appears(socket);
+    await appears(pidFile);
     this.#start('nbdfuse', [join(this.#fuse, 'device'), '--unix', socket]);
     await appears(join(this.#fuse, 'device'));
     this.#loop = run('losetup', ['--find', '--show', join(this.#fuse, 'device')]).trim();
@@ -120,11 +123,9 @@ export class PowerDevice {
     this.cutPower();
     await Promise.all(this.#processes.map(ended));
     this.#processes = [];
-    // The kernel may release the loop device late. And nothing is mounted if creating the device failed early.
-    const isBusy = () =>
-      spawnSync('umount', [this.#fuse], { env: { ...process.env, LC_ALL: 'C' } }).stderr.includes('busy');
-    for (let waitedMs = 0; isBusy() && waitedMs < appearsWithinMs; waitedMs += pollMs)
-      await new Promise((resolve) => setTimeout(resolve, pollMs));
+    // The mount may stay busy, because a mount namespace that another test has created holds the old loop device.
+    // Nothing is mounted if creating the device failed early.
+    spawnSync('umount', ['--lazy', this.#fuse]);
   }
 }
 
