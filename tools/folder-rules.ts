@@ -2,8 +2,8 @@
 
 /** These modules select drivers. Others may import only the types of a driver. */
 export const driverUsers: readonly string[] = [
-  'store/storage',
-  'store/managed',
+  'store/startup',
+  'store/managed-etcd',
   'features/edge',
   'features/backup',
   'server',
@@ -46,9 +46,9 @@ export const ioFolders: readonly string[] = [
   'clients/transfer',
   'clients/admin',
   'clients/balancer',
-  'store/storage',
+  'store/startup',
   'store/cluster',
-  'store/managed',
+  'store/managed-etcd',
   'features/sites/wire',
   'features/sites/differences/codec.ts',
   'features/events/webhook.ts',
@@ -72,8 +72,8 @@ export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts',
 /** Only these folders may read process.env. */
 export const environmentFolders: readonly string[] = [
   'base/config',
-  'store/storage',
-  'store/managed/etcd-program.ts',
+  'store/startup',
+  'store/managed-etcd/etcd-program.ts',
   'server',
   'clients/terminal',
   'cli',

@@ -170,7 +170,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'It cuts objects into blocks and collects the blocks that are no longer used.',
     ],
   },
-  'store/storage': {
+  'store/startup': {
     imports: [
       'clients/s3',
       'clients/webhdfs',
@@ -199,7 +199,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/volume',
       'store/replica',
       'store/object',
-      'store/storage',
+      'store/startup',
     ],
     purpose: [
       'The background work that keeps data safe.',
@@ -217,7 +217,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/replica',
       'store/access',
       'store/object',
-      'store/storage',
+      'store/startup',
       'store/maintenance',
     ],
     purpose: [
@@ -225,7 +225,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'It tracks who is a member, who owns each volume, and who runs the jobs that are needed only once.',
     ],
   },
-  'store/managed': {
+  'store/managed-etcd': {
     imports: [
       'clients/admin',
       'store/disk',
@@ -234,7 +234,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/catalog',
       'store/volume',
       'store/access',
-      'store/storage',
+      'store/startup',
       'store/cluster',
     ],
     purpose: [
@@ -265,10 +265,10 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/cache',
       'store/access',
       'store/object',
-      'store/storage',
+      'store/startup',
       'store/maintenance',
       'store/cluster',
-      'store/managed',
+      'store/managed-etcd',
       'api/s3',
     ],
     purpose: [
@@ -291,7 +291,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/catalog',
       'store/access',
       'store/object',
-      'store/storage',
+      'store/startup',
       'api/s3',
       'api/admin',
     ],
@@ -305,7 +305,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/replica',
       'store/access',
       'store/object',
-      'store/storage',
+      'store/startup',
       'store/cluster',
       'api/admin',
     ],
@@ -352,7 +352,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/events': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/storage', 'api/admin'],
+    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/startup', 'api/admin'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
   'features/targets': {
@@ -382,10 +382,10 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/cache',
       'store/access',
       'store/object',
-      'store/storage',
+      'store/startup',
       'store/maintenance',
       'store/cluster',
-      'store/managed',
+      'store/managed-etcd',
       'api/openid',
       'api/s3',
       'api/admin',
@@ -400,7 +400,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
   },
   'server/library': {
-    imports: ['clients/admin', 'store/storage', 'server'],
+    imports: ['clients/admin', 'store/startup', 'server'],
     purpose: [
       'What programs import from the npm package.',
       'It starts a store inside their process, usually for a test, and exports the admin client.',
@@ -419,12 +419,12 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'cli/doctor': {
     imports: [
-      'store/managed',
+      'store/managed-etcd',
       'clients/hub',
       'clients/admin',
       'store/disk',
       'store/kv',
-      'store/storage',
+      'store/startup',
       'api/s3',
       'api/admin',
       'features/hub',
@@ -453,8 +453,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/balancer',
       'clients/s3/cache',
       'clients/terminal',
-      'store/storage',
-      'store/managed',
+      'store/startup',
+      'store/managed-etcd',
       'api/s3',
       'features/backup',
       'server',

@@ -9,7 +9,7 @@ import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
-import { openCacheTiers } from '../../src/store/storage/cache-tiers.ts';
+import { openCacheTiers } from '../../src/store/startup/cache-tiers.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../test/support/memory-storage.ts';

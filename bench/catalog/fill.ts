@@ -19,8 +19,8 @@ import { type NewVersion, putVersion } from '../../src/store/catalog/versions.ts
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
 import { newVersion } from '../../src/store/object/objects.ts';
-import { openCatalog } from '../../src/store/storage/catalog/open-catalog.ts';
-import { readStoreDirectory } from '../../src/store/storage/directory/open-directory.ts';
+import { openCatalog } from '../../src/store/startup/catalog/open-catalog.ts';
+import { readStoreDirectory } from '../../src/store/startup/directory/open-directory.ts';
 import { bucket as bucketName } from '../load/endpoint.ts';
 import { keyAt } from './keys.ts';
 

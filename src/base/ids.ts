@@ -10,7 +10,7 @@ export type StoreId = Branded<string, 'StoreId'>;
 export type VolumeId = Branded<string, 'VolumeId'>;
 /** Identifies a server process. Every start of a server creates a new id. */
 export type ProcessId = Branded<string, 'ProcessId'>;
-/** Identifies a run of a store, from the start of its server to a clean stop (storage/directory/run.ts). */
+/** Identifies a run of a store, from the start of its server to a clean stop (startup/directory/run.ts). */
 export type RunId = Branded<string, 'RunId'>;
 export type BucketId = Branded<string, 'BucketId'>;
 export type UploadId = Branded<string, 'UploadId'>;

@@ -202,7 +202,7 @@ async function remoteStore(
 
 /** Returns the root key from the configuration or the data directory, or else the access key from the environment. */
 async function keyOfStore(dir: string, { configuredKey, terminal }: CommandContext): Promise<S3Credentials> {
-  const { keyOfDirectory } = await import('../store/storage/directory/root-key.ts');
+  const { keyOfDirectory } = await import('../store/startup/directory/root-key.ts');
   return (await configuredKey()) ?? (await keyOfDirectory(dir)) ?? sharedKeys(terminal) ?? missingKeys(dir);
 }
 

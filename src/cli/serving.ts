@@ -9,8 +9,8 @@ import { type CopysetError, isCopysetError } from '../base/errors.ts';
 import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../server/running-server.ts';
-import { listenerNames, readAddresses } from '../store/storage/dev-group.ts';
-import { refuseOtherOwner } from '../store/storage/directory/store-owner.ts';
+import { listenerNames, readAddresses } from '../store/startup/dev-group.ts';
+import { refuseOtherOwner } from '../store/startup/directory/store-owner.ts';
 import { reportError } from './report-error.ts';
 
 export type ServerRun = {

@@ -5,8 +5,8 @@ import type { Log } from '../base/observe/log.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import { accountIdOfStore } from '../store/catalog/records/store-entry.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
-import { replaceRootKey, saveNextRootKey } from '../store/storage/directory/root-key.ts';
-import type { OpenStore } from '../store/storage/prepare-store.ts';
+import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root-key.ts';
+import type { OpenStore } from '../store/startup/prepare-store.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export function openAccount({ key, store, directory }: OpenStore, options: ServerOptions, log: Log): ServerAccount {

@@ -4,7 +4,7 @@ import type { Feature, Host, Report } from '../api/admin/feature.ts';
 import { throwIfBug } from '../base/errors.ts';
 import { issue } from '../clients/admin/issues.ts';
 import { disksByNode } from '../store/cluster/lost-nodes.ts';
-import { findNextSiteKey } from '../store/storage/site/site-key.ts';
+import { findNextSiteKey } from '../store/startup/site/site-key.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export function connectAdmission({ options, stack, storage, store, account }: Host<ServerOptions>): void {

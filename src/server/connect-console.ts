@@ -14,7 +14,7 @@ import type { ConsoleService } from '../clients/admin/console-service.ts';
 import type { RoleService } from '../clients/admin/role-service.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
-import type { Storage } from '../store/storage/storage.ts';
+import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';

@@ -8,8 +8,8 @@ import { Transit } from '../base/encryption/transit.ts';
 import { CopysetError } from '../base/errors.ts';
 import { readUsedKeys } from '../store/catalog/used-keys.ts';
 import type { KeySources } from '../store/object/context.ts';
-import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/storage/master-key-file.ts';
-import type { OpenStore } from '../store/storage/prepare-store.ts';
+import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/startup/master-key-file.ts';
+import type { OpenStore } from '../store/startup/prepare-store.ts';
 
 export type KeySettings = {
   /** By default, the file in the data directory is used if there is one. */

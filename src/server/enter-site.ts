@@ -4,12 +4,12 @@ import { systemClock } from '../base/clock.ts';
 import { nodeConfigName } from '../base/config/node-file.ts';
 import { managedCatalog } from '../base/config/value.ts';
 import { throwIfBug, toCopysetError } from '../base/errors.ts';
-import { inspectDirectory } from '../store/managed/admission/check-machine.ts';
-import { findSite, type Search } from '../store/managed/admission/find-site.ts';
-import { initSite } from '../store/managed/admission/init-site.ts';
-import { joinSite } from '../store/managed/admission/join-site.ts';
-import { findEtcd } from '../store/managed/etcd-program.ts';
-import { ensureSecretFile } from '../store/storage/secret-files.ts';
+import { inspectDirectory } from '../store/managed-etcd/admission/check-machine.ts';
+import { findSite, type Search } from '../store/managed-etcd/admission/find-site.ts';
+import { initSite } from '../store/managed-etcd/admission/init-site.ts';
+import { joinSite } from '../store/managed-etcd/admission/join-site.ts';
+import { findEtcd } from '../store/managed-etcd/etcd-program.ts';
+import { ensureSecretFile } from '../store/startup/secret-files.ts';
 import { startMonitoring } from './monitoring/monitoring.ts';
 import type { PeerSettings, ServerOptions } from './running-server.ts';
 

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { managedCatalog, printAddress } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
-import { parseSiteKey } from '../store/storage/site/site-key.ts';
+import { parseSiteKey } from '../store/startup/site/site-key.ts';
 import type { PeerSettings, ServerOptions, SiteTls } from './running-server.ts';
 
 export function managedOptions(values: ServerValues): Pick<ServerOptions, 'catalog' | 'peerSettings' | 'siteTls'> {

@@ -5,8 +5,8 @@ import { silentLog } from '../base/observe/log.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { operationNames } from '../clients/admin/operations.ts';
-import type { ManagedNode } from '../store/managed/managed-node.ts';
-import { describeMove } from '../store/managed/open-store.ts';
+import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
+import { describeMove } from '../store/managed-etcd/open-store.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 
 /** Refuses every operation with `not_serving` until `open` has ended. The data directory must be locked. */

@@ -2,7 +2,7 @@
 
 import type { Sites } from '../features/sites/start-sites.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
-import type { Storage } from '../store/storage/storage.ts';
+import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 import type { ServerOptions } from './running-server.ts';

@@ -15,7 +15,7 @@ import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { NodeSettings } from '../store/cluster/open-node.ts';
-import type { ManagedNode } from '../store/managed/managed-node.ts';
+import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
 import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };

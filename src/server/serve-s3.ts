@@ -16,7 +16,7 @@ import type { Cluster } from '../store/cluster/cluster.ts';
 import { type Kv, withCommit } from '../store/kv/kv.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
-import type { Storage } from '../store/storage/storage.ts';
+import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, startOnStore } from './start-on-store.ts';

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { absoluteLocation } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
-import { readSecret } from '../store/storage/secret-files.ts';
+import { readSecret } from '../store/startup/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';

@@ -8,11 +8,11 @@ import { type Clock, systemClock } from '../base/clock.ts';
 import { BackgroundJob } from '../base/jobs/background-job.ts';
 import { dayMs } from '../base/units.ts';
 import { isWildcard, machineAddresses } from '../store/cluster/node-address.ts';
-import { parseAddress } from '../store/managed/addresses.ts';
-import type { ManagedNode } from '../store/managed/managed-node.ts';
-import { makeDirectory } from '../store/storage/directory/make-directory.ts';
-import { replacePrivateFile } from '../store/storage/secret-files.ts';
-import { authorityPem, serverCertificate } from '../store/storage/site/authority.ts';
+import { parseAddress } from '../store/managed-etcd/addresses.ts';
+import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
+import { makeDirectory } from '../store/startup/directory/make-directory.ts';
+import { replacePrivateFile } from '../store/startup/secret-files.ts';
+import { authorityPem, serverCertificate } from '../store/startup/site/authority.ts';
 import type { SiteTls } from './running-server.ts';
 
 const validMs = 90 * dayMs;

@@ -40,20 +40,20 @@ import { allDuties, type Duties } from '../store/maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../store/maintenance/early-warnings.ts';
 import { startLifecycle } from '../store/maintenance/lifecycle.ts';
 import type { StoreDate } from '../store/maintenance/store-date.ts';
-import { withFormerSettings } from '../store/managed/former-node.ts';
-import { openManagedStore } from '../store/managed/open-store.ts';
+import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
+import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
-import { observeTiers, openCacheTiers, readCounter } from '../store/storage/cache-tiers.ts';
-import { cutReporter } from '../store/storage/cut-reports.ts';
-import { identifyHolder } from '../store/storage/directory/holder.ts';
-import { makeDirectory } from '../store/storage/directory/make-directory.ts';
-import { pathsOf } from '../store/storage/directory/open-directory.ts';
-import { beginRun, endRun } from '../store/storage/directory/run.ts';
-import { openLocalStore } from '../store/storage/local-store.ts';
-import { Notices } from '../store/storage/notices.ts';
-import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/storage/prepare-store.ts';
-import { assembleStorage, type Storage } from '../store/storage/storage.ts';
-import { VolumeClaims } from '../store/storage/volumes/volume-claims.ts';
+import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
+import { cutReporter } from '../store/startup/cut-reports.ts';
+import { identifyHolder } from '../store/startup/directory/holder.ts';
+import { makeDirectory } from '../store/startup/directory/make-directory.ts';
+import { pathsOf } from '../store/startup/directory/open-directory.ts';
+import { beginRun, endRun } from '../store/startup/directory/run.ts';
+import { openLocalStore } from '../store/startup/local-store.ts';
+import { Notices } from '../store/startup/notices.ts';
+import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/startup/prepare-store.ts';
+import { assembleStorage, type Storage } from '../store/startup/storage.ts';
+import { VolumeClaims } from '../store/startup/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
@@ -223,7 +223,7 @@ function hostOf(
 /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
 async function startVoters({ stack, options: { managed: node }, cluster, storage }: Host<ServerOptions>) {
   if (node === undefined || cluster === undefined) return undefined;
-  const { SiteVoters } = await import('../store/managed/members/site-voters.ts');
+  const { SiteVoters } = await import('../store/managed-etcd/members/site-voters.ts');
   return new SiteVoters(stack, { node, cluster, storage });
 }
 

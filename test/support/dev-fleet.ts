@@ -8,7 +8,7 @@ import { S3 } from '@aws-sdk/client-s3';
 import type { RunningFleet, RunningMember } from '../../src/cli/dev-site/run-fleet.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import type { AccessKey } from '../../src/store/access/credentials.ts';
-import { freePort } from '../../src/store/managed/addresses.ts';
+import { freePort } from '../../src/store/managed-etcd/addresses.ts';
 import { type Ready, startDev } from './dev-process.ts';
 import { runCommand } from './run-command.ts';
 import { SlowLink } from './slow-link.ts';

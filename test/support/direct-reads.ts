@@ -6,7 +6,7 @@ import { newId, type StoreId, type VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
 import type { RpcConnection } from '../../src/store/rpc/rpc.ts';
-import { driverOf, openDirectReader } from '../../src/store/storage/volumes/volume-drivers.ts';
+import { driverOf, openDirectReader } from '../../src/store/startup/volumes/volume-drivers.ts';
 import { nodeVolume } from '../../src/store/volume/node/node-volume.ts';
 import { readOperation } from '../../src/store/volume/node/operations.ts';
 import { volumeHandlers } from '../../src/store/volume/node/volume-handlers.ts';

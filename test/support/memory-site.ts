@@ -15,7 +15,7 @@ import { readStore } from '../../src/store/catalog/format-level.ts';
 import { accountIdOfStore, storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
 import { type Commit, type Kv, withCommit } from '../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
-import { newAccessKey } from '../../src/store/storage/directory/root-key.ts';
+import { newAccessKey } from '../../src/store/startup/directory/root-key.ts';
 
 export type MemorySiteOptions = {
   /** A root key from the configuration, which the site cannot replace. */

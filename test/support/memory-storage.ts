@@ -31,7 +31,7 @@ import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
 import type { ScrubContext } from '../../src/store/replica/scrub.ts';
 import { VolumeRegistry } from '../../src/store/replica/volume-registry.ts';
-import type { Storage } from '../../src/store/storage/storage.ts';
+import type { Storage } from '../../src/store/startup/storage.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { RecentChecksums, ResidentReader } from '../../src/store/volume/read-block.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';

@@ -14,7 +14,7 @@ import { settledSlots } from '../../src/store/replica/core/spare.ts';
 import { wanted } from '../../src/store/replica/core/wanted.ts';
 import { movePartitions } from '../../src/store/replica/move-partitions.ts';
 import { processRepairQueue } from '../../src/store/replica/repair-queued.ts';
-import type { Storage } from '../../src/store/storage/storage.ts';
+import type { Storage } from '../../src/store/startup/storage.ts';
 import type { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { readWholeBlock } from '../../src/store/volume/read-block.ts';
 import { bodyOf } from './bodies.ts';

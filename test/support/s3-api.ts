@@ -13,7 +13,7 @@ import { startS3Threads } from '../../src/server/threads/s3-threads.ts';
 import { type AccessKey, SecretBox, storeCredentials } from '../../src/store/access/credentials.ts';
 import { addAccessKey } from '../../src/store/catalog/access-keys.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
-import { newAccessKey } from '../../src/store/storage/directory/root-key.ts';
+import { newAccessKey } from '../../src/store/startup/directory/root-key.ts';
 import { type MemoryStorage, type MemoryStorageOptions, startMemoryStorage } from './memory-storage.ts';
 import { RawConnection, type RawResponse } from './raw-http.ts';
 import { emptySha256, type HeaderList, type Signed, sha256Hex, sign } from './s3-signer.ts';

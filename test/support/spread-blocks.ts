@@ -9,7 +9,7 @@ import { copysetOf } from '../../src/store/layout/layout.ts';
 import { setVolumeState } from '../../src/store/replica/change-volumes.ts';
 import { movePartitions } from '../../src/store/replica/move-partitions.ts';
 import type { RegisteredVolume } from '../../src/store/replica/volume-registry.ts';
-import type { Storage } from '../../src/store/storage/storage.ts';
+import type { Storage } from '../../src/store/startup/storage.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
 import { deleteBlock } from './delete-block.ts';
 import { type MemoryStorage, type MemoryStorageOptions, startMemoryStorage } from './memory-storage.ts';

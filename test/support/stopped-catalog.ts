@@ -6,8 +6,8 @@ import { silentLog } from '../../src/base/observe/log.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
-import { openCatalog } from '../../src/store/storage/catalog/open-catalog.ts';
-import { readStoreDirectory } from '../../src/store/storage/directory/open-directory.ts';
+import { openCatalog } from '../../src/store/startup/catalog/open-catalog.ts';
+import { readStoreDirectory } from '../../src/store/startup/directory/open-directory.ts';
 
 export async function withCatalog<T>(store: string, work: (kv: Kv) => Promise<T>): Promise<T> {
   const room = { clock: systemClock, random: systemRandom, log: silentLog };

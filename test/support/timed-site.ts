@@ -14,7 +14,7 @@ import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { createObjectStore } from '../../src/store/object/object-store.ts';
 import type { BlockLocation } from '../../src/store/replica/block-store.ts';
 import type { RegisteredVolume } from '../../src/store/replica/volume-registry.ts';
-import { assembleStorage, enqueueBadCopy, type Storage } from '../../src/store/storage/storage.ts';
+import { assembleStorage, enqueueBadCopy, type Storage } from '../../src/store/startup/storage.ts';
 import { withVolumeFaults } from '../../src/store/volume/faults/faulty-volume.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';

@@ -8,7 +8,7 @@ import {
   howToInstallPostgres,
   type LocalPostgres,
   startLocalPostgres,
-} from '../../src/store/storage/catalog/local-postgres.ts';
+} from '../../src/store/startup/catalog/local-postgres.ts';
 import { freePort } from './child.ts';
 import { installIfPossible } from './debian.ts';
 import type { Engine } from './engine.ts';

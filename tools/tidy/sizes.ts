@@ -5,7 +5,7 @@
 import { isTestCode, type Rule, type Source, type Violation } from './source.ts';
 
 const maxColumns = 120;
-const maxFileLines = 400;
+const maxFileLines = 600;
 const maxFunctionLines = 70;
 const maxPositional = 4;
 

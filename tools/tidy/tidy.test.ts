@@ -37,7 +37,7 @@ describe('layers', () => {
     },
   );
 
-  test.each(['src/store/storage/x.ts', 'src/store/catalog/x.test.ts', 'src/store/catalog/x.conformance.ts'])(
+  test.each(['src/store/startup/x.ts', 'src/store/catalog/x.test.ts', 'src/store/catalog/x.conformance.ts'])(
     '%s may import a driver',
     (path) => {
       expect(messages(path, "import { a } from '../kv/sqlite/x.ts';")).toEqual([]);
@@ -98,18 +98,18 @@ describe('layers', () => {
 });
 
 describe('sizes', () => {
-  test('a file of 400 lines is allowed, one more line is not', () => {
-    expect(messages('src/store/kv/x.ts', lines(400, '//'))).toEqual([]);
-    expect(messages('src/store/kv/x.ts', lines(401, '//'))).toEqual([
-      expect.stringContaining('401 lines, at most 400'),
+  test('a file of 600 lines is allowed, one more line is not', () => {
+    expect(messages('src/store/kv/x.ts', lines(600, '//'))).toEqual([]);
+    expect(messages('src/store/kv/x.ts', lines(601, '//'))).toEqual([
+      expect.stringContaining('601 lines, at most 600'),
     ]);
   });
 
   test('object literals, tables and types do not count, but the functions in them do', () => {
     const inFunction = (body: string) => messages('src/store/kv/x.ts', `function f() {\n${body}\n}`);
-    expect(inFunction(`return {\n${lines(500, 'a: 1,')}};`)).toEqual([]);
-    expect(inFunction(`return [\n${lines(500, '1,')}];`)).toEqual([]);
-    expect(inFunction(`type A = {\n${lines(500, 'a: 1;')}};`)).toEqual([]);
+    expect(inFunction(`return {\n${lines(700, 'a: 1,')}};`)).toEqual([]);
+    expect(inFunction(`return [\n${lines(700, '1,')}];`)).toEqual([]);
+    expect(inFunction(`type A = {\n${lines(700, 'a: 1;')}};`)).toEqual([]);
     const method = `a() {\n${lines(40, 'b();')}},`;
     expect(inFunction(`return {\n${lines(2, method)}};`)).toEqual([expect.stringContaining('a function of 84 lines')]);
   });

@@ -18,7 +18,7 @@ import {
 import { type AccessKeyRecord, isRoleId } from '../../store/catalog/records/access-key.ts';
 import { changeTeamLimits, readTeamLimits } from '../../store/catalog/team-limits.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { newAccessKey } from '../../store/storage/directory/root-key.ts';
+import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
 import type { ServiceParts } from './service-parts.ts';

@@ -22,8 +22,8 @@ import { countUnderReplicated, isShort, repairAll } from '../../store/maintenanc
 import { scrub } from '../../store/maintenance/scrubber.ts';
 import { findIncomplete } from '../../store/replica/stored-slots.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import { areOnOneDisk } from '../../store/storage/volumes/volumes.ts';
+import type { Storage } from '../../store/startup/storage.ts';
+import { areOnOneDisk } from '../../store/startup/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';

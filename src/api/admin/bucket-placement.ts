@@ -16,7 +16,7 @@ import { checkBucketName, refuseReservedName } from '../../store/object/names.ts
 import { classWithRule } from '../../store/replica/change-volumes.ts';
 import type { CodedClass } from '../../store/replica/core/code-fit.ts';
 import { settledSlots, slotsNeeded, spare } from '../../store/replica/core/spare.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
 import type { ServiceParts } from './service-parts.ts';
 

@@ -12,7 +12,7 @@ import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.t
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
 import { changeBucket, createBucket } from '../../store/object/buckets.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
 import { BucketSizes } from './bucket-sizes.ts';
 import type { ServiceParts } from './service-parts.ts';

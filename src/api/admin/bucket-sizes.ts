@@ -12,7 +12,7 @@ import { quotaUsage } from '../../store/catalog/quotas.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 type Size = Pick<BucketStatus, 'usedBytes' | 'objects' | 'sizeIs' | 'countedAtMs'>;
 type Count = { readonly versions: number; readonly objects: number; readonly usedBytes: number };

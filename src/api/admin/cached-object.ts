@@ -9,7 +9,7 @@ import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import { type PlacedRef, walkContent } from '../../store/object/content/manifest.ts';
 import { findObject } from '../../store/object/objects.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 type CacheAction = 'check' | 'load' | 'pin' | 'evict';
 

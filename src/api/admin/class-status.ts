@@ -10,7 +10,7 @@ import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { printClass, printRule } from '../../store/layout/layout.ts';
 import { slotsNeeded } from '../../store/replica/core/spare.ts';
 import { type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { withCatalog } from './catalog-survival.ts';
 import { type StoredSpace, usableBytesOf } from './class-space.ts';
 

@@ -5,7 +5,7 @@ import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import { disksPerNode, mostOnOneNode } from '../../store/replica/core/code-fit.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 export function codeProblems(storage: Storage, classes: readonly ClassStatus[], catalog: CatalogStatus): Issue[] {
   return classes.flatMap((status) => {

@@ -20,7 +20,7 @@ import { rebuildFragments } from '../../store/replica/coded/check-block.ts';
 import { codeOf, fragmentBytes } from '../../store/replica/coded/fragments.ts';
 import { wanted } from '../../store/replica/core/wanted.ts';
 import { type RegisteredVolume, withVolumeTimeout } from '../../store/replica/volume-registry.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { readWholeBlock } from '../../store/volume/read-block.ts';
 import type { SealedBlock } from '../../store/volume/stored-form.ts';
 import { printPlacement } from './bucket-placement.ts';

@@ -14,7 +14,7 @@ import type {
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { wasDrainedForErrors } from '../../store/maintenance/failing-disks.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { type FillingVolume, forecastSpace } from './forecast.ts';
 
 export type WarningSources = {

@@ -13,7 +13,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { StoreEntry } from '../../store/catalog/records/store-entry.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Duties } from '../../store/maintenance/duties.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { ServerAccount } from './server-account.ts';
 
 /** What a server gives to each feature. `Settings` are the options of the server that the feature reads. */

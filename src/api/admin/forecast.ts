@@ -8,7 +8,7 @@ import type { SpaceForecast } from '../../clients/admin/early-warnings.ts';
 import { diskOf } from '../../clients/admin/shared-disks.ts';
 import { copysetOfPartition } from '../../store/layout/layout.ts';
 import { readGrowth } from '../../store/maintenance/growth.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 export type FillingVolume = Pick<VolumeStatus, 'id' | 'node' | 'device' | 'state' | 'freeBytes'>;
 

@@ -28,8 +28,8 @@ import { walkContent } from '../../store/object/content/manifest.ts';
 import { bucketSitesInfo, replicationOf } from '../../store/object/replication-info.ts';
 import { fragmentBytes } from '../../store/replica/coded/fragments.ts';
 import { wanted } from '../../store/replica/core/wanted.ts';
-import { namedLevel } from '../../store/storage/failure-domain.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import { namedLevel } from '../../store/startup/failure-domain.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** A page ends early after about this many blocks. An object's size does not tell them, because tensors are cut. */

@@ -8,7 +8,7 @@ import type { NewDisks } from '../../store/cluster/node-calls.ts';
 import { isDiskUnmounted } from '../../store/maintenance/adopt.ts';
 import { asLost } from '../../store/maintenance/volume-monitor.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
+import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { register } from './volume-service.ts';
 

@@ -17,7 +17,7 @@ import { codeObstacle } from '../../store/replica/core/code-fit.ts';
 import { haveLastCopies } from '../../store/replica/core/last-copies.ts';
 import { volumeFacts } from '../../store/replica/readability.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { locateMembers } from './catalog-machines.ts';
 import { whyCatalogStops } from './catalog-survival.ts';
 import { gatherReports, withOwnReport } from './node-reports.ts';

@@ -9,7 +9,7 @@ import { scanRecords } from '../../store/catalog/stored.ts';
 import { blocksIn } from '../../store/maintenance/missing-copies.ts';
 import { isOnlyOn } from '../../store/replica/readability.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 /** The maximum number of objects that a job reports. A longer list would not help the operator. */
 const maxFindings = 100;

@@ -12,8 +12,8 @@ import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
 import { printRule } from '../../store/layout/layout.ts';
-import { spaceProblem } from '../../store/storage/catalog/shared-catalog.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import { spaceProblem } from '../../store/startup/catalog/shared-catalog.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { codeProblems } from './code-problems.ts';
 import { nodeProblems, offlineWithNode } from './site-status.ts';
 

@@ -15,7 +15,7 @@ import { readSiteState } from '../../store/catalog/nodes.ts';
 import { allEdges, edgeCodec } from '../../store/catalog/records/edge.ts';
 import { collectRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { newAccessKey } from '../../store/storage/directory/root-key.ts';
+import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;

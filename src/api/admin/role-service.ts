@@ -17,7 +17,7 @@ import {
   removeAccessKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/catalog/records/access-key.ts';
-import { newAccessKey } from '../../store/storage/directory/root-key.ts';
+import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
 import type { ServiceParts } from './service-parts.ts';

@@ -18,9 +18,9 @@ import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts'
 import type { StoreDate } from '../../store/maintenance/store-date.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
-import type { SiteVoters } from '../../store/managed/members/site-voters.ts';
-import type { StoreDirectory } from '../../store/storage/directory/store-directory.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { SiteVoters } from '../../store/managed-etcd/members/site-voters.ts';
+import type { StoreDirectory } from '../../store/startup/directory/store-directory.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { Feature } from './feature.ts';
 
 export type ServiceParts = {

@@ -11,8 +11,8 @@ import type { NodeState } from '../../store/catalog/nodes.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-import { namedLevel } from '../../store/storage/failure-domain.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import { namedLevel } from '../../store/startup/failure-domain.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** `reports` has the other nodes that have just answered. */

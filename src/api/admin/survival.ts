@@ -7,8 +7,8 @@ import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { type ServingNode, type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
-import { namedLevel } from '../../store/storage/failure-domain.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import { namedLevel } from '../../store/startup/failure-domain.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 /**
  * Returns the nodes that clients can use. A node with a wrong clock is not among them, but the others use its disks.

@@ -29,8 +29,8 @@ import {
 } from '../../store/replica/change-volumes.ts';
 import { codeObstacle, type Shrinking } from '../../store/replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
+import type { Storage } from '../../store/startup/storage.ts';
+import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';

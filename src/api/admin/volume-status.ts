@@ -13,7 +13,7 @@ import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.
 import { isLost, type Outage, type VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumeHealth } from '../../store/replica/core/volume-health.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import type { VolumeUsage } from '../../store/volume/volume.ts';
 
 const statusTimeoutMs = 2_000;

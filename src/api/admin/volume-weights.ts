@@ -8,8 +8,8 @@ import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { classesInUse } from '../../store/maintenance/removal-plan.ts';
 import { changeManyVolumes } from '../../store/replica/change-volumes.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import { gainOfReweighing, isUnmeasured, measureVolumes, reweighVolumes } from '../../store/storage/weights.ts';
+import type { Storage } from '../../store/startup/storage.ts';
+import { gainOfReweighing, isUnmeasured, measureVolumes, reweighVolumes } from '../../store/startup/weights.ts';
 
 /** Moving data is worth a warning only if the store could then hold this much more. */
 const minGain = 0.1;

@@ -1,4 +1,4 @@
-/** Reports and takes the volumes that were used with another catalog. See storage/volumes/volume-claims.ts. */
+/** Reports and takes the volumes that were used with another catalog. See startup/volumes/volume-claims.ts. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
@@ -9,8 +9,8 @@ import type { WithheldVolume } from '../../clients/admin/old-catalog.ts';
 import { acceptClaims, readWithheld } from '../../store/catalog/volume-claims.ts';
 import { maxOpeningMs } from '../../store/maintenance/adopt.ts';
 import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';
-import type { Storage } from '../../store/storage/storage.ts';
-import { volumeAnswerTimeoutMs } from '../../store/storage/volumes/volumes.ts';
+import type { Storage } from '../../store/startup/storage.ts';
+import { volumeAnswerTimeoutMs } from '../../store/startup/volumes/volumes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 const pollMs = 200;

@@ -5,8 +5,8 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
-import type { JournalLoss } from '../../store/storage/catalog/accepted-loss.ts';
-import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
+import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
+import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
@@ -58,7 +58,7 @@ const catalogMigrate = defineCommand({
 });
 
 async function migrateManaged(directory: string, to: string | undefined, context: CommandContext) {
-  const { moveManagedCatalog } = await import('../../store/managed/move-catalog.ts');
+  const { moveManagedCatalog } = await import('../../store/managed-etcd/move-catalog.ts');
   const code = await followProgress(moveManagedCatalog(directory, to), context);
   if (code === exitCodes.ok && !context.output.lines)
     context.output.note(
@@ -77,7 +77,7 @@ const catalogAcceptLoss = defineCommand({
   run: async ({ args: [newDisk], options }, context) => {
     refuseRemote(context, 'catalog accept-loss');
     const { output } = context;
-    const { acceptJournalLoss, findJournalLoss } = await import('../../store/storage/catalog/accepted-loss.ts');
+    const { acceptJournalLoss, findJournalLoss } = await import('../../store/startup/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);
     await becomeOwner(directory);
     const loss = await findJournalLoss(directory);
@@ -149,7 +149,7 @@ async function openCatalog(directory: string, { connect, adminUrls }: CommandCon
 /** Prepares this process to work on a stopped store. */
 async function loadOffline(directory: string) {
   await becomeOwner(directory);
-  return import('../../store/storage/catalog/offline-catalog.ts');
+  return import('../../store/startup/catalog/offline-catalog.ts');
 }
 
 export const catalogCommands: readonly Command[] = [

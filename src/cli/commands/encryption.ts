@@ -13,7 +13,7 @@ import {
   createMasterKeys,
   defaultMasterKeyFile,
   readMasterKeys,
-} from '../../store/storage/master-key-file.ts';
+} from '../../store/startup/master-key-file.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { describeNeeds } from './backup/status.ts';

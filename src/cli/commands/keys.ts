@@ -7,7 +7,7 @@ import type { AccessKeyStatus } from '../../clients/admin/contract.ts';
 import type { RootKeyReplacement } from '../../clients/admin/root-key-replacement.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import type { Column } from '../../clients/terminal/print.ts';
-import { readSecret } from '../../store/storage/secret-files.ts';
+import { readSecret } from '../../store/startup/secret-files.ts';
 import { reasonOf } from '../report-error.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 

@@ -5,9 +5,9 @@ import { text } from 'node:stream/consumers';
 import { keptOptionNames } from '../../base/config/node-file.ts';
 import { systemRandom } from '../../base/random.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
-import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
-import { readSiteFile } from '../../store/storage/site/site-file.ts';
-import { findNextSiteKey, newSiteKey, parseSiteKey, saveNextSiteKey } from '../../store/storage/site/site-key.ts';
+import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
+import { readSiteFile } from '../../store/startup/site/site-file.ts';
+import { findNextSiteKey, newSiteKey, parseSiteKey, saveNextSiteKey } from '../../store/startup/site/site-key.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { serveDefaults } from './serve.ts';
 
@@ -52,7 +52,7 @@ const nodeInvite = defineCommand({
   options: ['dir', 'json'],
   run: async ({ options }, context) => {
     refuseRemote(context, 'node invite');
-    const { requestInvitation } = await import('../../store/managed/admission/request-invitation.ts');
+    const { requestInvitation } = await import('../../store/managed-etcd/admission/request-invitation.ts');
     const invited = await requestInvitation(resolve(options.dir), {});
     const advice = `On each new machine, run this within an hour:
 

@@ -1,11 +1,11 @@
-/** `copyset catalog recover`. store/managed/recovery/recover-site.ts has the protocol. */
+/** `copyset catalog recover`. store/managed-etcd/recovery/recover-site.ts has the protocol. */
 import { resolve } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
-import type { Source } from '../../store/managed/recovery/plan.ts';
-import type { SurveyedSite } from '../../store/managed/recovery/recover-site.ts';
+import type { Source } from '../../store/managed-etcd/recovery/plan.ts';
+import type { SurveyedSite } from '../../store/managed-etcd/recovery/recover-site.ts';
 import { refuseRemote, storeFlags } from '../connect-admin.ts';
 
 const startTimeoutMs = 60_000;
@@ -23,7 +23,7 @@ export const catalogRecover = defineCommand({
     const { output } = context;
     const { lost = [], force } = options;
     const command = (...words: string[]) => ['copyset', ...words, ...storeFlags({ options, origins })].join(' ');
-    const { recoverSite, surveySite } = await import('../../store/managed/recovery/recover-site.ts');
+    const { recoverSite, surveySite } = await import('../../store/managed-etcd/recovery/recover-site.ts');
     const survey = () => surveySite(resolve(options.dir), { force });
     let site = await survey();
     if (!options.yes) {

@@ -6,9 +6,9 @@ import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
-import type { RestoredCatalog } from '../../store/storage/catalog/restore-catalog.ts';
-import { makeDirectory } from '../../store/storage/directory/make-directory.ts';
-import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
+import type { RestoredCatalog } from '../../store/startup/catalog/restore-catalog.ts';
+import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
+import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 
 const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
@@ -27,7 +27,7 @@ export const catalogRestore = defineCommand({
     const disk = isUrl(url) ? undefined : url;
     // Only `node init` creates a managed etcd, and it takes the catalog from SQLite.
     const catalog = options.catalog === managedCatalog ? undefined : options.catalog;
-    const { keyOfDirectory } = await import('../../store/storage/directory/root-key.ts');
+    const { keyOfDirectory } = await import('../../store/startup/directory/root-key.ts');
     const key =
       (await rootKeyOf(options)) ?? (await keyOfDirectory(directory)) ?? (await keyOfDirectory(disk ?? directory));
     if (key === undefined) {
@@ -35,8 +35,8 @@ export const catalogRestore = defineCommand({
       throw new CopysetError('request.invalid', "The store's root key is needed", { details: { hint } });
     }
     const { withNewestCopy } = await import('../../features/backup/catalog-copy/read-copy.ts');
-    const { restoreCatalog } = await import('../../store/storage/catalog/restore-catalog.ts');
-    const { refuseRunningNodes } = await import('../../store/managed/recovery/running-nodes.ts');
+    const { restoreCatalog } = await import('../../store/startup/catalog/restore-catalog.ts');
+    const { refuseRunningNodes } = await import('../../store/managed-etcd/recovery/running-nodes.ts');
     await makeDirectory(directory);
     await becomeOwner(directory);
     await using stack = new AsyncDisposableStack();

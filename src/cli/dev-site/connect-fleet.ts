@@ -5,7 +5,7 @@ import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
 import type { NewEdge } from '../../clients/admin/edge-service.ts';
-import { readDevGrant, saveDevGrant } from '../../store/storage/dev-fleet.ts';
+import { readDevGrant, saveDevGrant } from '../../store/startup/dev-fleet.ts';
 import { exampleBucket } from './connect-sites.ts';
 
 const edgeName = 'gpu';

@@ -4,7 +4,7 @@ import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import type { CacheTierStatus, StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { openCacheTiers } from '../../store/storage/cache-tiers.ts';
+import { openCacheTiers } from '../../store/startup/cache-tiers.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
 const fix = 'Check that the server runs, the address and the password in `cache`, and firewalls.';

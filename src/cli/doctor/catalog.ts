@@ -12,7 +12,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { currentInstance } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
-import { openCatalogAt, withoutSecrets } from '../../store/storage/catalog/catalog-url.ts';
+import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
 const timeoutMs = 5_000;

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { copyset, startDev } from '../../../test/support/dev-process.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
-import { startLocalPostgres } from '../../store/storage/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../store/startup/catalog/local-postgres.ts';
 import { checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';

@@ -1,11 +1,11 @@
 /** Checks what a node needs to run etcd itself. `status` reports on the members, and on the space in the catalog. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { blockedPorts } from '../../store/managed/admission/port-checks.ts';
-import { hasMemberData } from '../../store/managed/etcd-process.ts';
-import { checkEtcdVersion, findEtcd } from '../../store/managed/etcd-program.ts';
-import { readSiteFile, type SiteFile } from '../../store/storage/site/site-file.ts';
-import { readSiteKey } from '../../store/storage/site/site-key.ts';
+import { blockedPorts } from '../../store/managed-etcd/admission/port-checks.ts';
+import { hasMemberData } from '../../store/managed-etcd/etcd-process.ts';
+import { checkEtcdVersion, findEtcd } from '../../store/managed-etcd/etcd-program.ts';
+import { readSiteFile, type SiteFile } from '../../store/startup/site/site-file.ts';
+import { readSiteKey } from '../../store/startup/site/site-key.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
 const check = 'catalog';

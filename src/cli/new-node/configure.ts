@@ -11,8 +11,8 @@ import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import type { Call } from '../../clients/terminal/command.ts';
-import { boundAddresses, checkPortIsFree, freePort, type NodePlace } from '../../store/managed/addresses.ts';
-import { replacePrivateFile } from '../../store/storage/secret-files.ts';
+import { boundAddresses, checkPortIsFree, freePort, type NodePlace } from '../../store/managed-etcd/addresses.ts';
+import { replacePrivateFile } from '../../store/startup/secret-files.ts';
 
 type Given = Pick<Call<KeptOptionName>, 'options' | 'origins'>;
 

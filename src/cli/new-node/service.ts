@@ -8,7 +8,7 @@ import { readConfigFile } from '../../base/config/file.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
-import type { Owner } from '../../store/storage/directory/store-owner.ts';
+import type { Owner } from '../../store/startup/directory/store-owner.ts';
 
 export type Service = { readonly config: string; readonly user: Owner; readonly canStart: boolean };
 

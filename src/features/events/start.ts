@@ -6,7 +6,7 @@ import { systemClock } from '../../base/clock.ts';
 import { eventOptions, type WebhookSpec } from '../../base/config/event-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { ensureSecretFile, readSecret, secretPath } from '../../store/storage/secret-files.ts';
+import { ensureSecretFile, readSecret, secretPath } from '../../store/startup/secret-files.ts';
 import { Notifier } from './notifier.ts';
 
 export type EventSettings = {

@@ -10,7 +10,7 @@ import type { GroupService } from '../../clients/admin/group-service.ts';
 import type { ReplicationService } from '../../clients/admin/replication-service.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { seemsIntact } from '../../store/replica/readability.ts';
-import { Arbiter } from '../../store/storage/catalog/arbiter.ts';
+import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
 import { groupHealth, ownHealth } from './admin/group-health.ts';
 import { replicationService } from './admin/replication-service.ts';

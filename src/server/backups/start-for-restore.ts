@@ -19,12 +19,12 @@ import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts
 import { readRecord } from '../../store/catalog/stored.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { replaceFile } from '../../store/disk/whole-file.ts';
-import { openCatalogAt, withoutSecrets } from '../../store/storage/catalog/catalog-url.ts';
-import { makeDirectory } from '../../store/storage/directory/make-directory.ts';
-import { pathsOf } from '../../store/storage/directory/open-directory.ts';
-import { readStoreFile } from '../../store/storage/directory/store-file.ts';
-import { refuseOtherOwner } from '../../store/storage/directory/store-owner.ts';
-import { identify } from '../../store/storage/volumes/volumes.ts';
+import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
+import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
+import { pathsOf } from '../../store/startup/directory/open-directory.ts';
+import { readStoreFile } from '../../store/startup/directory/store-file.ts';
+import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
+import { identify } from '../../store/startup/volumes/volumes.ts';
 import type { RunningServer, ServerOptions } from '../running-server.ts';
 import { serverOptions } from '../server-options.ts';
 import { startServer } from '../start.ts';

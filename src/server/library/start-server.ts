@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
-import { refuseOtherOwner } from '../../store/storage/directory/store-owner.ts';
+import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
 import { serverOptions } from '../server-options.ts';
 import { resolveSettings, type StoreSettings } from './settings.ts';
 

@@ -11,7 +11,7 @@ import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
 import { boundedWriter, logRequest } from './request-log.ts';

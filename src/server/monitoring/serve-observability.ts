@@ -13,7 +13,7 @@ import {
 } from '../../api/admin/http/listener.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 export type ObservabilityOptions = {
   readonly listen: { readonly host: string; readonly port: number };

@@ -22,7 +22,7 @@ import { defineLinks, defineRoles, defineVerifications } from '../../features/si
 import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
-import type { Storage } from '../../store/storage/storage.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { defineCheckpoints } from './checkpoint-metrics.ts';
 import { defineClasses } from './class-metrics.ts';
 import { defineClocks } from './clock-metrics.ts';

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { ProcessId, StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { checkStore } from '../storage/prepare-store.ts';
+import { checkStore } from '../startup/prepare-store.ts';
 import { raiseFormatLevel, readFormatLevel, supportedFormatLevel } from './format-level.ts';
 import { heartbeatCodec, leaseCodec, lockKeys, nodeKeys } from './records/lease.ts';
 import { storeCodec, storeKey } from './records/store-entry.ts';

@@ -18,7 +18,7 @@ import { allVolumes, idOfVolumeKey, type VolumeEntry, volumeCodec } from '../cat
 import { type Scanned, scanPages } from '../catalog/stored.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
-import { byAge } from '../storage/prepare-store.ts';
+import { byAge } from '../startup/prepare-store.ts';
 import type { Volume } from '../volume/volume.ts';
 import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';

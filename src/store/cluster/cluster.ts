@@ -16,7 +16,7 @@ import type { DatabaseMembers } from '../kv/members.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import { volumeHandlers } from '../volume/node/volume-handlers.ts';
 import { compareReach } from './assign-work.ts';
 import type { NodeClocks } from './clocks.ts';

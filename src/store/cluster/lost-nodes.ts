@@ -25,7 +25,7 @@ import { haveLastCopies } from '../replica/core/last-copies.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
 import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { NodeParts } from './node-parts.ts';
 
 export const defaultNodeLostAfterMs = 10 * 60_000;

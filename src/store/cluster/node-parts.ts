@@ -2,8 +2,8 @@
 import type { Clock } from '../../base/clock.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Kv } from '../kv/kv.ts';
-import type { StoreDirectory } from '../storage/directory/store-directory.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { StoreDirectory } from '../startup/directory/store-directory.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Membership } from './membership.ts';
 import type { NodeConnections } from './node-connections.ts';
 

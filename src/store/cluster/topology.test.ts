@@ -4,7 +4,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
-import { domainInSite } from '../storage/failure-domain.ts';
+import { domainInSite } from '../startup/failure-domain.ts';
 import { applyLabels, planRelabeling } from './topology.ts';
 
 function disk(node: string, rack = 'rack'): VolumeEntry {

@@ -12,8 +12,8 @@ import { changePlacement, readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { type DomainPath, domainLevels } from '../layout/layout.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
-import { type NodeLabels, refuseUnbalanced } from '../storage/failure-domain.ts';
-import type { Storage } from '../storage/storage.ts';
+import { type NodeLabels, refuseUnbalanced } from '../startup/failure-domain.ts';
+import type { Storage } from '../startup/storage.ts';
 
 const levels = ['zone', 'rack'] as const;
 const disksPerCommit = 50;

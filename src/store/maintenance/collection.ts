@@ -11,7 +11,7 @@ import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { raiseSliceCount, readSliceCount, type Slice, sliceOf, slicesNeeded } from '../object/collect/slices.ts';
 import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Duties } from './duties.ts';
 
 const minute = 60_000;

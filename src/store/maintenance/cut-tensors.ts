@@ -7,7 +7,7 @@ import { versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
 import { cutVersion, type VersionToCut } from '../object/tensors/cut-later.ts';
 import { mayBeCut } from '../object/tensors/cut-stored.ts';
-import { type Storage, usersAreServed } from '../storage/storage.ts';
+import { type Storage, usersAreServed } from '../startup/storage.ts';
 import { pace } from './repair-throttle.ts';
 
 export type CutParts = { readonly storage: Pick<Storage, 'context'>; readonly jobs: Jobs };

@@ -15,7 +15,7 @@ import { changeVolumes } from '../replica/change-volumes.ts';
 import { drainObstacle, type VolumeSpace } from '../replica/core/drain-safety.ts';
 import { areGrowing, areRecurring } from '../replica/core/error-history.ts';
 import { type RegisteredVolume, withVolumeTimeout } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { DiskErrors } from './disk-errors.ts';
 import { classesInUse } from './removal-plan.ts';
 

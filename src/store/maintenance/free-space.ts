@@ -10,7 +10,7 @@ import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
 import { isNearlyFull } from '../replica/nearly-full.ts';
 import { removeExtraCopies, removeMovedCopies } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 
 /** Listing a large volume takes long, so a round is followed by a pause of this many times its duration. */
 const rest = { factor: 9, maxMs: 60_000 };

@@ -11,7 +11,7 @@ import { type GrowthInterval, growthCodec, growthKey } from '../catalog/records/
 import { asRead, readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ReferencedBytes } from '../object/collect/collector.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Duties } from './duties.ts';
 
 const hourMs = 3_600_000;

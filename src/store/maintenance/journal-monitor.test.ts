@@ -6,7 +6,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { VolumeState } from '../catalog/records/volume-entry.ts';
 import { classWithCode } from '../replica/coded-classes.ts';
 import { type RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
-import { entryOf } from '../storage/prepare-store.ts';
+import { entryOf } from '../startup/prepare-store.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { chooseJournalVolumes, journalsWanted } from './journal-monitor.ts';
 

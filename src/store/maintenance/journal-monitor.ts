@@ -8,8 +8,8 @@ import { codeOfClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
-import { journalCount, type OpenCatalog } from '../storage/catalog/open-catalog.ts';
-import type { Storage } from '../storage/storage.ts';
+import { journalCount, type OpenCatalog } from '../startup/catalog/open-catalog.ts';
+import type { Storage } from '../startup/storage.ts';
 
 export type JournalMonitorOptions = {
   readonly storage: Storage;

@@ -11,7 +11,7 @@ import type { Counter, Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MiB } from '../../base/units.ts';
 import type { Damage } from '../kv/journal/member.ts';
 import type { JournalScrub, ScrubOptions } from '../kv/journal/scrub.ts';
-import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
+import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 
 export type JournalScrubberOptions = {
   readonly catalog: Pick<OpenCatalog, 'scrubJournals' | 'journals'>;

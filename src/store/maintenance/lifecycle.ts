@@ -31,7 +31,7 @@ import {
 import { isReplica, isReplicated } from '../catalog/replicated.ts';
 import { collectRecords, readRecord, type Stored, scanRecords } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Duties } from './duties.ts';
 import type { StoreDate } from './store-date.ts';
 

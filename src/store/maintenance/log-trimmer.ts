@@ -9,7 +9,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { trimChanges } from '../catalog/cursors.ts';
 import type { Revision } from '../kv/kv.ts';
-import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
+import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { Duties } from './duties.ts';
 
 export type LogTrimmerOptions = {

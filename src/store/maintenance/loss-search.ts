@@ -20,7 +20,7 @@ import { versionIdOf } from '../catalog/stamps.ts';
 import { collectRecords, scanRecords } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
 import { classesAtRisk, countUnreadable, seemsIntact, volumesAway } from '../replica/readability.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import { blocksIn } from './missing-copies.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */

@@ -27,7 +27,7 @@ import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
 import { hasCopy, isStored } from '../replica/readability.ts';
 import { isVolumeUnavailable } from '../replica/scrub.ts';
 import { completeRows, type Row } from '../replica/stored-slots.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 
 const changesPerPage = 500;
 const lostPerBatch = 1_000;

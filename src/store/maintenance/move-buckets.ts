@@ -6,7 +6,7 @@ import { allMoves, type MoveRecord, moveCodec } from '../catalog/records/move.ts
 import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
-import { type Storage, usersAreServed } from '../storage/storage.ts';
+import { type Storage, usersAreServed } from '../startup/storage.ts';
 import { MoveGate } from './move-gate.ts';
 import { pace } from './repair-throttle.ts';
 

@@ -5,7 +5,7 @@ import { memoize } from '../../base/memoize.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { isNearlyFull } from '../replica/nearly-full.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 
 /** While a volume is nearly full, a move waits after this many bytes, because their old blocks still take space. */
 const stepBytes = 2 ** 30;

@@ -11,7 +11,7 @@ import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
 import { type PlanOptions, previewLayouts } from '../replica/change-volumes.ts';
 import { estimateSizes, type PartitionSize } from '../replica/partition-sizes.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 
 export type RemovalPlan = {
   /** The layouts that buckets use, as they would be afterwards. */

@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
-import { type Storage, usersAreServed } from '../storage/storage.ts';
+import { type Storage, usersAreServed } from '../startup/storage.ts';
 
 /** Jobs run at full speed, or pause for as long as they have worked while requests are served. */
 export const pace = { restWhenBusy: 1, restWhenIdle: 0, maxRestMs: 1_000 };

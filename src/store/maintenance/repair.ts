@@ -19,7 +19,7 @@ import type { InventoryItem } from '../replica/inventory.ts';
 import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
 import { ownRepairs, processRepairQueue, type QueueOptions, type RepairQueueReport } from '../replica/repair-queued.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import { repairThrottle } from './repair-throttle.ts';
 
 export type RepairShare = {

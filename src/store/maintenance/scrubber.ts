@@ -19,7 +19,7 @@ import { Comparison, type ComparisonScope } from '../replica/compare-partitions.
 import { type PaceRule, Pacer } from '../replica/core/pacing.ts';
 import { removeExtraCopies, type ScrubFinding, scrubVolume } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
-import { type Storage, usersAreServed } from '../storage/storage.ts';
+import { type Storage, usersAreServed } from '../startup/storage.ts';
 import type { Volume, VolumeUsage } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
 import { enqueueLost } from './missing-copies.ts';

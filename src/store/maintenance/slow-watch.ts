@@ -12,7 +12,7 @@ import { copysetOfPartition } from '../layout/layout.ts';
 import { Outliers, type Subject } from '../replica/core/outliers.ts';
 import type { Speed } from '../replica/core/speed.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 
 export type SlowWatchOptions = {
   readonly storage: Storage;

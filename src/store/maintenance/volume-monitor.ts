@@ -21,7 +21,7 @@ import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } f
 import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Volume } from '../volume/volume.ts';
 import { classesInUse } from './removal-plan.ts';
 

@@ -21,8 +21,8 @@ import { readRecord } from '../catalog/stored.ts';
 import type { KvStatus, Revision } from '../kv/kv.ts';
 import { holdersOfPartition } from '../layout/layout.ts';
 import { Comparison, type ComparisonScope } from '../replica/compare-partitions.ts';
-import type { OpenCatalog } from '../storage/catalog/open-catalog.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
+import type { Storage } from '../startup/storage.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
 import {

@@ -1,5 +1,5 @@
 /** Installs the catalog's database on machines. Each function returns the URL for the option `catalog`. */
-import { findPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { findPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { asUser } from '../../store/cluster/machines/databases.ts';
 import { type Host, systemDisk } from './host.ts';
 

@@ -16,8 +16,8 @@ import { storeCodec, storeKey } from '../../../src/store/catalog/records/store-e
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { LockExpiry } from '../../../src/store/object/app-locks.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
-import { restoreCatalog } from '../../../src/store/storage/catalog/restore-catalog.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
+import { restoreCatalog } from '../../../src/store/startup/catalog/restore-catalog.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { backup, backupFolder } from '../../features/backup/support.ts';
 import { copyset } from '../../support/dev-process.ts';

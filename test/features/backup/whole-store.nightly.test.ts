@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { ServedSite } from '../../store/cluster/served-site.ts';
 import { S3Client } from '../../support/client.ts';

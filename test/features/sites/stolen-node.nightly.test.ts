@@ -15,7 +15,7 @@ import { heartbeatCodec, nodeKeys } from '../../../src/store/catalog/records/lea
 import { nodeSecretOf } from '../../../src/store/cluster/cluster-secret.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { tlsClient } from '../../../src/store/rpc/handshake.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { type ServedNode, ServedSite } from '../../store/cluster/served-site.ts';
 import { remedyByHand } from '../../support/advice.ts';

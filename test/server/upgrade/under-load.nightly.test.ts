@@ -12,7 +12,7 @@ import { version } from '../../../src/server/version.ts';
 import { supportedFormatLevel } from '../../../src/store/catalog/format-level.ts';
 import { lockKeys } from '../../../src/store/catalog/records/lease.ts';
 import { scanRecords } from '../../../src/store/catalog/stored.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { root } from '../../../tools/process.ts';
 import { withEtcd } from '../../store/cluster/operated-site.ts';
 import { Installation, type Member, members, nodes, runWith } from './installation.ts';

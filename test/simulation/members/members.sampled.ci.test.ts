@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { stuckLearnerMs } from '../../../src/store/managed/members/core/next-step.ts';
+import { stuckLearnerMs } from '../../../src/store/managed-etcd/members/core/next-step.ts';
 import { seedsToRun } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
 import { quotaBytes } from './etcd-model.ts';

@@ -1,6 +1,6 @@
 /**
- * Runs the production code of src/store/managed/members on simulated machines. Every node acts as a coordinator all the
- * time, and no lease fences it, which is the worst overlap that a site can have.
+ * Runs the production code of src/store/managed-etcd/members on simulated machines. Every node acts as a coordinator
+ * all the time, and no lease fences it, which is the worst overlap that a site can have.
  */
 import { CopysetError, isCopysetError } from '../../../src/base/errors.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
@@ -8,9 +8,9 @@ import { seededRandom } from '../../../src/base/random.ts';
 import { readMemberChanges } from '../../../src/store/catalog/member-changes.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
-import { type CoordinatorParts, MemberCoordinator } from '../../../src/store/managed/members/coordinator.ts';
-import { tendOwnMember } from '../../../src/store/managed/members/own-member.ts';
-import type { EtcdCalls } from '../../../src/store/managed/members/parts.ts';
+import { type CoordinatorParts, MemberCoordinator } from '../../../src/store/managed-etcd/members/coordinator.ts';
+import { tendOwnMember } from '../../../src/store/managed-etcd/members/own-member.ts';
+import type { EtcdCalls } from '../../../src/store/managed-etcd/members/parts.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 import { clusterId, EtcdModel, type Machine, quotaBytes } from './etcd-model.ts';
 

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { freePorts } from '../../../tools/engines/child.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { CopysetProgram } from '../../support/dev-process.ts';

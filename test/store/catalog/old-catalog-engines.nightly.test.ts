@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';

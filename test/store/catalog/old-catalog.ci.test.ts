@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';

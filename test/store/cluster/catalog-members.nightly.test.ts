@@ -1,7 +1,7 @@
 /** What `status`, `doctor` and the commands know about the servers of the catalog's database. */
 import { describe, expect, test, vi } from 'vitest';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { addEtcdMember, startEtcd } from '../../../tools/engines/etcd.ts';
 import { startEtcdCluster, whyNoEtcdCluster } from '../../../tools/engines/etcd-cluster.ts';
 import { remedyByHand } from '../../support/advice.ts';

@@ -10,7 +10,7 @@ import { systemRandom } from '../../../src/base/random.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { lockCatalog } from '../../../src/store/catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../../src/store/catalog/lease.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, copyset, startDev, whenReady } from '../../support/dev-process.ts';

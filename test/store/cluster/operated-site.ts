@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect } from 'vitest';
 import { readLayout } from '../../../src/store/catalog/placement.ts';
 import type { ClassLayout } from '../../../src/store/layout/layout.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { type RunningEtcd, startEtcd } from '../../../tools/engines/etcd.ts';
 import { runWithText } from '../../support/run-command.ts';
 import type { ServedNode } from './served-site.ts';

@@ -10,7 +10,7 @@ import { KiB, MiB } from '../../../src/base/units.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { settingsKey } from '../../../src/store/catalog/records/lease.ts';
 import { changeVolumes } from '../../../src/store/replica/change-volumes.ts';
-import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { launchDev, whenReady } from '../../support/dev-process.ts';

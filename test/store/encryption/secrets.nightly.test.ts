@@ -8,7 +8,7 @@ import { deriveKey } from '../../../src/base/encryption/cipher.ts';
 import { currentKey } from '../../../src/base/encryption/master-keys.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { startServer } from '../../../src/server/library/index.ts';
-import { readMasterKeys } from '../../../src/store/storage/master-key-file.ts';
+import { readMasterKeys } from '../../../src/store/startup/master-key-file.ts';
 import { startRedis, whyNoRedis } from '../../../tools/engines/redis.ts';
 import { backup, backupFolder, failure } from '../../features/backup/support.ts';
 import { startDev } from '../../support/dev-process.ts';

@@ -1,4 +1,4 @@
-/** The changes that a site has decided for the members of its own etcd. See managed/members/coordinator.ts. */
+/** The changes that a site has decided for the members of its own etcd. See managed-etcd/members/coordinator.ts. */
 import { listField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 

@@ -12,7 +12,7 @@ import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../storage/catalog/local-postgres.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
 import { numberOf, put, putOne } from '../conformance/support.conformance.ts';
 import type { Kv } from '../kv.ts';
 import { openPostgresKv, type PostgresKvOptions } from './postgres-kv.ts';

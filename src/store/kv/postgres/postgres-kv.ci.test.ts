@@ -8,7 +8,7 @@ import { startPostgresPair, whyNoPostgres } from '../../../../tools/engines/post
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { pick, seededRandom } from '../../../base/random.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../storage/catalog/local-postgres.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
 import { everything, put, putOne, refused } from '../conformance/support.conformance.ts';
 import { kvConformance } from '../kv.conformance.ts';
 import type { Commit, Expectation, Kv } from '../kv.ts';

@@ -8,7 +8,7 @@ import { startTestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { MiB } from '../../../base/units.ts';
-import { openDirectReader } from '../../storage/volumes/volume-drivers.ts';
+import { openDirectReader } from '../../startup/volumes/volume-drivers.ts';
 import { volumeConformance } from '../volume.conformance.ts';
 
 const s3Api = await startTestS3Api();

@@ -7,8 +7,8 @@ import { FaultSchedule } from '../../../../src/base/fault-schedule.ts';
 import type { StoreId } from '../../../../src/base/ids.ts';
 import { withDiskFaults } from '../../../../src/store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../../../src/store/disk/memory/memory-disk.ts';
-import { type KnownVolume, writeStoreFile } from '../../../../src/store/storage/directory/store-file.ts';
-import { hdfsDriver, type VolumeDriver } from '../../../../src/store/storage/volumes/volume-drivers.ts';
+import { type KnownVolume, writeStoreFile } from '../../../../src/store/startup/directory/store-file.ts';
+import { hdfsDriver, type VolumeDriver } from '../../../../src/store/startup/volumes/volume-drivers.ts';
 import {
   createFileVolume,
   openFileVolume,

@@ -20,10 +20,10 @@ import { type BackgroundJobs, startBackgroundJobs } from '../../../../src/store/
 import { defaultObjectLimits } from '../../../../src/store/object/context.ts';
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
 import type { ObjectStore } from '../../../../src/store/object/store.ts';
-import type { DirectoryOptions } from '../../../../src/store/storage/directory/open-directory.ts';
-import type { StoreDirectory } from '../../../../src/store/storage/directory/store-directory.ts';
-import { Notices } from '../../../../src/store/storage/notices.ts';
-import { assembleStorage, type Storage } from '../../../../src/store/storage/storage.ts';
+import type { DirectoryOptions } from '../../../../src/store/startup/directory/open-directory.ts';
+import type { StoreDirectory } from '../../../../src/store/startup/directory/store-directory.ts';
+import { Notices } from '../../../../src/store/startup/notices.ts';
+import { assembleStorage, type Storage } from '../../../../src/store/startup/storage.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
 import { type Production, ServerParts } from './server-parts.ts';

@@ -2,7 +2,7 @@
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { newId, type StoreId } from '../../../../src/base/ids.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { firstEntries, writeFirstVolumes, writeStoreEntry } from '../../../../src/store/storage/prepare-store.ts';
+import { firstEntries, writeFirstVolumes, writeStoreEntry } from '../../../../src/store/startup/prepare-store.ts';
 import { firstCodedSeed } from '../../../support/seeds.ts';
 import { CopyLedger } from '../check/copy-ledger.ts';
 import { Process } from '../process.ts';

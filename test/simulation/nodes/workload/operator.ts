@@ -10,7 +10,7 @@ import { scrub } from '../../../../src/store/maintenance/scrubber.ts';
 import { asLost } from '../../../../src/store/maintenance/volume-monitor.ts';
 import { sliceOf } from '../../../../src/store/object/collect/slices.ts';
 import { changeVolumes, setVolumeState, type VolumeChange } from '../../../../src/store/replica/change-volumes.ts';
-import type { Storage } from '../../../../src/store/storage/storage.ts';
+import type { Storage } from '../../../../src/store/startup/storage.ts';
 import type { Machine, Request } from '../site/machine.ts';
 import type { SimulatedSite } from '../site/site.ts';
 import { succeeds } from './settings.ts';

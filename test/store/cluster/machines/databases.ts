@@ -5,7 +5,7 @@
 import { realpathSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { findPostgres } from '../../../../src/store/storage/catalog/local-postgres.ts';
+import { findPostgres } from '../../../../src/store/startup/catalog/local-postgres.ts';
 import { installIfPossible } from '../../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';

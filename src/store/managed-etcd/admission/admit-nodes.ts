@@ -1,0 +1,143 @@
+/** The site's side of `node invite` and `node join`. Admitting a node never changes the members of etcd. */
+import { timingSafeEqual } from 'node:crypto';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { hex } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { readSiteState } from '../../catalog/nodes.ts';
+import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../../catalog/records/site.ts';
+import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
+import { collectRecords } from '../../catalog/stored.ts';
+import type { Kv } from '../../kv/kv.ts';
+import type { RpcHandlers } from '../../rpc/rpc.ts';
+import { domainOfNode } from '../../startup/failure-domain.ts';
+import { invitationSecret } from '../../startup/site/site-key.ts';
+import type { ManagedNode, ServingStore } from '../managed-node.ts';
+import { openEntrance } from '../site-calls.ts';
+import { type Admission, type Application, admitCall, inviteCall, type Offer, offerCall, type Proof } from './calls.ts';
+import {
+  hasExpired,
+  howToInvite,
+  type Invited,
+  invitationIdentity,
+  newInvitation,
+  printInvitation,
+} from './invitation.ts';
+import { nameApplicant } from './name-applicant.ts';
+import { blockedPorts } from './port-checks.ts';
+
+type Check = (record: SiteRecord, proof: Proof) => void;
+type Admitting = { readonly node: ManagedNode; readonly store: ServingStore; readonly check: Check };
+
+/** Opens the node port to the current invitation. Until the store serves, callers learn only that they must wait. */
+export function answerApplicants(node: ManagedNode): void {
+  const handlersWith = (check: Check): RpcHandlers => {
+    const admitting = (): Admitting => {
+      if (node.store !== undefined) return { node, store: node.store, check };
+      throw new CopysetError('busy', `node ${node.self.name} is starting, or waits for its catalog`);
+    };
+    return {
+      ...offerCall.handle((proof, call) => offer(admitting(), proof, call)),
+      ...admitCall.handle((application, call) => admit(admitting(), application, call)),
+    };
+  };
+  // A caller that has the site key needs no invitation.
+  node.handle({ ...handlersWith(() => undefined), ...inviteCall.handle((_, call) => invite(node, call)) });
+  const entrance = openEntrance(node.port, {
+    identity: invitationIdentity,
+    secret: () => invitationSecret(node.siteKey, node.file.record.invitation?.id ?? ''),
+    handlers: handlersWith((record, proof) => checkInvitation(record, proof, node.siteKey)),
+    // Old invitations stay in logs and shell histories. With a session, their finder could send huge requests.
+    mayConnect: async () => {
+      refuseExpired(node.file.record.invitation);
+      return true;
+    },
+  });
+  node.stack.defer(() => entrance.close());
+}
+
+function checkInvitation({ invitation }: SiteRecord, proof: Proof, siteKey: string): void {
+  const given = Buffer.from(String(proof.invitation), 'hex');
+  const current = invitationSecret(siteKey, invitation?.id ?? '');
+  if (invitation === undefined || given.length !== current.length || !timingSafeEqual(given, current))
+    throw new CopysetError('access.denied', `A newer invitation has replaced this one. ${howToInvite}`);
+  refuseExpired(invitation);
+}
+
+function refuseExpired(invitation: SiteRecord['invitation']): void {
+  if (invitation === undefined || hasExpired(invitation, systemClock.wallMs()))
+    throw new CopysetError('access.denied', `The invitation has expired. ${howToInvite}`, {
+      details: { invitation: 'expired' },
+    });
+}
+
+async function invite(node: ManagedNode, call: CallOptions): Promise<Invited> {
+  if (node.file.halted !== undefined) throw new CopysetError('not_serving', node.file.halted);
+  const invitation = newInvitation();
+  const kv = await node.catalog(call);
+  const record = await changeSiteRecord(kv, (current) => ({ ...current, invitation }), call);
+  await node.update((file) => ({ ...file, record: { ...file.record, invitation } }));
+  node.log.info('A new invitation admits nodes for an hour.');
+  const live = await liveNames(kv, call);
+  const nodes = [node.self, ...record.nodes.filter(({ name }) => live.includes(name))];
+  return printInvitation(
+    invitation,
+    node.siteKey,
+    nodes.map(({ address }) => address),
+  );
+}
+
+async function offer({ node, store, check }: Admitting, proof: Proof, call: CallOptions): Promise<Offer> {
+  const record = await readSiteRecord(store.kv, call);
+  check(record, proof);
+  const live = await liveNames(store.kv, call);
+  const ports = record.nodes
+    .filter(({ name }) => live.includes(name))
+    .flatMap(({ address, client, peer }) => (node.file.voters.includes(client) ? [address, client, peer] : address));
+  // A node that has just failed must not keep its successor from joining.
+  const closed = await blockedPorts(ports, call);
+  const open = ports.filter((port) => !closed.includes(port));
+  return { storeId: store.storeId, etcdVersion: node.program.version, ports: open };
+}
+
+async function admit(admitting: Admitting, application: Application, call: CallOptions): Promise<Admission> {
+  const { node, store, check } = admitting;
+  const { addresses, directory } = application;
+  check(await readSiteRecord(store.kv, call), application);
+  await checkApplicant(admitting, application, call);
+  const known = { live: await liveNames(store.kv, call), disks: store.disks() };
+  let self = { ...addresses, directory, name: '', id: '' };
+  const add = (current: SiteRecord): SiteRecord => {
+    check(current, application);
+    const name = nameApplicant(application, { ...known, admitted: current.nodes });
+    const same = current.nodes.find((each) => each.name === name && each.id === application.id);
+    self = { ...self, name, id: same?.id ?? hex(systemRandom.bytes(8)) };
+    return { ...current, nodes: [...current.nodes.filter((each) => each.name !== name), self] };
+  };
+  const record = await changeSiteRecord(store.kv, add, call);
+  node.log.info('Admitted a node to the site.', { node: self.name, address: self.address });
+  const { cluster, voters } = node.file;
+  const keys = { siteKey: node.siteKey, rootKey: store.rootKey() };
+  return { self, cluster, voters, record, ...keys, hasDisks: known.disks.has(self.name) };
+}
+
+/** Refuses a machine that could not work as a node: its ports are blocked, or it lacks a zone or rack that all have. */
+async function checkApplicant({ node, store }: Admitting, application: Application, { signal }: CallOptions) {
+  const { addresses, greeting, name, hostName } = application;
+  const blocked = await blockedPorts([addresses.address, addresses.client, addresses.peer], { greeting, signal });
+  if (blocked.length > 0) {
+    throw new CopysetError(
+      'precondition_failed',
+      `Node ${node.self.name} cannot reach this machine at ${blocked.join(', ')}. Open these ports between all nodes ` +
+        'in the firewall, or give --listen an address that the other nodes can reach',
+    );
+  }
+  const volumes = await collectRecords(store.kv, volumeCodec, allVolumes, { signal });
+  const others = volumes.filter(({ state }) => state === 'active');
+  domainOfNode({ node: name ?? hostName, labels: application, own: [], others });
+}
+
+async function liveNames(kv: Kv, call: CallOptions): Promise<string[]> {
+  return (await readSiteState(kv, call)).nodes.flatMap(({ name, isLive }) => (isLive ? name : []));
+}

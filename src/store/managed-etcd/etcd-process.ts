@@ -1,0 +1,132 @@
+/** Runs etcd once, as a child process that accepts only certificates of the site and never outlives Copyset. */
+import { spawn } from 'node:child_process';
+import { readdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { hex } from '../../base/bytes.ts';
+import { settlesWithin, systemClock } from '../../base/clock.ts';
+import { address } from '../../base/config/value.ts';
+import type { Log } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
+import { GiB } from '../../base/units.ts';
+import type { SiteNode } from '../catalog/records/site.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { replaceFile } from '../disk/whole-file.ts';
+import { makeDirectory } from '../startup/directory/make-directory.ts';
+import type { NodeCredentials } from '../startup/site/authority.ts';
+import { stopWithThisProcess } from '../startup/watchdog.ts';
+import { checkPortIsFree, parseAddress } from './addresses.ts';
+import { type EtcdProgram, etcdEnvironment, partsOf } from './etcd-program.ts';
+
+/** What every run of etcd on one node needs. */
+export type EtcdHost = {
+  readonly program: EtcdProgram;
+  /** The node's data directory. */
+  readonly directory: string;
+  readonly self: Pick<SiteNode, 'name' | 'client' | 'peer'>;
+  /** The IP address or wildcard at which etcd listens. */
+  readonly bindHost: string;
+  readonly tls: NodeCredentials;
+  readonly log: Log;
+  readonly quotaBytes?: number | undefined;
+};
+
+export type EtcdRun = EtcdHost & {
+  /** The member's folder, relative to the data directory. It is created if it is missing. */
+  readonly folder: string;
+  readonly flags: readonly string[];
+};
+
+/** `wasKilled` means that a signal ended etcd, which says nothing about its data. */
+export type EtcdExit = { readonly wasKilled: boolean; readonly lastWords: string };
+
+export type EtcdProcess = {
+  /** Never rejects. */
+  readonly exited: Promise<EtcdExit>;
+  /** Lets etcd hand over its leadership, and kills it if that takes long. */
+  stop(): Promise<void>;
+};
+
+export const defaultQuotaBytes = 8 * GiB;
+const stopTimeoutMs = 3_000;
+const maxLineLength = 600;
+
+export function newMemberFolder(): string {
+  return `etcd/${hex(systemRandom.bytes(8))}`;
+}
+
+/** Whether the folder has a write-ahead log. Without one, etcd would start as a new member. */
+export async function hasMemberData(directory: string, folder: string): Promise<boolean> {
+  try {
+    return (await readdir(resolve(directory, folder, 'member/wal'))).some((name) => name.endsWith('.wal'));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false;
+    throw error;
+  }
+}
+
+/** Resolves when the process exists, which is before it answers. Rejects if one of its ports is in use. */
+export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
+  const { program, self, bindHost, log } = run;
+  for (const each of [self.client, self.peer]) await checkPortIsFree({ ...parseAddress(each), host: bindHost }, 'etcd');
+  await makeDirectory(resolve(run.directory, run.folder));
+  const flags = [...memberFlags(run), ...(await writeCredentials(run)), ...run.flags];
+  // In its own process group, etcd does not get the terminal's Ctrl-C, and so can stop after the store.
+  const options = { cwd: '/', env: etcdEnvironment(), detached: true };
+  const child = spawn(program.path, flags, { ...options, stdio: ['ignore', 'ignore', 'pipe'] });
+  // A clean stop could keep the ports from the next Copyset for seconds.
+  stopWithThisProcess(child, 'KILL');
+  let last = '';
+  let fatal: string | undefined;
+  createInterface({ input: child.stderr }).on('line', (line) => {
+    last = line.slice(0, maxLineLength);
+    if (/^panic|^fatal|^flag provided|"level":"(fatal|panic)"/.test(last)) fatal ??= last;
+    log.debug('etcd has written to its log.', { line: last });
+  });
+  const exited = new Promise<EtcdExit>((accept) => {
+    child.on('error', ({ message }) => accept({ wasKilled: true, lastWords: message }));
+    child.on('close', (_, signal) => accept({ wasKilled: signal !== null, lastWords: fatal ?? signal ?? last }));
+  });
+  const stop = async () => {
+    child.kill('SIGTERM');
+    if (!(await settlesWithin(exited, stopTimeoutMs, { clock: systemClock }))) child.kill('SIGKILL');
+    await exited;
+  };
+  return { exited, stop };
+}
+
+function memberFlags({ program, directory, folder, self, bindHost, quotaBytes }: EtcdRun): string[] {
+  const bound = (advertised: string) => `https://${address.print({ ...parseAddress(advertised), host: bindHost })}`;
+  const experimental = partsOf(program.version).minor < 6 ? 'experimental-' : '';
+  return [
+    `--name=${self.name}`,
+    `--data-dir=${resolve(directory, folder)}`,
+    `--listen-client-urls=${bound(self.client)}`,
+    `--advertise-client-urls=https://${self.client}`,
+    `--listen-peer-urls=${bound(self.peer)}`,
+    `--initial-advertise-peer-urls=https://${self.peer}`,
+    `--quota-backend-bytes=${quotaBytes ?? defaultQuotaBytes}`,
+    // etcd keeps this many commits in memory. The default before 3.6 is ten times as many.
+    '--snapshot-count=10000',
+    '--pre-vote',
+    '--enable-grpc-gateway=false',
+    '--logger=zap',
+    '--log-level=warn',
+    // A peer's source address differs from the address in its certificate behind NAT and on loopback.
+    `--${experimental}peer-skip-client-san-verification`,
+  ];
+}
+
+/** Writes the node's certificate for etcd, and returns the flags that make both ports demand one of the site. */
+async function writeCredentials({ directory, tls }: EtcdRun): Promise<string[]> {
+  const folder = join(directory, 'etcd-tls');
+  await makeDirectory(folder);
+  const files = { 'ca.pem': tls.ca, 'node.pem': tls.certificate, 'node-key.pem': tls.key };
+  await Promise.all(Object.entries(files).map(([name, pem]) => replaceFile(openOsDisk(folder), name, pem)));
+  return ['--', '--peer-'].flatMap((start) => [
+    `${start}client-cert-auth`,
+    `${start}trusted-ca-file=${folder}/ca.pem`,
+    `${start}cert-file=${folder}/node.pem`,
+    `${start}key-file=${folder}/node-key.pem`,
+  ]);
+}

@@ -1,0 +1,164 @@
+/**
+ * Supervises the member of etcd that site.json names, and starts it again when it ends. A folder without data is never
+ * started under its old id: that member would have forgotten its votes, or would found a second cluster.
+ */
+import { join } from 'node:path';
+import { assert } from '../../base/assert.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { settlesWithin, systemClock } from '../../base/clock.ts';
+import { throwIfBug, toCopysetError } from '../../base/errors.ts';
+import type { OwnMember, SiteFile } from '../startup/site/site-file.ts';
+import { type EtcdExit, type EtcdHost, hasMemberData, newMemberFolder, runEtcd } from './etcd-process.ts';
+
+/**
+ * - `none`: the node has no member.
+ * - `running`: etcd runs, or is about to be started again. It need not have a quorum.
+ * - `empty`: the member's folder has lost its data.
+ * - `failing`: etcd has ended by itself several times in a row, soon after its start. It is still tried again.
+ */
+export type MemberState = 'none' | 'stopped' | 'running' | 'empty' | 'failing';
+
+type Owner = EtcdHost & {
+  readonly file: SiteFile;
+  update(change: (file: SiteFile) => SiteFile): Promise<void>;
+};
+
+const failuresInARow = 3;
+/** A member that has run for this long has started successfully. */
+const stableMs = 30_000;
+const firstPauseMs = 250;
+const maxPauseMs = 5_000;
+
+export class LocalMember {
+  /** Why etcd last ended or could not be started. It is undefined once etcd has run for a while. */
+  failure: string | undefined;
+  /** Why the latest new member has failed. It outlasts that member, until another one has run for a while. */
+  joinFailure: string | undefined;
+  readonly #node: Owner;
+  readonly #turn = new Semaphore("changes of this node's member", 1, 64);
+  #supervision: { readonly stopping: AbortController; readonly done: Promise<void> } | undefined;
+  #failures = 0;
+  #isEmpty = false;
+  #isJoining = false;
+  #isClosed = false;
+
+  constructor(node: Owner) {
+    this.#node = node;
+  }
+
+  get state(): MemberState {
+    if (this.#node.file.member === undefined) return 'none';
+    if (this.#supervision === undefined) return 'stopped';
+    if (this.#isEmpty) return 'empty';
+    return this.#failures >= failuresInARow ? 'failing' : 'running';
+  }
+
+  /** Does nothing if the node has no member, is halted, or runs its member already. It does not wait for etcd. */
+  async start(): Promise<void> {
+    using _ = await this.#turn.acquire(1);
+    this.#start(undefined);
+  }
+
+  /** Starts a member that was just added to the cluster, in a new folder. `initialCluster` is `NAME=PEER_URL,...`. */
+  async join({ id, initialCluster }: { readonly id: string; readonly initialCluster: string }): Promise<void> {
+    using _ = await this.#turn.acquire(1);
+    assert(this.#node.file.member === undefined, 'a node sets its member aside before it gets another one');
+    await this.#stop();
+    try {
+      await this.#node.update((file) => ({ ...file, member: { id, folder: newMemberFolder() } }));
+    } catch (error) {
+      this.joinFailure = toCopysetError(error).message;
+      throw error;
+    }
+    this.#start(initialCluster);
+  }
+
+  async stop(): Promise<void> {
+    using _ = await this.#turn.acquire(1);
+    await this.#stop();
+  }
+
+  /** Stops the member and removes it from site.json. Returns the absolute path of its folder, which is kept. */
+  async setAside(): Promise<string | undefined> {
+    using _ = await this.#turn.acquire(1);
+    await this.#stop();
+    const { member } = this.#node.file;
+    await this.#node.update((file) => ({ ...file, member: undefined }));
+    return member && join(this.#node.directory, member.folder);
+  }
+
+  /** Stops the member, and ignores later requests to start one. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.stop();
+  }
+
+  #start(initialCluster: string | undefined): void {
+    const { member, halted } = this.#node.file;
+    if (member === undefined || halted !== undefined || this.#supervision !== undefined || this.#isClosed) return;
+    this.#forgetFailures();
+    this.#isEmpty = false;
+    this.#isJoining = initialCluster !== undefined;
+    const stopping = new AbortController();
+    this.#supervision = { stopping, done: this.#supervise(member, initialCluster, stopping.signal) };
+  }
+
+  async #stop(): Promise<void> {
+    this.#supervision?.stopping.abort();
+    await this.#supervision?.done;
+    this.#supervision = undefined;
+  }
+
+  async #supervise(member: OwnMember, initialCluster: string | undefined, signal: AbortSignal): Promise<void> {
+    const { directory, self } = this.#node;
+    let isNew = initialCluster !== undefined;
+    // etcd ignores both flags if it finds data. If it does not, `existing` keeps it from founding a cluster.
+    const cluster = initialCluster ?? `${self.name}=https://${self.peer}`;
+    const flags = ['--initial-cluster-state=existing', `--initial-cluster=${cluster}`];
+    while (!signal.aborted) {
+      try {
+        const hasData = await hasMemberData(directory, member.folder);
+        isNew &&= !hasData;
+        this.#isEmpty = !hasData && !isNew;
+        if (this.#isEmpty) this.#report(`${join(directory, member.folder)} has lost its data`);
+        else {
+          const { wasKilled, lastWords } = await this.#run(member, flags, signal);
+          if (signal.aborted) return;
+          // Only a member that was refused before it had data may try again without data.
+          isNew &&= /error validating peerURLs|cannot fetch cluster info/.test(lastWords);
+          if (!wasKilled) this.#failures += 1;
+          this.#report(lastWords, { isUsual: isNew && this.#failures < failuresInARow });
+        }
+      } catch (error) {
+        this.#report(toCopysetError(error).message);
+      }
+      await systemClock.sleep(Math.min(firstPauseMs * 2 ** this.#failures, maxPauseMs), { signal }).catch(throwIfBug);
+    }
+  }
+
+  async #run({ folder }: OwnMember, flags: readonly string[], signal: AbortSignal): Promise<EtcdExit> {
+    const { program, directory, self, bindHost, tls, log, quotaBytes } = this.#node;
+    const etcd = await runEtcd({ program, directory, self, bindHost, tls, log, quotaBytes, folder, flags });
+    const stop = () => void etcd.stop();
+    signal.addEventListener('abort', stop);
+    if (signal.aborted) stop();
+    if (!(await settlesWithin(etcd.exited, stableMs, { clock: systemClock }))) {
+      this.#forgetFailures();
+      this.#isJoining = false;
+      this.joinFailure = undefined;
+    }
+    return etcd.exited.finally(() => signal.removeEventListener('abort', stop));
+  }
+
+  #forgetFailures(): void {
+    this.#failures = 0;
+    this.failure = undefined;
+  }
+
+  #report(reason: string, { isUsual = false } = {}): void {
+    // The empty folder of a new member is only the result of its failure.
+    if (this.#isJoining && !this.#isEmpty && !isUsual) this.joinFailure = reason;
+    if (reason !== this.failure) this.#node.log.warn("This node's member of etcd is not running.", { reason });
+    this.failure = reason;
+  }
+}

@@ -1,0 +1,233 @@
+/**
+ * The part of a node that lives as long as its process: site.json, the node port and the member of etcd. The store
+ * starts after it and stops before it. A node that is expelled restarts only its store, so the quorum does not suffer.
+ */
+
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import type { StoreId } from '../../base/ids.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { AccessKey } from '../access/credentials.ts';
+import type { SiteNode } from '../catalog/records/site.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import type { EtcdKv } from '../kv/etcd/etcd-kv.ts';
+import type { Kv } from '../kv/kv.ts';
+import { openRpcPort, type RpcPort } from '../rpc/listen.ts';
+import type { JsonOperation, RpcHandlers } from '../rpc/rpc.ts';
+import { type NodeCredentials, nodeCredentials } from '../startup/site/authority.ts';
+import { openSiteCatalog, refuseOldCopy } from '../startup/site/site-catalog.ts';
+import { readSiteFile, type SiteFile, writeSiteFile } from '../startup/site/site-file.ts';
+import { loadSiteKey } from '../startup/site/site-key.ts';
+import { type AddressSettings, parseAddress } from './addresses.ts';
+import { defaultQuotaBytes, type EtcdHost } from './etcd-process.ts';
+import { checkEtcdVersion, type EtcdProgram, findEtcd } from './etcd-program.ts';
+import { LocalMember } from './local-member.ts';
+import { placeStartingNode } from './place-starting-node.ts';
+import { callNode, nodeIdCall, openEntrance, restartStoreCall, siteEntrance } from './site-calls.ts';
+
+export type ManagedNodeOptions = AddressSettings & { readonly directory: string; readonly log: Log };
+
+/** What only a running store knows. */
+export type ServingStore = {
+  readonly storeId: StoreId;
+  /** The catalog, under the node's lease. */
+  readonly kv: Kv;
+  readonly rootKey: () => AccessKey;
+  /** The ids of each node's volumes, by its name. */
+  readonly disks: () => ReadonlyMap<string, readonly string[]>;
+};
+
+type Parts = Omit<EtcdHost, 'self'> & Pick<ManagedNode, 'stack' | 'file' | 'siteKey' | 'port'>;
+
+/** Keeps other processes from site.json and the member until `stack` is closed. Rejects with `volume.locked`. */
+export async function lockSiteFile(stack: AsyncDisposableStack, directory: string): Promise<void> {
+  try {
+    stack.adopt(await openOsDisk(directory).lock('site.lock'), (lock) => lock.release());
+  } catch (cause) {
+    if (!isCopysetError(cause, 'volume.locked')) throw cause;
+    throw new CopysetError('volume.locked', `A node is running in ${directory}. Stop it first`, { cause });
+  }
+}
+
+/** Opens the node port, but does not start the member. Everything that was opened is closed by `stack`. */
+export async function openManagedNode(stack: AsyncDisposableStack, options: ManagedNodeOptions): Promise<ManagedNode> {
+  const { directory, log } = options;
+  if ((await readSiteFile(directory)).isFounding === true)
+    throw new CopysetError(
+      'precondition_failed',
+      `\`copyset node init\` was interrupted in ${directory}. Run it again`,
+    );
+  await lockSiteFile(stack, directory);
+  const file = await readSiteFile(directory);
+  const siteKey = await loadSiteKey(directory);
+  const program = await findEtcd();
+  if (file.member !== undefined) checkEtcdVersion(program.version, file.etcdVersion ?? program.version);
+  const others = file.record.nodes.flatMap(({ id, address }) => (id === file.self.id ? [] : address));
+  const { addresses, bind } = await placeStartingNode(options, { previous: file.self, others });
+  if (addresses.address !== file.self.address) await refuseSecondCopy(file.self, siteKey);
+  const tls = await nodeCredentials(siteKey, [parseAddress(addresses.peer).host]);
+  const port = stack.adopt(await openRpcPort({ listen: bind, log }), (opened) => opened.close());
+  const node = new ManagedNode({ stack, directory, log, file, siteKey, program, tls, port, bindHost: bind.host });
+  const self = { ...file.self, ...addresses, directory };
+  const voters = file.voters.map((voter) => (voter === file.self.client ? self.client : voter));
+  await node.update(() => ({ ...file, self, voters, etcdVersion: program.version }));
+  return node;
+}
+
+/** The clone of a sole voter would be a second site, and that of another voter would vote a second time. */
+async function refuseSecondCopy({ id, name, address }: SiteNode, siteKey: string): Promise<void> {
+  const running = await callNode({ ...siteEntrance(siteKey), address }, nodeIdCall, undefined, {}).catch(throwIfBug);
+  if (running !== id) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Node ${name} is already running at ${address}, so this data directory is a copy. To add this machine, run ` +
+      '`copyset node join` with an empty data directory and empty disks',
+  );
+}
+
+export class ManagedNode implements EtcdHost {
+  /** What is added here stops after the store and before the member. */
+  readonly stack: AsyncDisposableStack;
+  readonly directory: string;
+  readonly log: Log;
+  readonly siteKey: string;
+  readonly program: EtcdProgram;
+  readonly tls: NodeCredentials;
+  readonly bindHost: string;
+  readonly port: RpcPort;
+  readonly member: LocalMember;
+  /** The client addresses of the voters that are about to be removed or defragmented. */
+  avoidedVoters: readonly string[] = [];
+  /** Undefined while the store does not serve. */
+  store: ServingStore | undefined;
+  /** The voter that has last announced its stop, and the monotonic time until which calls keep away from it. */
+  stoppingVoter = { client: '', untilMs: 0 };
+  /** Whether the member has yet to catch up with the others since this process started. */
+  isCatchingUp = false;
+  #file: SiteFile;
+  readonly #writing = new Semaphore('changes of site.json', 1, 1024);
+  readonly #handlers: RpcHandlers = {};
+  #catalog: { readonly cluster: string; readonly opening: Promise<EtcdKv> } | undefined;
+  #storeRun = new AbortController();
+
+  constructor(parts: Parts) {
+    this.stack = parts.stack;
+    this.directory = parts.directory;
+    this.log = parts.log;
+    this.siteKey = parts.siteKey;
+    this.program = parts.program;
+    this.tls = parts.tls;
+    this.bindHost = parts.bindHost;
+    this.port = parts.port;
+    this.#file = parts.file;
+    this.member = new LocalMember(this);
+    this.stack.defer(() => this.member.close());
+    this.stack.defer(() => this.#closeCatalog());
+    this.handle(restartStoreCall.handle((reason) => this.restartStore(reason)));
+    this.handle(nodeIdCall.handle(() => this.self.id));
+    const entrance = openEntrance(this.port, { ...siteEntrance(this.siteKey), handlers: this.#handlers });
+    this.stack.defer(() => entrance.close());
+  }
+
+  /** The durable content of site.json. */
+  get file(): SiteFile {
+    return this.#file;
+  }
+
+  get self(): SiteNode {
+    return this.#file.self;
+  }
+
+  /** The client addresses of the voters that calls should go to. */
+  get usableVoters(): readonly string[] {
+    const { voters } = this.#file;
+    const { client, untilMs } = this.stoppingVoter;
+    const avoided = systemClock.monotonicMs() < untilMs ? [...this.avoidedVoters, client] : this.avoidedVoters;
+    if (avoided.length === 0) return voters;
+    const others = voters.filter((voter) => !avoided.includes(voter));
+    return others.length > 0 ? others : voters;
+  }
+
+  get quotaBytes(): number {
+    return this.#file.quotaBytes ?? defaultQuotaBytes;
+  }
+
+  /** Aborts when the store that is running or starting now must stop. */
+  get storeSignal(): AbortSignal {
+    return this.#storeRun.signal;
+  }
+
+  /** Changes site.json durably. Changes run one after the other, and `change` may throw to refuse. */
+  async update(change: (file: SiteFile) => SiteFile): Promise<void> {
+    using _ = await this.#writing.acquire(1);
+    const next = change(this.#file);
+    if (JSON.stringify(next) === JSON.stringify(this.#file)) return;
+    await writeSiteFile(this.directory, next);
+    this.#file = next;
+  }
+
+  /** Answers these calls of everybody who has the site key, whether or not the catalog answers. */
+  handle(handlers: RpcHandlers): void {
+    Object.assign(this.#handlers, handlers);
+  }
+
+  /** Calls what another node has passed to `handle`. Rejects with `node.unreachable` after 4 s of silence. */
+  ask<Request, Response>(
+    address: string,
+    operation: JsonOperation<Request, Response>,
+    request: Request,
+    call: CallOptions = {},
+  ): Promise<Response> {
+    return callNode({ ...siteEntrance(this.siteKey), address }, operation, request, call);
+  }
+
+  /**
+   * Returns a shared connection to the catalog, whose commits need no lease. Do not keep or close it. Rejects with
+   * `kv.unreachable` or `timeout` if it cannot be opened now.
+   */
+  catalog({ signal }: CallOptions = {}): Promise<EtcdKv> {
+    const { cluster } = this.#file;
+    if (this.#catalog?.cluster !== cluster) {
+      void this.#closeCatalog();
+      const opening = this.openCatalog();
+      this.#catalog = { cluster, opening };
+      opening.catch(() => {
+        if (this.#catalog?.opening === opening) this.#catalog = undefined;
+      });
+    }
+    return raceAbort(this.#catalog.opening, signal);
+  }
+
+  /** Opens a connection to the current cluster, which follows its voters. The caller closes it. */
+  openCatalog(): Promise<EtcdKv> {
+    return openSiteCatalog({
+      cluster: this.#file.cluster,
+      voters: () => this.usableVoters,
+      checkSoleVoter: (endpoint) => refuseOldCopy(endpoint, this.#file.changeCount),
+      tls: this.tls,
+    });
+  }
+
+  /** Makes the store stop and start again. It does not wait for that. A store that waits for its catalog goes on. */
+  restartStore(reason: string): void {
+    const ended = this.#storeRun;
+    this.#storeRun = new AbortController();
+    ended.abort(new CopysetError('not_serving', reason));
+  }
+
+  /** Stops the store and the member until `halted` is cleared, as `node join` does. The member's folder is kept. */
+  async halt(reason: string): Promise<void> {
+    await this.update((file) => ({ ...file, halted: reason }));
+    this.restartStore(reason);
+    await this.member.stop();
+  }
+
+  async #closeCatalog(): Promise<void> {
+    const opening = this.#catalog?.opening;
+    this.#catalog = undefined;
+    // A connection that could not be opened needs no closing.
+    await (await opening?.catch(() => undefined))?.close();
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Keeps the members of a replaced cluster from serving as a second site, which they could do if they return together.
+ *
+ * 1. Before a node starts its member, it exchanges its standing with all other nodes.
+ * 2. It repeats that every few seconds with the nodes that seem down. Either side of an exchange can learn from it.
+ * 3. A node that hears that its cluster was replaced records that, and stops its store and its member.
+ * 4. A node that has stopped for a recovery follows into the new cluster when it hears of it.
+ * 5. A sole voter that lacks changes of members which another node has seen runs from an old copy, and stops too.
+ *
+ * No member's folder is deleted, because it may have later writes. An old majority that reaches no informed node
+ * keeps serving.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
+import { deadline, systemClock } from '../../../base/clock.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import { shuffled, systemRandom } from '../../../base/random.ts';
+import { readMemberChanges } from '../../catalog/member-changes.ts';
+import { readSiteState } from '../../catalog/nodes.ts';
+import type { SiteNode } from '../../catalog/records/site.ts';
+import { jsonOperation } from '../../rpc/rpc.ts';
+import type { SiteFile } from '../../startup/site/site-file.ts';
+import type { ManagedNode } from '../managed-node.ts';
+import { isReplaced, reactTo, type Standing, standingOf } from './standing.ts';
+
+type News = Standing & Pick<SiteFile, 'voters' | 'changeCount'>;
+
+const exchangeCall = jsonOperation<News, News>('site.standing');
+
+const pauseMs = 2_000;
+const catalogTimeoutMs = 2_000;
+const exchangeTimeoutMs = 10_000;
+const nodesAtOnce = 32;
+
+const fenced =
+  'The catalog of this site was recovered without this node, so it serves nothing. To add it again, stop it, run ' +
+  '`copyset node invite` on a node that serves, and then `copyset node join` here. If no node serves, run ' +
+  '`copyset catalog recover` again.';
+
+const oldCopy =
+  'This node was started from an old copy of its data directory, so it serves nothing. To add it again, stop it, run ' +
+  '`copyset node invite` on a node that serves, and then `copyset node join` here.';
+
+/** Resolves after step 1, so call it before the member starts. Waking the job repeats step 2 at once. */
+export async function startFencing(node: ManagedNode): Promise<BackgroundJob> {
+  node.handle(
+    exchangeCall.handle(async (news) => {
+      await hear(node, news);
+      return newsOf(node);
+    }),
+  );
+  await exchange(node, othersOf(node), {});
+  const round = async (signal: AbortSignal) => {
+    const absent = shuffled(systemRandom, await findAbsent(node, { signal }));
+    await exchange(node, absent.slice(0, nodesAtOnce), { signal });
+  };
+  const job = new BackgroundJob({ name: 'fencing', clock: systemClock, log: node.log, pauseMs, round });
+  node.stack.defer(() => job.stop());
+  return job;
+}
+
+function othersOf({ file, self }: ManagedNode): SiteNode[] {
+  return file.record.nodes.filter(({ id }) => id !== self.id);
+}
+
+function newsOf({ file }: ManagedNode): News {
+  return { ...standingOf(file), voters: file.voters, changeCount: file.changeCount };
+}
+
+/** Without the catalog, all nodes seem down. */
+async function findAbsent(node: ManagedNode, call: CallOptions): Promise<SiteNode[]> {
+  if (node.file.halted !== undefined) return othersOf(node);
+  using limit = deadline(systemClock, catalogTimeoutMs, 'reading the list of nodes', call);
+  const read = async () => (await readSiteState(await node.catalog(limit), limit)).nodes;
+  const known = (await read().catch(throwIfBug)) ?? [];
+  return othersOf(node).filter((other) => !known.some(({ name, isLive }) => isLive && name === other.name));
+}
+
+async function exchange(node: ManagedNode, others: readonly SiteNode[], call: CallOptions): Promise<void> {
+  await mapBounded(others, nodesAtOnce, async ({ address }) => {
+    using limit = deadline(systemClock, exchangeTimeoutMs, `asking the node at ${address}`, call);
+    const news = await node.ask(address, exchangeCall, newsOf(node), limit).catch(throwIfBug);
+    if (news !== undefined) await hear(node, news);
+  });
+}
+
+/** Each change of the file repeats the decision, because other news may have arrived while it waited for its turn. */
+async function hear(node: ManagedNode, news: News): Promise<void> {
+  const reaction = reactTo(standingOf(node.file), news);
+  if (reaction === 'continue') return await haltIfOldCopy(node, news);
+  const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news) === reaction;
+  const keptFolder = node.file.member?.folder;
+  if (reaction === 'follow') {
+    await node.member.stop();
+    await node.update((file) => (isStillDue(file) ? inNewCluster(file, news) : file));
+    node.log.warn('This node has followed into the recovered catalog.', { cluster: news.cluster, keptFolder });
+    return;
+  }
+  node.log.error('The catalog was recovered without this node. It stops serving.', { keptFolder });
+  const replaced = { clusters: news.replaced, successor: isReplaced(news) ? undefined : news.cluster };
+  try {
+    await node.update((file) => (isStillDue(file) ? { ...file, replaced, halted: fenced } : file));
+  } finally {
+    // A node whose disk is full cannot record the news, but must still take its vote from the old cluster.
+    node.restartStore(fenced);
+    await node.member.stop();
+  }
+}
+
+/** Step 5. The read is linearizable, so the real cluster never has a lower count than any node has seen. */
+async function haltIfOldCopy(node: ManagedNode, { cluster, changeCount = 0 }: News): Promise<void> {
+  const isSoleVoter = ({ file } = node) =>
+    file.cluster === cluster && file.halted === undefined && file.voters.join() === file.self.client;
+  if (!isSoleVoter() || node.member.state !== 'running' || changeCount <= (node.file.changeCount ?? 0)) return;
+  using limit = deadline(systemClock, catalogTimeoutMs, 'reading the changes of members');
+  const read = async () => (await readMemberChanges(await node.catalog(limit), limit)).changes.count;
+  const count = await read().catch(throwIfBug);
+  if (count === undefined || count >= changeCount || !isSoleVoter()) return;
+  node.log.error('This node was started from an old copy of its data directory. It stops serving.');
+  await node.halt(oldCopy);
+}
+
+/** Returns the file of a node that has no member in the new cluster, and may serve again. */
+export function inNewCluster(file: SiteFile, { cluster, voters, replaced: replacedClusters }: News): SiteFile {
+  const record = { ...file.record, replacedClusters };
+  return {
+    ...file,
+    cluster,
+    voters,
+    record,
+    changeCount: undefined,
+    member: undefined,
+    replaced: undefined,
+    halted: undefined,
+  };
+}

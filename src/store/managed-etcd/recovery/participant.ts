@@ -1,0 +1,234 @@
+/** A node's side of the steps in recover-site.ts. It takes one step at a time, and refuses others meanwhile. */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { deadline, systemClock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { shellWord } from '../../../base/shell-word.ts';
+import { isRestored } from '../../catalog/copy-catalog.ts';
+import { readStore } from '../../catalog/format-level.ts';
+import { readNewestMark } from '../../catalog/history.ts';
+import { findSiteRecord, writeSiteRecord } from '../../catalog/records/site.ts';
+import { scanRecords } from '../../catalog/stored.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
+import type { Kv, Put } from '../../kv/kv.ts';
+import type { RpcContext } from '../../rpc/rpc.ts';
+import { type CatalogContent, loadCatalog } from '../../startup/catalog/restore-catalog.ts';
+import { makeDirectory } from '../../startup/directory/make-directory.ts';
+import { readOwnFile } from '../../startup/directory/open-directory.ts';
+import { openSiteCatalog } from '../../startup/site/site-catalog.ts';
+import type { SiteFile } from '../../startup/site/site-file.ts';
+import { hasMemberData } from '../etcd-process.ts';
+import { foundCluster } from '../found-cluster.ts';
+import type { ManagedNode } from '../managed-node.ts';
+import {
+  type FoundRequest,
+  foundCall,
+  type MemberReading,
+  type NodeSurvey,
+  readMemberCall,
+  type StopRequest,
+  stopCall,
+  surveyCall,
+} from './calls.ts';
+import { inNewCluster } from './fencing.ts';
+import type { Source } from './plan.ts';
+import { withMemberCopy } from './read-member.ts';
+import { standingOf } from './standing.ts';
+
+type Copy = CatalogContent & { readonly incarnation: string | undefined; readonly revision: number | undefined };
+
+/** Calls `use` with the newest intact copy of the catalog in a volume. Rejects with `not_found` if there is none. */
+export type CopyReader = <T>(
+  place: { readonly url: string; readonly workDir: string },
+  use: (copy: Copy) => Promise<T>,
+  call: CallOptions,
+) => Promise<T>;
+
+type Participant = {
+  readonly node: ManagedNode;
+  readonly withCopy: CopyReader;
+  readonly onFounded: () => Promise<void>;
+};
+/** `workDir` is an empty directory that is deleted after the step. */
+type Step = Participant & { readonly workDir: string };
+
+/** This is long enough for a client to pass two voters that hang. */
+const quorumTimeoutMs = 6_000;
+const copyTimeoutMs = 10 * 60_000;
+
+export function answerRecoveries(participant: Participant): void {
+  const { node } = participant;
+  const workDir = join(node.directory, 'recovery');
+  const clear = () => rm(workDir, { recursive: true, force: true });
+  let isBusy = false;
+  const alone =
+    <Request, Response>(take: (step: Step, request: Request, call: CallOptions) => Promise<Response>) =>
+    async (request: Request, { signal }: RpcContext) => {
+      if (isBusy) throw new CopysetError('busy', `Node ${node.self.name} is working for another recovery`);
+      isBusy = true;
+      try {
+        await clear();
+        await makeDirectory(workDir);
+        await using _ = { [Symbol.asyncDispose]: clear };
+        return await take({ ...participant, workDir }, request, { signal });
+      } finally {
+        isBusy = false;
+      }
+    };
+  node.handle({
+    ...surveyCall.handle(alone(survey)),
+    ...stopCall.handle(alone(stop)),
+    ...readMemberCall.handle(alone(readMember)),
+    ...foundCall.handle(alone(found)),
+  });
+}
+
+async function survey(step: Step, _: undefined, call: CallOptions): Promise<NodeSurvey> {
+  const { node } = step;
+  const { file, self } = node;
+  const hasQuorum = file.halted === undefined && (await canReadCatalog(node, call));
+  const isVoter = file.voters.includes(self.client) && (await hasData(node));
+  // A member that is about to start counts as running.
+  const isRunning = file.halted === undefined && node.member.state !== 'failing';
+  return {
+    ...standingOf(file),
+    ...(hasQuorum ? { copies: [], problems: [] } : await findCopies(step, call)),
+    ...(isVoter && { voter: isRunning ? 'running' : 'stopped' }),
+    name: self.name,
+    self,
+    nodes: file.record.nodes,
+    isForgotten: file.halted !== undefined && file.replaced === undefined,
+    hasQuorum,
+    movedTo: file.movedTo,
+    voterCount: file.voters.length,
+    successor: file.replaced?.successor,
+  };
+}
+
+/** A new connection tries every voter, whereas a read on the shared one may fail because of a single voter. */
+async function canReadCatalog(node: ManagedNode, call: CallOptions): Promise<boolean> {
+  using limit = deadline(systemClock, quorumTimeoutMs, 'reading the catalog', call);
+  const opening = node.openCatalog().then((kv) => kv.close().then(() => true));
+  return (await raceAbort(opening, limit.signal).catch(throwIfBug)) === true;
+}
+
+async function hasData({ directory, file: { member } }: ManagedNode): Promise<boolean> {
+  return member !== undefined && (await hasMemberData(directory, member.folder));
+}
+
+async function findCopies({ node, withCopy, workDir }: Step, call: CallOptions) {
+  const store = await readOwnFile(openOsDisk(node.directory), node.log);
+  const copies: Source[] = [];
+  const problems: string[] = [];
+  for (const { path } of store?.volumes ?? []) {
+    using limit = deadline(systemClock, copyTimeoutMs, 'reading the copy', call);
+    try {
+      const reading = withCopy({ url: path, workDir }, async (copy) => copy, limit);
+      const { storeId, incarnation: cluster = '', revision = 0, atMs } = await raceAbort(reading, limit.signal);
+      if (storeId === store?.storeId) copies.push({ node: node.self.name, cluster, revision, copy: { path, atMs } });
+    } catch (error) {
+      throwIfAborted(call.signal);
+      if (!isCopysetError(error, 'not_found'))
+        problems.push(`${path} on node ${node.self.name} cannot be read: ${toCopysetError(error).message}`);
+    }
+  }
+  return { copies, problems };
+}
+
+async function stop({ node }: Step, { attempt, clusters, cluster }: StopRequest): Promise<void> {
+  const halted =
+    'This node has stopped for a recovery of the catalog. If that was interrupted, run ' +
+    `\`copyset catalog recover --dir ${shellWord(node.directory)}\` again.`;
+  await node.update((file) => {
+    if (file.cluster !== cluster || attempt <= (file.replaced?.attempt ?? 0)) throw overtaken(file);
+    return { ...file, replaced: { clusters, attempt }, halted };
+  });
+  node.log.warn('This node stops for a recovery of the catalog.', { attempt });
+  node.restartStore(halted);
+  await node.member.stop();
+}
+
+async function readMember(
+  step: Step,
+  { attempt }: { readonly attempt: number },
+  call: CallOptions,
+): Promise<MemberReading> {
+  const { node } = step;
+  checkAttempt(node.file, attempt);
+  if (!(await hasData(node))) return {};
+  try {
+    const { incarnation: cluster, revision } = await withMemberCopy(step, (kv) => kv.status(call), call);
+    return { source: { node: node.self.name, cluster, revision } };
+  } catch (error) {
+    throwIfAborted(call.signal);
+    return { failure: toCopysetError(error).message };
+  }
+}
+
+/** The change of site.json completes the recovery. Until then, no node knows the new cluster. */
+async function found(step: Step, request: FoundRequest, call: CallOptions): Promise<{ readonly cluster: string }> {
+  const { node } = step;
+  checkAttempt(node.file, request.attempt);
+  const keptFolder = node.file.member?.folder;
+  const { cluster, member, record } = await fillNewCluster(step, request, call);
+  const news = { cluster, voters: [node.self.client], replaced: record.replacedClusters };
+  await node.update((file) => {
+    checkAttempt(file, request.attempt);
+    return { ...inNewCluster(file, news), member, record };
+  });
+  node.log.warn('The catalog was recovered into a new cluster on this node.', { cluster, keptFolder });
+  await node.member.start();
+  await step.onFounded();
+  return { cluster };
+}
+
+/** The new member is stopped afterwards. */
+async function fillNewCluster(step: Step, { source, nodes }: FoundRequest, call: CallOptions) {
+  const { program, directory, self, bindHost, tls, log, file } = step.node;
+  const { cluster, member, stop } = await foundCluster({ program, directory, self, bindHost, tls, log }, call);
+  log.info('Loading the catalog into a new cluster.', { cluster, revision: source.revision });
+  try {
+    await using stack = new AsyncDisposableStack();
+    stack.defer(stop);
+    const kv = await openSiteCatalog({ cluster, voters: () => [self.client], tls });
+    stack.defer(() => kv.close());
+    await withContent(step, source, (content) => loadCatalog(kv, { ...content, ...call }), call);
+    const replacedClusters = standingOf(file).replaced;
+    const record = { ...(await findSiteRecord(kv, call)), nodes, replacedClusters, invitation: undefined };
+    await writeSiteRecord(kv, record, call);
+    return { cluster, member, record };
+  } catch (error) {
+    await rm(join(directory, member.folder), { recursive: true, force: true });
+    throw error;
+  }
+}
+
+function withContent<T>(step: Step, source: Source, use: (content: CatalogContent) => Promise<T>, call: CallOptions) {
+  const { copy: place } = source;
+  if (place === undefined) return withMemberCopy(step, async (kv) => use(await contentOf(kv, call)), call);
+  const useUnlessOlder = (copy: Copy) => {
+    if ((copy.incarnation ?? '') === source.cluster && (copy.revision ?? 0) >= source.revision) return use(copy);
+    throw new CopysetError('format.damaged', `The newest copy of the catalog in ${place.path} can no longer be read`);
+  };
+  return step.withCopy({ url: place.path, workDir: step.workDir }, useUnlessOlder, call);
+}
+
+async function contentOf(kv: Kv, call: CallOptions): Promise<CatalogContent> {
+  async function* records(): AsyncGenerator<Put> {
+    const everything = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
+    for await (const { key, value } of scanRecords(kv, { decode: () => ({}) }, everything, call))
+      if (isRestored({ key })) yield { key, value };
+  }
+  const { id: storeId } = (await readStore(kv, call)).record;
+  const atMs = (await readNewestMark(kv, call))?.atMs ?? Math.floor(systemClock.wallMs());
+  return { storeId, atMs, records: records() };
+}
+
+function checkAttempt(file: SiteFile, attempt: number): void {
+  if (file.replaced?.attempt !== attempt) throw overtaken(file);
+}
+
+function overtaken({ self }: SiteFile): CopysetError {
+  return new CopysetError('conflict', `Another recovery has reached node ${self.name} meanwhile`);
+}

@@ -1,0 +1,47 @@
+import { cp } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { hasMemberData } from '../../../src/store/managed-etcd/etcd-process.ts';
+import { ManagedSite } from './managed-site.ts';
+import { skipWithoutEtcd } from './needs-etcd.ts';
+import { expectFenced, expectObject, put, siteOptions, startNodes, untilCopied, untilStatusFails } from './recovery.ts';
+
+skipWithoutEtcd();
+
+test('one of three nodes recovers, and the other two serve nothing when they return', {
+  timeout: 300_000,
+}, async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await put(a, 'before');
+  await untilCopied(c, 3);
+  expect((await c.run('catalog', 'recover', '--yes', '--force')).err).toContain('needs no recovery');
+  const files = await Promise.all(site.machines.map((machine) => machine.file()));
+  const [siteFile, unaware] = [join(a.directory, 'site.json'), join(site.root, 'unaware.json')];
+  await Promise.all([a.stop('SIGKILL'), b.stop('SIGKILL')]);
+  await cp(siteFile, unaware);
+
+  await untilStatusFails(c, 'copyset catalog recover');
+  const result = await c.json('catalog', 'recover', '--lost', 'a,b', '--yes');
+  expect(result).toMatchObject({ source: { node: 'c' }, isServing: true });
+  expect(result.source).not.toHaveProperty('copy');
+  expect(result.cluster).not.toBe(files[0]?.cluster);
+  await expectObject(c, 'before');
+
+  a.launch();
+  await expectFenced(a);
+  await a.stop('SIGKILL');
+  await cp(unaware, siteFile);
+  const programs = [a.launch(), b.launch()];
+  await Promise.all([a, b].map(expectFenced));
+  expect(programs.map(({ out }) => out)).toEqual(['', '']);
+
+  await b.stop();
+  await site.invite(c);
+  await site.join('b');
+  await put(b, 'after');
+  await expectObject(c, 'after');
+  for (const [at, { directory }] of site.machines.entries())
+    expect(await hasMemberData(directory, files[at]?.member?.folder ?? '')).toBe(true);
+});
