@@ -49,13 +49,9 @@ test('rotations in a site of three nodes fail no request, and rewrite no block',
   });
   const rotate = async () => {
     await site.command('encryption', 'rotate');
-    // A node may use the old key for another second, so it can take more than one rewrap.
-    const needed = async () => {
-      expect((await site.command('encryption', 'rewrap')).code).toBe(0);
-      const { currentKey, neededKeys } = (await site.nodes[1].admin.status()).encryption ?? {};
-      return neededKeys?.join() === currentKey;
-    };
-    await expect.poll(needed, patiently).toBe(true);
+    expect((await site.command('encryption', 'rewrap')).code).toBe(0);
+    const { currentKey, neededKeys } = (await site.nodes[1].admin.status()).encryption ?? {};
+    expect(neededKeys).toEqual([currentKey]);
   };
   const rotations = rotate().finally(() => {
     isRotating = false;

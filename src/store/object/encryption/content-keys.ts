@@ -8,6 +8,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { decrypt, encrypt } from '../../../base/encryption/cipher.ts';
 import type { KeyRing } from '../../../base/encryption/key-ring.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
+import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
@@ -33,16 +34,27 @@ export function chooseEncryption(
 }
 
 /** Wraps `key`, or a new content key, as the request asks. Afterwards the record may be committed. */
-export async function wrapContentKey(
+export function wrapContentKey(
   context: KeyContext,
   request: EncryptionRequest,
   { key = context.random.bytes(32), signal }: CallOptions & { readonly key?: Uint8Array | undefined },
+): Promise<ContentKey> {
+  const wrap = () => wrapWithCurrentKey(context, request, key, { signal });
+  // After a conflict with a rotation, the key ring has the new file.
+  return wrap().catch((error: unknown) => (isCopysetError(error, 'conflict') ? wrap() : Promise.reject(error)));
+}
+
+async function wrapWithCurrentKey(
+  context: KeyContext,
+  request: EncryptionRequest,
+  key: Uint8Array,
+  { signal }: CallOptions,
 ): Promise<ContentKey> {
   const { wrapping, ...ids } = await currentWrappingKey(context, request, { signal });
   const wrappedKey = encrypt(wrapping, { text: key, label: labelOf(request), random: context.random });
   const record: EncryptionRecord = { ...present(encryptionInfo(request), 'the encryption'), ...ids, wrappedKey };
   const ring = record.masterKeyId === undefined ? undefined : context.keys?.ring;
-  const check = async (recorded: readonly string[]) => ring && requireSameRing(ring, recorded);
+  const check = async (recorded: readonly string[]) => ring && checkUnrecordedKey(ring, record, recorded);
   await recordKeyUse(context.kv, [{ encryption: record }], { signal, check });
   return { key, record };
 }
@@ -61,10 +73,14 @@ async function currentWrappingKey({ keys }: KeyContext, request: EncryptionReque
   return { wrapping: key, masterKeyId: id };
 }
 
-/** A server with an unrelated master key would write objects that the other servers cannot read. */
-async function requireSameRing(ring: KeyRing, recorded: readonly string[]): Promise<void> {
-  const { keys } = await ring.reread();
-  if (recorded.length === 0 || keys.some(({ id }) => recorded.includes(id))) return;
+/** Throws unless the record's master key may be added to the `recorded` keys, which the store needs. */
+async function checkUnrecordedKey(ring: KeyRing, record: EncryptionRecord, recorded: readonly string[]): Promise<void> {
+  const file = await ring.reread();
+  // The ring caches its file. A rewrap may have retired the key since, and the operator may be about to destroy it.
+  if (currentKey(file).id !== record.masterKeyId)
+    throw new CopysetError('conflict', 'The master key has just been rotated. Try again.');
+  // A server with an unrelated master key would write objects that the other servers cannot read.
+  if (recorded.length === 0 || file.keys.some(({ id }) => recorded.includes(id))) return;
   throw new CopysetError('key.unavailable', `the master key file has none of this store's keys: ${recorded.join()}`);
 }
 

@@ -170,6 +170,22 @@ test('after a rewrap, an old master key is listed exactly as long as something n
   expect([await withoutOld.get('early'), await withoutOld.get('running')]).toEqual(['early', 'running']);
 });
 
+test('a node that has cached the master key file does not bring back a key that a rewrap has retired', async () => {
+  const { context, store, kv } = await startMemoryStorage({ volumes: 3 });
+  let file = newMasterKeys(context.random);
+  const stoppedClock = { ...systemClock, monotonicMs: () => 0 };
+  const caching = createObjectStore({ ...context, keys: { ring: new KeyRing(async () => file, stoppedClock) } });
+  const put = (key: string) =>
+    caching.put('bucket', key, { headers, encryption, body: bodyOf(Buffer.from(key), context.random) });
+  await store.createBucket('bucket');
+  await put('early');
+  file = rotated(file, context.random);
+  await nodeWith(context, file).rewrap();
+  await put('late');
+  expect(await readUsedKeys(kv)).toEqual([currentKey(file).id]);
+  expect(await nodeWith(context, { ...file, keys: [currentKey(file)] }).get('late')).toBe('late');
+});
+
 test('equal content shares no block if it is encrypted', async () => {
   const random = seededRandom(1);
   const { store, context } = await startMemoryStorage({ volumes: 3 });
