@@ -2,7 +2,7 @@ import { existsSync, globSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { root } from '../process.ts';
 import { anchorsOf, linksOf, type Target } from './markdown.ts';
-import { contentsPath, pagesOf, readContents } from './website/contents.ts';
+import { contentsPath, homePath, pagesOf, readContents } from './website/contents.ts';
 
 const documents = globSync('{*.md,{bench,bin,console,deploy,docs,planner,src,test,tools}/**/*.md}', {
   cwd: root,
@@ -18,10 +18,10 @@ test.each(documents)('the links of %s lead to existing files and headings', (doc
   expect(linksOf(document).filter(isBroken)).toEqual([]);
 });
 
-test('docs/README.md has four parts, which list every page once', () => {
+test('the table of contents has four parts, which list every page once', () => {
   const parts = readContents();
   expect(parts.map(({ text }) => text)).toEqual(['Tutorial', 'Tasks', 'Reference', 'Design']);
-  const listed = [contentsPath, ...parts.flatMap(pagesOf).map(({ path }) => path)];
+  const listed = [homePath, contentsPath, ...parts.flatMap(pagesOf).map(({ path }) => path)];
   const inDocs = (path: string) => path.startsWith('docs/');
   expect(listed.filter(inDocs).sort()).toEqual(documents.filter(inDocs).sort());
 });

@@ -3,7 +3,7 @@ import { renderMermaidSVG } from 'beautiful-mermaid';
 import { slug } from 'github-slugger';
 import { type DefaultTheme, defineConfig, type MarkdownRenderer } from 'vitepress';
 import { resolveLink, textOf } from '../markdown.ts';
-import { contentsPath, type Entry, readContents } from './contents.ts';
+import { contentsPath, type Entry, homePath, readContents } from './contents.ts';
 import { htmlFolder, pageOf, pagesFolder } from './pages.ts';
 
 const parts = readContents();
@@ -33,7 +33,7 @@ export const config = defineConfig({
     if (relativePath.startsWith('docs/reference/')) frontmatter.pageClass = 'reference';
   },
   themeConfig: {
-    nav: parts.map(({ text }) => ({ text, link: `/#${slug(text)}` })),
+    nav: parts.map(({ text }) => ({ text, link: `/${pageOf(contentsPath)}#${slug(text)}` })),
     sidebar: parts.map(({ text, items }) => ({ text, items: items.map(sidebarItem) })),
     outline: [2, 3],
     search: {
@@ -55,7 +55,7 @@ function sidebarItem(entry: Entry): DefaultTheme.SidebarItem {
 
 function linkToPages(markdown: MarkdownRenderer): void {
   markdown.core.ruler.after('inline', 'link-to-pages', ({ tokens, env }) => {
-    const document = env.relativePath === pageOf(contentsPath) ? contentsPath : env.relativePath;
+    const document = env.relativePath === pageOf(homePath) ? homePath : env.relativePath;
     for (const token of tokens.flatMap((block) => block.children ?? [])) {
       const href = token.attrGet('href');
       const target = href === null ? undefined : resolveLink(document, href);

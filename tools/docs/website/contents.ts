@@ -1,7 +1,8 @@
-/** Reads the table of contents from docs/README.md, so that the plain files and the website share one list. */
+/** Reads the table of contents from docs/contents.md, so that the plain files and the website share one list. */
 import { parseDocument, resolveLink, type Token, textOf } from '../markdown.ts';
 
-export const contentsPath = 'docs/README.md';
+export const homePath = 'docs/README.md';
+export const contentsPath = 'docs/contents.md';
 
 export type Page = { readonly text: string; readonly path: string };
 export type Section = { readonly text: string; readonly items: Entry[] };

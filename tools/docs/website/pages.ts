@@ -1,12 +1,12 @@
 /**
- * Collects the input of VitePress: everything that links lead to, beginning at the table of contents. Source files and
+ * Collects the input of VitePress: everything that links lead to, beginning at the home page. Source files and
  * folders become pages, too, because the website must work without the repository.
  */
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { root } from '../../process.ts';
 import { linksOf } from '../markdown.ts';
-import { contentsPath } from './contents.ts';
+import { homePath } from './contents.ts';
 
 export const pagesFolder = `${root}docs-website/pages`;
 export const htmlFolder = `${root}docs-website/html`;
@@ -14,7 +14,7 @@ export const htmlFolder = `${root}docs-website/html`;
 /** The name of the page that shows a file or folder of the repository. */
 export function pageOf(path: string): string {
   const shown = preferReadme(path);
-  if (shown === contentsPath) return 'index.md';
+  if (shown === homePath) return 'index.md';
   // VitePress skips names that begin with a dot.
   return shown.endsWith('.md') ? shown : `source/${shown}.md`.replaceAll('/.', '/_');
 }
@@ -27,7 +27,7 @@ function preferReadme(path: string): string {
 /** Returns the files and folders of the repository that the website shows. */
 export function shownPaths(): string[] {
   // The loop also visits the paths that it adds to the set.
-  const paths = new Set([contentsPath]);
+  const paths = new Set([homePath]);
   for (const path of paths) {
     if (!path.endsWith('.md')) continue;
     for (const target of linksOf(path)) {
