@@ -371,6 +371,13 @@ export const modules: Readonly<Record<string, Module>> = {
       'It knows how far each copy has come, and which objects it has written.',
     ],
   },
+  'features/checkpoints': {
+    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'api/admin'],
+    purpose: [
+      'Tells a training job from which checkpoint it can resume.',
+      'It deletes old checkpoints when newer ones are complete and durable.',
+    ],
+  },
   server: {
     imports: [
       'clients/admin',
@@ -396,6 +403,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/backup',
       'features/events',
       'features/targets',
+      'features/checkpoints',
     ],
     purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
   },

@@ -19,6 +19,8 @@ import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
 import { backendOf } from '../clients/balancer/backend.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
 import { startBackups } from '../features/backup/start.ts';
+import { checkpointCalls } from '../features/checkpoints/questions.ts';
+import { startCheckpoints } from '../features/checkpoints/start.ts';
 import { startEvents } from '../features/events/start.ts';
 import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
@@ -34,7 +36,6 @@ import { openNode } from '../store/cluster/open-node.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { type BackgroundJobs, startBackgroundJobs } from '../store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../store/maintenance/catalog-history.ts';
-import { startCheckpointPasses } from '../store/maintenance/checkpoints/passes.ts';
 import { DiskErrors } from '../store/maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../store/maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../store/maintenance/early-warnings.ts';
@@ -137,7 +138,6 @@ async function startInto(
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
   const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
-  stack.adopt(startCheckpointPasses({ ...started, ...monitoring }), (job) => job.stop());
   startHubCleanup(host, storeOf({ ...started, sites, cluster }));
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
@@ -159,6 +159,7 @@ async function startInto(
     startCatalogCopies(host, opened.history),
     startTargets(host, sites.attachments),
     reportSiteKey(host),
+    startCheckpoints(host),
   ] as const;
   const serviceParts: ServiceParts = {
     ...storageParts(opened, started),
@@ -390,6 +391,7 @@ async function startStorage(
     digestThreads,
     keys: await connectKeys(opened, options),
     webhooks: options.webhooks?.map(({ name }) => name),
+    checkpointCalls,
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
     hash: nameHashOfStore(store),
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,

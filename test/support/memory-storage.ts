@@ -8,6 +8,7 @@ import { newMasterKeys } from '../../src/base/encryption/master-keys.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
 import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
+import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import type { VolumeEntry } from '../../src/store/catalog/records/volume-entry.ts';
@@ -149,6 +150,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     nodes: new ManifestNodes(),
     keys: { ring: new KeyRing(async () => masterKeys, clock) },
     readAhead: options.readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...options.readAhead }),
+    checkpointCalls,
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
   };

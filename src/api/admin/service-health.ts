@@ -1,4 +1,4 @@
-/** The part of `status` about lifecycle and checkpoint rules, encryption and cache tiers. */
+/** The part of `status` about lifecycle rules, encryption and cache tiers. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
@@ -6,7 +6,6 @@ import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-import { checkpointHealth } from './checkpoint-health.ts';
 import { encryptionProblems, encryptionStatus } from './encryption.ts';
 import { lifecycleHealth } from './lifecycle-service.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -19,17 +18,11 @@ type Sources = {
 
 export async function serviceHealth(parts: ServiceParts, { buckets, reports }: Sources, options: CallOptions) {
   const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, buckets, options);
-  const checkpoints = await checkpointHealth(parts.storage.context.kv, buckets, options);
   const encryption = await encryptionStatus(parts, options);
   const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
   return {
-    fields: { encryption, lifecycle: lifecycle.statuses, checkpoints: checkpoints.statuses, cacheTiers },
-    issues: [
-      ...encryptionProblems(encryption, reports),
-      ...lifecycle.issues,
-      ...checkpoints.issues,
-      ...cacheTiers.flatMap(tierWarnings),
-    ],
+    fields: { encryption, lifecycle: lifecycle.statuses, cacheTiers },
+    issues: [...encryptionProblems(encryption, reports), ...lifecycle.issues, ...cacheTiers.flatMap(tierWarnings)],
   };
 }
 

@@ -8,7 +8,7 @@ import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
-import { requireNoRules } from '../../store/catalog/checkpoints/rules.ts';
+import { requireNoRules } from '../../store/catalog/checkpoints.ts';
 import { removesOnlyAtHome } from '../../store/catalog/object-lock.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../store/catalog/records/bucket-sites.ts';

@@ -12,7 +12,7 @@ import type { WriteOrigin } from '../../base/notifications.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
-import { earliestDateMs } from './checkpoints/file-dates.ts';
+import { earliestDateMs } from './checkpoints.ts';
 import { type EventCause, eventPuts, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';

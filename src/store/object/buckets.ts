@@ -12,7 +12,7 @@ import type { BucketChangeOptions } from '../../base/notifications.ts';
 import { changedOwners, noOwners } from '../../clients/hub/format/owners.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
-import { changedRules } from '../catalog/checkpoints/rules.ts';
+import { changedRules } from '../catalog/checkpoints.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import type { Turns } from '../../base/async/turns.ts';
+import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { DigestThreads } from '../../base/digests/digest-threads.ts';
 import type { KeyRing } from '../../base/encryption/key-ring.ts';
@@ -21,7 +22,7 @@ import type { WritePace } from './limits/contract.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
-import type { BucketOptions, ObjectPath } from './store.ts';
+import type { BucketOptions, Charged, ObjectPath } from './store.ts';
 
 export type ObjectLimits = {
   /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
@@ -98,6 +99,8 @@ export type ObjectContext = {
   readonly keys?: KeySources | undefined;
   /** The names of the webhooks to which buckets may send events. */
   readonly webhooks?: readonly string[] | undefined;
+  /** Creates the methods that answer questions about checkpoints. features/checkpoints supplies this function. */
+  readonly checkpointCalls?: ((context: ObjectContext) => CheckpointCalls<CallOptions & Charged>) | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
 };

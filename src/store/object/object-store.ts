@@ -1,11 +1,12 @@
 /** Creates the object store, which implements the contract in store.ts. */
 
+import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, listBucketPage, listBuckets, removeBucket } from '../catalog/buckets.ts';
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
-import { checkpointCalls } from './checkpoints.ts';
 import { completeUpload } from './complete-upload.ts';
 import { HashShares } from './content/hash-shares.ts';
 import type { ObjectContext } from './context.ts';
@@ -15,6 +16,15 @@ import { bucketInfo } from './info.ts';
 import { changeObject, deleteObject, getObject, headObject, putObject } from './objects.ts';
 import type { Charged, ObjectStore } from './store.ts';
 import { abortUpload, createUpload, listUploadParts, uploadPart } from './uploads.ts';
+
+const refuseQuestion = () => Promise.reject(new CopysetError('bug', 'this store was assembled without checkpoints'));
+
+const withoutCheckpoints: CheckpointCalls = {
+  listCheckpointRules: refuseQuestion,
+  listCheckpoints: refuseQuestion,
+  latestCheckpoint: refuseQuestion,
+  checkpointProgress: refuseQuestion,
+};
 
 export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
@@ -29,7 +39,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   return {
     ...appLocks(context),
     ...context.teamLimiter.calls,
-    ...checkpointCalls(context),
+    ...(context.checkpointCalls?.(context) ?? withoutCheckpoints),
     createBucket: (name, options = {}) => createBucket(context, name, options),
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),
     deleteBucket: (name, options) => removeBucket(context.kv, name, options),

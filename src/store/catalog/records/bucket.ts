@@ -18,7 +18,6 @@ import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
-import { checkpointRuleCodec } from './checkpoint-rule.ts';
 import { bucketEncryptionField } from './encryption.ts';
 import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
@@ -77,6 +76,16 @@ const hubOwnersFields = {
 };
 
 /** Each field also has a row in ../bucket-travel.ts. */
+/** base/checkpoints/contract.ts explains the fields. */
+const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
+  pattern: required(1, textField),
+  lastFile: optional(2, textField),
+  keep: optional(3, uintField),
+  every: optional(4, uintField),
+  sites: optional(5, uintField),
+  graceMs: optional(6, uintField),
+});
+
 const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),

@@ -17,6 +17,7 @@ import { accountIdOf } from '../../../../src/base/ids.ts';
 import type { Log } from '../../../../src/base/observe/log.ts';
 import type { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts';
 import type { Random } from '../../../../src/base/random.ts';
+import { startCheckpoints } from '../../../../src/features/checkpoints/start.ts';
 import { Notifier } from '../../../../src/features/events/notifier.ts';
 import { DifferenceSender } from '../../../../src/features/sites/differences/sender.ts';
 import { startSites } from '../../../../src/features/sites/start-sites.ts';
@@ -29,7 +30,6 @@ import type { openNode } from '../../../../src/store/cluster/open-node.ts';
 import type { Kv } from '../../../../src/store/kv/kv.ts';
 import type { BackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../../../../src/store/maintenance/catalog-history.ts';
-import { startCheckpointPasses } from '../../../../src/store/maintenance/checkpoints/passes.ts';
 import { DiskErrors } from '../../../../src/store/maintenance/disk-errors.ts';
 import { startEarlyWarnings } from '../../../../src/store/maintenance/early-warnings.ts';
 import { type RuleJobOptions, startLifecycle } from '../../../../src/store/maintenance/lifecycle.ts';
@@ -103,9 +103,9 @@ export class ServerParts {
       startEarlyWarnings({ ...parts, warnAfterMs, autoDrain: 'on', diskErrors: this.#diskErrors }),
       watchVolumes({ ...parts, node, volumeMonitor: started.background.volumeMonitor, clock }),
       startLifecycle(parts),
-      startCheckpointPasses(parts),
     ];
     for (const job of jobs) stack.defer(() => job.stop());
+    startCheckpoints(parts);
     await this.#startFeatures(started);
   }
 

@@ -1,11 +1,11 @@
 /** Checkpoint rules in replicated buckets. training.ts checks every commit. */
 import { expect, test } from 'vitest';
 import { present } from '../../../../src/base/assert.ts';
+import { readRun } from '../../../../src/features/checkpoints/read-run.ts';
 import { findBucket } from '../../../../src/store/catalog/buckets.ts';
-import { readRun } from '../../../../src/store/catalog/checkpoints/read-run.ts';
 import { tallyCodec, tallyKey } from '../../../../src/store/catalog/records/kept.ts';
 import { readRecord } from '../../../../src/store/catalog/stored.ts';
-import { filesOf, putFiles } from '../../../support/checkpoint-passes.ts';
+import { filesOf, putFiles } from '../../../features/checkpoints/support.ts';
 import { sized } from '../../../support/size.ts';
 import { bucket } from '../world.ts';
 import { crashWhileDeleting, graceMs, train } from './training.ts';

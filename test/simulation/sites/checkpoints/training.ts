@@ -4,7 +4,7 @@
  */
 import { present } from '../../../../src/base/assert.ts';
 import { isCopysetError } from '../../../../src/base/errors.ts';
-import { checkpointPassesOf, filesOf, putFiles, putRule } from '../../../support/checkpoint-passes.ts';
+import { checkpointPassesOf, filesOf, putFiles, putRule } from '../../../features/checkpoints/support.ts';
 import { RolesStory } from '../roles-story.ts';
 import type { SimSite } from '../site.ts';
 import { bucket } from '../world.ts';

@@ -1,10 +1,10 @@
 /** Finds the folders that a bucket's checkpoint rules name as runs. It lists only the folders that a `*` stands for. */
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { compareBytes, utf8 } from '../../../base/bytes.ts';
-import { mayMatchBelow, type Pattern, parsePattern } from '../../../base/checkpoints/pattern.ts';
-import type { Kv } from '../../kv/kv.ts';
-import { listKeys } from '../listing.ts';
-import type { BucketRecord } from '../records/bucket.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { compareBytes, utf8 } from '../../base/bytes.ts';
+import { mayMatchBelow, type Pattern, parsePattern } from '../../base/checkpoints/pattern.ts';
+import { listKeys } from '../../store/catalog/listing.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 
 type RunQuery = CallOptions & {
   /** Only the runs that may have a checkpoint with this prefix are found. */

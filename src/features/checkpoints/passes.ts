@@ -3,50 +3,27 @@
  * `status`. It advances in slices of time, so that a bucket with many runs does not delay the others. Only the
  * coordinator of the bucket's home makes passes, and the other sites receive its deletes.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { equalBytes } from '../../../base/bytes.ts';
-import { defaultGraceMs } from '../../../base/checkpoints/contract.ts';
-import { toCopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
-import { findRuns } from '../../catalog/checkpoints/find-runs.ts';
-import type { Verdict } from '../../catalog/checkpoints/judge.ts';
-import { type BucketRecord, bucketCodec, bucketRange } from '../../catalog/records/bucket.ts';
-import {
-  allCheckpointPasses,
-  type CheckpointPass,
-  checkpointPassCodec,
-  checkpointPassKey,
-} from '../../catalog/records/checkpoint-pass.ts';
-import { isReplica } from '../../catalog/replicated.ts';
-import { type Stored, scanRecords } from '../../catalog/stored.ts';
-import { type LifecycleOptions, mayApplyRules, type RuleJobOptions } from '../lifecycle.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
+import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
+import { toCopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
+import { type BucketRecord, bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
+import { isReplica } from '../../store/catalog/replicated.ts';
+import { type Stored, scanRecords } from '../../store/catalog/stored.ts';
+import { type LifecycleOptions, mayApplyRules } from '../../store/maintenance/lifecycle.ts';
+import { findRuns } from './find-runs.ts';
 import { emptySummary, withFindings, withRun } from './findings.ts';
 import type { Sightings } from './grace.ts';
+import type { Verdict } from './judge.ts';
 import { type Pruning, pruneRun } from './prune-run.ts';
+import { allCheckpointPasses, type CheckpointPass, checkpointPassCodec, checkpointPassKey } from './records.ts';
 
-const roundPauseMs = { withRules: 500, withoutRules: 3_000 };
 const defaultSliceMs = 20_000;
 const passesPerGrace = 10;
 const pausePerPassTime = 9;
 /** A pass remembers about this many checkpoints. The grace period of further runs begins when earlier ones are done. */
 const maxSightings = 100_000;
-
-export function startCheckpointPasses({ storage, duties, log, metrics }: RuleJobOptions): BackgroundJob {
-  const { context } = storage;
-  const passes = new CheckpointPasses({ context, log, metrics });
-  return new BackgroundJob({
-    name: 'checkpoints',
-    clock: context.clock,
-    log,
-    get pauseMs() {
-      return passes.hasBuckets ? roundPauseMs.withRules : roundPauseMs.withoutRules;
-    },
-    // An old copy of the catalog may have rules that were removed since.
-    round: async (signal) =>
-      duties.isCoordinator() && storage.history?.isOld !== true ? passes.round({ signal }) : passes.forget(),
-  });
-}
 
 /** Whether the bucket has checkpoint rules, and this site decides the order of all its writes. */
 export function isPrunedHere(bucket: BucketRecord): boolean {

@@ -1,4 +1,4 @@
-/** Answers questions about checkpoints. catalog/checkpoints/judge.ts makes the decisions. */
+/** Answers questions about checkpoints. judge.ts makes the decisions. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { TeamQueue } from '../../base/async/team-queue.ts';
 import type {
@@ -12,16 +12,16 @@ import type {
   ListedCheckpoint,
 } from '../../base/checkpoints/contract.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { findBucket } from '../catalog/buckets.ts';
-import { findRuns } from '../catalog/checkpoints/find-runs.ts';
-import { type Checkpoint, findLatest, judgeRun } from '../catalog/checkpoints/judge.ts';
-import { readRun } from '../catalog/checkpoints/read-run.ts';
-import { changedRules, requiredSites } from '../catalog/checkpoints/rules.ts';
-import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { isHome, isReplica, isReplicated, mayLackVersions, readLinkReports } from '../catalog/replicated.ts';
-import type { ObjectContext } from './context.ts';
-import { sitesWith } from './replication-info.ts';
-import type { Charged } from './store.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
+import { changedRules } from '../../store/catalog/checkpoints.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { isHome, isReplica, isReplicated, mayLackVersions, readLinkReports } from '../../store/catalog/replicated.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { sitesWith } from '../../store/object/replication-info.ts';
+import type { Charged } from '../../store/object/store.ts';
+import { findRuns } from './find-runs.ts';
+import { type Checkpoint, findLatest, judgeRun, requiredSites } from './judge.ts';
+import { readRun } from './read-run.ts';
 
 /** A page ends with the run that reaches one of these numbers. */
 const perPage = { runs: 100, checkpoints: 1000 } as const;

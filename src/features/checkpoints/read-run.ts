@@ -2,8 +2,8 @@
  * Reads the files of a run from the catalog, and sums them up for each checkpoint. The result is no snapshot, so a
  * commit that relies on it must expect the records that matter to be unchanged.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
-import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import {
   matchesRun,
   matchKey,
@@ -11,15 +11,15 @@ import {
   type Pattern,
   type PatternMatch,
   parsePattern,
-} from '../../../base/checkpoints/pattern.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import type { Kv } from '../../kv/kv.ts';
-import { protectionOf } from '../object-lock.ts';
-import type { BucketRecord } from '../records/bucket.ts';
-import { partCodec, partsOf } from '../records/part.ts';
-import { type UploadRecord, uploadCodec, uploadsIn } from '../records/upload.ts';
-import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../records/version.ts';
-import { type KeyRange, type Scanned, scanRecords } from '../stored.ts';
+} from '../../base/checkpoints/pattern.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { protectionOf } from '../../store/catalog/object-lock.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { partCodec, partsOf } from '../../store/catalog/records/part.ts';
+import { type UploadRecord, uploadCodec, uploadsIn } from '../../store/catalog/records/upload.ts';
+import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
+import { type KeyRange, type Scanned, scanRecords } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 import { type Checkpoint, type Run, type Series, stateOf, type Write, writeOf } from './judge.ts';
 
 type RunOptions = CallOptions & {

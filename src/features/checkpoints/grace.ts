@@ -3,8 +3,8 @@
  * because clocks jump. So a pass notes what it sees, in memory and on the monotonic clock, and a new process waits
  * again.
  */
-import { type CheckpointRule, defaultGraceMs } from '../../../base/checkpoints/contract.ts';
-import type { Checkpoint } from '../../catalog/checkpoints/judge.ts';
+import { type CheckpointRule, defaultGraceMs } from '../../base/checkpoints/contract.ts';
+import type { Checkpoint } from './judge.ts';
 
 /** Since when each checkpoint has been seen as it is now. */
 export type Sightings = ReadonlyMap<string, number>;

@@ -1,9 +1,9 @@
 /** Sums up a pass for `status`: which checkpoints conflict, and why a run has many more than its rule keeps. */
-import { keepReasons } from '../../../base/checkpoints/contract.ts';
-import type { BucketId } from '../../../base/ids.ts';
-import type { Verdict } from '../../catalog/checkpoints/judge.ts';
-import type { CheckpointPass, RunFinding } from '../../catalog/records/checkpoint-pass.ts';
+import { keepReasons } from '../../base/checkpoints/contract.ts';
+import type { BucketId } from '../../base/ids.ts';
+import type { Verdict } from './judge.ts';
 import type { PrunedRun } from './prune-run.ts';
+import type { CheckpointPass, RunFinding } from './records.ts';
 
 const maxFindingsPerKind = 5;
 const maxNamedConflicts = 6;

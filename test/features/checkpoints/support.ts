@@ -1,10 +1,10 @@
 /** Saves and prunes checkpoints in the bucket `runs`, for tests that call the object API. */
-import type { CheckpointRule } from '../../src/base/checkpoints/contract.ts';
-import { createLog } from '../../src/base/observe/log.ts';
-import { CheckpointPasses } from '../../src/store/maintenance/checkpoints/passes.ts';
-import type { LifecycleOptions } from '../../src/store/maintenance/lifecycle.ts';
-import type { ObjectStore } from '../../src/store/object/store.ts';
-import { bodyOf } from './bodies.ts';
+import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
+import { createLog } from '../../../src/base/observe/log.ts';
+import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
+import type { LifecycleOptions } from '../../../src/store/maintenance/lifecycle.ts';
+import type { ObjectStore } from '../../../src/store/object/store.ts';
+import { bodyOf } from '../../support/bodies.ts';
 
 /** The last file sorts between the shards, so a deletion in either order of the keys begins with a shard. */
 const fileNames = ['a', 'y', 'z', 'done'];

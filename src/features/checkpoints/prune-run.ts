@@ -1,14 +1,13 @@
 /** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
-import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
-import type { Clock } from '../../../base/clock.ts';
-import { type Checkpoint, judgeRun, type Run, type Verdict } from '../../catalog/checkpoints/judge.ts';
-import { readRun } from '../../catalog/checkpoints/read-run.ts';
-import { requiredSites } from '../../catalog/checkpoints/rules.ts';
-import type { Expiry } from '../../catalog/lifecycle/expire.ts';
-import { isReplicated, readLinkReports } from '../../catalog/replicated.ts';
-import type { Kv, Revision } from '../../kv/kv.ts';
+import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
+import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
+import type { Kv, Revision } from '../../store/kv/kv.ts';
 import { deleteCheckpoint } from './delete-checkpoint.ts';
 import { Grace, type Sightings } from './grace.ts';
+import { type Checkpoint, judgeRun, type Run, requiredSites, type Verdict } from './judge.ts';
+import { readRun } from './read-run.ts';
 
 export type Pruning = Expiry & {
   readonly kv: Kv;

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { chargingKeys } from './limits/charge-keys.ts';
+import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 
 const run = 'a/'.repeat(7);
 

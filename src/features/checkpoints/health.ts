@@ -4,11 +4,11 @@ import { shellWord } from '../../base/shell-word.ts';
 import type { CheckpointStatus } from '../../clients/admin/checkpoint-status.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { allCheckpointPasses, checkpointPassCodec } from '../../store/catalog/records/checkpoint-pass.ts';
 import { collectRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { emptySummary, withFindings } from '../../store/maintenance/checkpoints/findings.ts';
-import { isPrunedHere } from '../../store/maintenance/checkpoints/passes.ts';
+import { emptySummary, withFindings } from './findings.ts';
+import { isPrunedHere } from './passes.ts';
+import { allCheckpointPasses, checkpointPassCodec } from './records.ts';
 
 /** No pass runs during a restore, so the stored summary cannot report one that was interrupted. */
 const restoring = {

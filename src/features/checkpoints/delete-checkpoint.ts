@@ -11,17 +11,17 @@
  * are unchanged. Replicas apply the commits in the same order. Nothing records an unfinished deletion: what remains is
  * an incomplete checkpoint, which the next pass judges like any other.
  */
-import { assert, present } from '../../../base/assert.ts';
-import { eachBounded } from '../../../base/async/promises.ts';
-import { MiB } from '../../../base/units.ts';
-import type { Checkpoint, Run, Verdict } from '../../catalog/checkpoints/judge.ts';
-import { currentFiles, openUploads, readRun } from '../../catalog/checkpoints/read-run.ts';
-import { findCurrent, stillCurrent } from '../../catalog/find-version.ts';
-import { type Expiry, expireUpload, expireVersion, removalsAtOnce } from '../../catalog/lifecycle/expire.ts';
-import { type VersionRecord, versionsOf } from '../../catalog/records/version.ts';
-import type { Scanned } from '../../catalog/stored.ts';
-import type { Expectation, Kv } from '../../kv/kv.ts';
+import { assert, present } from '../../base/assert.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { MiB } from '../../base/units.ts';
+import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
+import { type Expiry, expireUpload, expireVersion, removalsAtOnce } from '../../store/catalog/lifecycle/expire.ts';
+import { type VersionRecord, versionsOf } from '../../store/catalog/records/version.ts';
+import type { Scanned } from '../../store/catalog/stored.ts';
+import type { Expectation, Kv } from '../../store/kv/kv.ts';
 import { fingerprintOf } from './grace.ts';
+import type { Checkpoint, Run, Verdict } from './judge.ts';
+import { currentFiles, openUploads, readRun } from './read-run.ts';
 
 type Deletion = Expiry & { readonly kv: Kv; readonly folder: string; readonly run: Run };
 type File = Scanned<VersionRecord>;

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { runCommand, runWithText } from '../../../test/support/run-command.ts';
-import { startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
-import { systemClock } from '../../base/clock.ts';
-import { changeBucket, findBucket } from '../../store/catalog/buckets.ts';
-import { findRuns } from '../../store/catalog/checkpoints/find-runs.ts';
+import { systemClock } from '../../../src/base/clock.ts';
+import { findRuns } from '../../../src/features/checkpoints/find-runs.ts';
+import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { runCommand, runWithText } from '../../support/run-command.ts';
+import { startTestS3Api, type TestS3Api } from '../../support/s3-api.ts';
 
 let api: TestS3Api;
 

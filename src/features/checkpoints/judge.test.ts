@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
-import type { VersionRecord } from '../records/version.ts';
-import type { Scanned } from '../stored.ts';
+import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
+import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import type { Scanned } from '../../store/catalog/stored.ts';
 import { type Checkpoint, findLatest, judgeRun, type Run, stateOf } from './judge.ts';
 
 type Save = Partial<Checkpoint> & { readonly step: number; readonly atMs: number; readonly revision?: number };

@@ -10,12 +10,14 @@
  *    later than every file of A.
  * 3. A checkpoint is *due* when `keep` others supersede it, unless it is exempt. Where rules overlap, all must agree.
  */
-import { assert, present } from '../../../base/assert.ts';
-import type { CheckpointRule, CheckpointState, KeepReason } from '../../../base/checkpoints/contract.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import type { Revision } from '../../kv/kv.ts';
-import type { VersionRecord } from '../records/version.ts';
-import type { Scanned } from '../stored.ts';
+import { assert, present } from '../../base/assert.ts';
+import type { CheckpointRule, CheckpointState, KeepReason } from '../../base/checkpoints/contract.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import { isReplicated } from '../../store/catalog/replicated.ts';
+import type { Scanned } from '../../store/catalog/stored.ts';
+import type { Revision } from '../../store/kv/kv.ts';
 
 /** When an object, an upload or a part was written, and which commit last changed its record. */
 export type Write = { readonly atMs: number; readonly revision: Revision };
@@ -194,4 +196,9 @@ export function findLatest(verdicts: readonly Verdict[]) {
   if (highest === undefined) return undefined;
   const rival = complete.findLast((each) => each.step === highest.step || finishedAtMs(each) > finishedAtMs(highest));
   return { highest, rival };
+}
+
+/** Returns in how many sites a checkpoint must be durable before it supersedes another one. */
+export function requiredSites(rule: CheckpointRule, bucket: BucketRecord): number {
+  return rule.sites ?? (isReplicated(bucket) ? 2 : 1);
 }

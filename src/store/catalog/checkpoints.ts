@@ -1,0 +1,131 @@
+/**
+ * What commits must know about checkpoints: which rules a bucket may have, and how the files of a checkpoint are dated.
+ * features/checkpoints applies the rules.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { utf8 } from '../../base/bytes.ts';
+import type { CheckpointRule, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
+import { matchKey, type PatternMatch, parsePattern } from '../../base/checkpoints/pattern.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { memoize } from '../../base/memoize.ts';
+import type { Kv } from '../kv/kv.ts';
+import { findCurrent } from './find-version.ts';
+import { listKeys } from './listing.ts';
+import type { BucketRecord } from './records/bucket.ts';
+
+/** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
+const maxRules = 100;
+const maxTextBytes = 512;
+const maxKeep = 1000;
+
+/** Returns the rules after the change, or undefined if none is left. Throws `request.invalid` with the reason. */
+export function changedRules(bucket: BucketRecord, change: CheckpointRuleChange): CheckpointRule[] | undefined {
+  const pattern = 'put' in change ? change.put.pattern : change.remove;
+  const others = (bucket.checkpointRules ?? []).filter((rule) => rule.pattern !== pattern);
+  if ('remove' in change) return others.length === 0 ? undefined : others;
+  const problem = problemOfLayout(change.put) ?? problemOfNumbers(change.put);
+  if (problem !== undefined) throw new CopysetError('request.invalid', problem);
+  if (bucket.sites?.writers !== undefined)
+    throw new CopysetError(
+      'request.invalid',
+      `Bucket ${bucket.name} is multi-primary, so its writes have no single order, which checkpoint rules need. ` +
+        `Use another bucket, or run \`copyset bucket replicate ${bucket.name} --no-multi-primary\``,
+    );
+  if (others.length >= maxRules)
+    throw new CopysetError('request.invalid', `A bucket has at most ${maxRules} checkpoint rules; combine some with *`);
+  return [...others, change.put];
+}
+
+function problemOfLayout({ pattern, lastFile }: CheckpointRule): string | undefined {
+  const text = `${pattern}${lastFile ?? ''}`;
+  if (utf8(text).byteLength > maxTextBytes || /[\p{Cc}\p{Cs}]/u.test(text))
+    return `The pattern and the last file may have ${maxTextBytes} bytes together, and no control characters`;
+  if (!parsePattern(pattern).isFolder)
+    return lastFile === undefined ? undefined : 'Only a folder has a last file; end the pattern with a slash';
+  if (lastFile === undefined)
+    return 'A pattern of folders needs --last-file, the file that is written after all others, such as .metadata';
+  if (lastFile.split('/').includes('') || /[*{}]/.test(lastFile))
+    return "The last file must be an exact name below the checkpoint's folder, such as .metadata";
+  return undefined;
+}
+
+function problemOfNumbers({ keep = 1, every = 1, sites = 1, graceMs = 0 }: CheckpointRule): string | undefined {
+  for (const [name, value] of Object.entries({ keep, every, sites }))
+    if (!Number.isSafeInteger(value) || value < 1) return `${name} must be a whole number from 1 on, not ${value}`;
+  if (keep > maxKeep) return `keep must be at most ${maxKeep}; without it, the rule keeps all checkpoints`;
+  if (!Number.isSafeInteger(graceMs) || graceMs < 0) return 'The grace period must be whole milliseconds, from 0 on';
+  return undefined;
+}
+
+/** Throws `precondition_failed` if the bucket cannot become multi-primary because of its rules. */
+export function requireNoRules({ name, checkpointRules }: BucketRecord): void {
+  if (checkpointRules === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Bucket ${name} cannot be multi-primary, because its checkpoint rules need a single order of writes. ` +
+      `\`copyset checkpoint rule s3://${name}\` lists them, and --off removes one`,
+  );
+}
+
+type Search = CallOptions & { readonly kv: Kv; readonly bucket: BucketRecord; readonly rule: CheckpointRule };
+
+/** These bounds limit the cost of a write. Beyond them, only the clocks order the files. */
+const firstPage = { after: '', limit: 1000 };
+const maxHigherSteps = 16;
+const maxMatchingRules = 4;
+
+const patternOf = memoize((rule: CheckpointRule) => parsePattern(rule.pattern));
+
+/**
+ * Returns the earliest date that a new object with this key may have. It is 0 if any date will do.
+ *
+ * The judgment reads the order of writes from their dates. But the clocks of a site's nodes may be minutes apart, and a
+ * clock may be set back. So a new file of a checkpoint is dated later than its node's clock says if that is needed:
+ *
+ * - A shard follows its folder's last file. A half-overwritten checkpoint would otherwise count as complete.
+ * - A last file does not precede its shards. A whole checkpoint would otherwise count as changed.
+ * - A last file follows those of higher steps. A step that was rolled back would otherwise supersede it.
+ *
+ * Dates reach the other sites unchanged. Concurrent writes have no order, so no commit expects what is read here.
+ */
+export async function earliestDateMs(kv: Kv, bucket: BucketRecord, key: string, { signal }: CallOptions) {
+  const dates: number[] = [];
+  for (const rule of bucket.checkpointRules ?? []) {
+    const match = matchKey(patternOf(rule), key);
+    if (match === undefined) continue;
+    const search = { kv, bucket, rule, signal };
+    if (key !== lastFileOf(rule, match)) dates.push(await afterLastFileMs(search, match));
+    else dates.push(Math.max(await newestShardMs(search, match), await afterHigherStepsMs(search, match)));
+    if (dates.length === maxMatchingRules) break;
+  }
+  return Math.max(0, ...dates);
+}
+
+function lastFileOf({ lastFile = '' }: CheckpointRule, { path }: PatternMatch): string {
+  return `${path}${lastFile}`;
+}
+
+async function afterLastFileMs({ kv, bucket, rule, signal }: Search, match: PatternMatch): Promise<number> {
+  const { current } = await findCurrent(kv, bucket, lastFileOf(rule, match), { signal });
+  return current === undefined || current.record.isDeleteMarker ? 0 : current.record.modifiedAtMs + 1;
+}
+
+async function newestShardMs({ kv, bucket, rule, signal }: Search, { path }: PatternMatch): Promise<number> {
+  if (!patternOf(rule).isFolder) return 0;
+  const { versions } = await listKeys(kv, bucket, { ...firstPage, prefix: path, delimiter: '' }, { signal });
+  return Math.max(0, ...versions.map(({ modifiedAtMs }) => modifiedAtMs));
+}
+
+async function afterHigherStepsMs(search: Search, { path, step }: PatternMatch): Promise<number> {
+  const { kv, bucket, rule, signal } = search;
+  const pattern = patternOf(rule);
+  const prefix = [...path.split('/', pattern.folders.length), pattern.namePrefix].join('/');
+  const { versions, commonPrefixes } = await listKeys(kv, bucket, { ...firstPage, prefix, delimiter: '/' }, { signal });
+  const highest = [...commonPrefixes, ...versions.map(({ key }) => key)]
+    .flatMap((name) => matchKey(pattern, name) ?? [])
+    .filter((other) => other.step > step)
+    .sort((left, right) => right.step - left.step)
+    .slice(0, maxHigherSteps);
+  return Math.max(0, ...(await Promise.all(highest.map((other) => afterLastFileMs(search, other)))));
+}
