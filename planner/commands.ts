@@ -64,28 +64,7 @@ const model = defineCommand({
   },
 });
 
-const verify = defineCommand({
-  name: 'plan verify',
-  text: 'check the formulas of the model against test vectors of an independent program',
-  arguments: [],
-  options: ['vectors', 'json'],
-  run: async ({ options }, { output }) => {
-    const { failureOf, readVectors } = await import('./model/formulas.ts');
-    const path = options.vectors ?? new URL('model/vectors.json', import.meta.url);
-    const vectors = readVectors(JSON.parse(await readText(path)));
-    const failures = vectors.flatMap((vector) => {
-      const reason = failureOf(vector);
-      return reason === undefined ? [] : [{ id: vector.id, fn: vector.fn, reason }];
-    });
-    const failed = failures.length;
-    const passed = vectors.length - failed;
-    const lines = failures.map(({ id, reason }) => `${id}: ${reason}\n`).join('');
-    output.value({ passed, failed, failures }, () => `${lines}${passed} passed, ${failed} failed\n`);
-    return failed === 0 ? exitCodes.ok : exitCodes.failed;
-  },
-});
-
-export const planCommands: readonly Command[] = [plan, model, verify];
+export const planCommands: readonly Command[] = [plan, model];
 
 async function draw(charts: readonly Chart[], directory: string, { err }: Terminal): Promise<void> {
   const { writeCharts } = await import('./plots.ts');
@@ -114,8 +93,8 @@ async function readYaml(path: string): Promise<RawInputs> {
   }
 }
 
-async function readText(path: string | URL): Promise<string> {
+async function readText(path: string): Promise<string> {
   return readFile(path, 'utf8').catch((cause: unknown) => {
-    throw new CopysetError('request.invalid', `${String(path)} cannot be read`, { cause });
+    throw new CopysetError('request.invalid', `${path} cannot be read`, { cause });
   });
 }

@@ -20,7 +20,6 @@ const copied = [
   'bin/{copyset,runtime}.mjs',
   'src/base/digests/digest-worker.js',
   'src/store/kv/etcd/generated',
-  'planner/model/vectors.json',
   'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',
   'deploy/{compose,kubernetes,monitoring}/*.{yaml,json,cfg}',

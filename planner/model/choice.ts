@@ -1,4 +1,4 @@
-/** Compares designs: the Pareto front, the best design within limits, and the sensitivity of a result. */
+/** Compares designs: the Pareto front, and the best design within limits. */
 import { at } from './math.ts';
 
 export type Point = Readonly<Record<string, number | string>> & { readonly id: string };
@@ -58,13 +58,4 @@ export function recommend(input: {
 function compareIds(left: string, right: string): number {
   if (left === right) return 0;
   return left < right ? -1 : 1;
-}
-
-const defaultStep = 1e-4;
-
-/** d ln f / d ln x at x, by the central difference of logarithms. */
-export function elasticityAt(f: (x: number) => number, x: number, step = defaultStep): number {
-  const low = Math.log(f(x * Math.exp(-step)));
-  const high = Math.log(f(x * Math.exp(step)));
-  return (high - low) / (2 * step);
 }

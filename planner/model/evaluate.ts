@@ -4,18 +4,7 @@ import { bytesPerGB, monthSec } from '../units.ts';
 import { docObjective, domainQuorumAvailability } from './availability.ts';
 import { cheLru } from './cache.ts';
 import { at, range, sumOf } from './math.ts';
-import {
-  clientDistances,
-  commCost,
-  commitLatency,
-  type Mode,
-  majority,
-  nearestNode,
-  nodeDistances,
-  type ReadLevel,
-  type RttMatrix,
-  readLatency,
-} from './protocols.ts';
+import { clientDistances, commCost, commitLatency, type Mode, majority, nearestNode, nodeDistances, type ReadLevel, type RttMatrix, readLatency } from './protocols.ts';
 
 export type ReducedConfig = {
   readonly mode: Mode;
@@ -197,20 +186,6 @@ function stalenessWindowSec(config: ReducedConfig, inputs: ReducedInputs): numbe
   const sources = config.mode === 'multi-primary' ? range(nodes) : [config.leader ?? 0];
   const farthest = Math.max(...sources.flatMap((node) => nodeDistances(place, node)));
   return farthest / 2 + inputs.diskWriteSec;
-}
-
-/** Catalog entries and bytes for data cut into blocks. */
-export function metadataCost(input: {
-  readonly totalBytes: number;
-  readonly blockBytes: number;
-  readonly entryBytes: number;
-  readonly perReplicaBytes: number;
-  readonly replicas: number;
-  readonly metadataReplicas: number;
-}) {
-  const entries = Math.ceil(input.totalBytes / input.blockBytes);
-  const perEntry = input.entryBytes + input.replicas * input.perReplicaBytes;
-  return { entries, bytes: entries * perEntry * input.metadataReplicas };
 }
 
 /** USD per month of traffic between sites and of stored bytes. */

@@ -1,4 +1,4 @@
-/** Sums, roots, quantiles and Markov chains: the arithmetic that the formulas share. */
+/** Sums, roots and quantiles: the arithmetic that the formulas share. */
 import { assert } from '../../src/base/assert.ts';
 
 /** The element at `index`, asserted to exist. */
@@ -59,34 +59,6 @@ export function bisectUpwards(reached: (x: number) => boolean, start = 1): numbe
     high *= 2;
   }
   return bisect(reached, 0, high);
-}
-
-/**
- * The stationary distribution of an irreducible continuous-time Markov chain. rates[i][j] is the rate from i to j; the
- * diagonal is ignored. Source: Grassmann, Taksar, Heyman, "Regenerative analysis and steady state distributions for
- * Markov chains", Oper. Res. 33 (1985).
- */
-export function stationary(rates: readonly (readonly number[])[]): number[] {
-  const rows = rates.map((row) => [...row]);
-  for (let last = rows.length - 1; last > 0; last--) eliminate(rows, last);
-  const weights = [1];
-  for (let state = 1; state < rows.length; state++) {
-    weights.push(sum(weights.map((weight, from) => weight * (rows[from]?.[state] as number))));
-  }
-  const total = sum(weights);
-  return weights.map((weight) => weight / total);
-}
-
-/** Redirects every path through `last` to the states before it. */
-function eliminate(rows: number[][], last: number): void {
-  const leaving = rows[last] as number[];
-  const total = sum(leaving.slice(0, last));
-  for (let from = 0; from < last; from++) {
-    const row = rows[from] as number[];
-    const share = (row[last] as number) / total;
-    row[last] = share;
-    for (let to = 0; to < last; to++) row[to] = (row[to] as number) + share * (leaving[to] as number);
-  }
 }
 
 export function mean(values: readonly number[]): number {

@@ -1,8 +1,5 @@
-/**
- * Counts of independent events, draws without replacement, and the special functions behind them (Press et al.,
- * Numerical Recipes, chapter 6).
- */
-import { bisect, bisectUpwards, range, sum } from './math.ts';
+/** Counts of independent events, and the special functions behind them (Press et al., Numerical Recipes, ch. 6). */
+import { range, sum } from './math.ts';
 
 /** P(j of the independent events happen), j = 0..n; by adding one event at a time, positive terms only. */
 export function poissonBinomialPmf(probabilities: readonly number[]): number[] {
@@ -36,16 +33,6 @@ export function binomialAbove(n: number, p: number, limit: number): number {
   return sum(range(n - limit).map((index) => binomialProbability(n, p, limit + 1 + index)));
 }
 
-/**
- * P(more than `limit` marked ones among `drawn` taken without replacement from `total` of which `marked` are marked).
- */
-export function hypergeometricAbove(draw: { total: number; marked: number; drawn: number }, limit: number): number {
-  const all = lnChoose(draw.total, draw.drawn);
-  const exactly = (hits: number) =>
-    Math.exp(lnChoose(draw.marked, hits) + lnChoose(draw.total - draw.marked, draw.drawn - hits) - all);
-  return sum(range(Math.max(0, draw.drawn - limit)).map((index) => exactly(limit + 1 + index)));
-}
-
 /** 1 - (1 - p)^n without cancellation. */
 export function atLeastOnce(p: number, n: number): number {
   return p >= 1 ? 1 : -Math.expm1(n * Math.log1p(-p));
@@ -67,10 +54,6 @@ function lnGamma(x: number): number {
   );
   const base = x + 6.5;
   return 0.5 * Math.log(2 * Math.PI) + (x - 0.5) * Math.log(base) - base + Math.log(series);
-}
-
-export function lnBeta(a: number, b: number): number {
-  return lnGamma(a) + lnGamma(b) - lnGamma(a + b);
 }
 
 const exactTerms = 1000;
@@ -131,11 +114,6 @@ function nonZero(value: number): number {
   return Math.abs(value) < 1e-300 ? 1e-300 : value;
 }
 
-/** The q-quantile of chi-square with `degrees` degrees of freedom. */
-export function chiSquareQuantile(q: number, degrees: number): number {
-  return 2 * bisectUpwards((x) => lowerGamma(degrees / 2, x) >= q, degrees);
-}
-
 /** The standard normal CDF, by the incomplete gamma of one half. */
 export function normalCdf(z: number): number {
   const half = lowerGamma(0.5, (z * z) / 2) / 2;
@@ -146,10 +124,4 @@ export function normalCdf(z: number): number {
 function upperNormal(z: number): number {
   const x = (z * z) / 2;
   return x < 1.5 ? 0.5 - lowerGamma(0.5, x) / 2 : gammaFraction(0.5, x) / 2;
-}
-
-/** The standard normal quantile. */
-export function normalQuantile(q: number): number {
-  if (q < 0.5) return -normalQuantile(1 - q);
-  return bisect((z) => normalCdf(z) >= q, 0, 40);
 }

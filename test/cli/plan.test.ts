@@ -68,11 +68,3 @@ test.each([
   expect(code).toBe(2);
   expect(err).toMatch(message);
 });
-
-test('`plan verify` counts the vectors that pass and fail, and names the failures', async () => {
-  const path = join(folder, 'vectors.json');
-  const wrong = { id: 'wrong', fn: 'poissonBinomialTail', input: { p: [0.5], k: 1 }, expected: { atLeast: 0.9 } };
-  await writeFile(path, JSON.stringify([{ ...wrong, tolerance: { rel: 1e-9, abs: 0 } }]));
-  const { code, out } = await runHere('plan', 'verify', '--vectors', path);
-  expect([code, JSON.parse(out)]).toMatchObject([1, { passed: 0, failed: 1, failures: [{ id: 'wrong' }] }]);
-});

@@ -15,6 +15,5 @@ export const planOptions = {
   ),
   set: option(list(anyText('NAME=VALUE')), [], 'other inputs of the planner; `plan --details` lists them'),
   live: option(switchValue, false, 'use the disks, data and latencies of the running store'),
-  vectors: optional(path, "test vectors in a JSON file; by default the planner's own"),
   out: optional(path, 'directory for plots, created if missing'),
 };

@@ -194,7 +194,7 @@ export const operatorCommands: Topic = Object.assign({}, ...Object.values(comman
 export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
   'The deployment runs them.': ['serve', 'edge serve', 'balancer'],
   'They start a program of their own, and change no store of the deployment.': ['dev', 'extender'],
-  'They only calculate.': ['plan', 'plan model', 'plan verify'],
+  'They only calculate.': ['plan', 'plan model'],
   'They are ordinary clients of the S3 API or the Hub. The tenants send such requests, and record their results.': [
     'mb',
     'rb',

@@ -80,8 +80,8 @@ test('npx finds the command, and copyset dev serves the console and uses a worke
   expect(await dev.end()).toBe(0);
 });
 
-test('the planner finds its test vectors', async () => {
-  await execute(process.execPath, [join(installed, 'bin/copyset.mjs'), 'plan', 'verify'], { cwd: folder });
+test('the package contains the planner, which is loaded on demand', async () => {
+  await execute(process.execPath, [join(installed, 'bin/copyset.mjs'), 'plan', 'model'], { cwd: folder });
 });
 
 test('a TypeScript program starts a store, uploads an object with the AWS SDK, and ends by itself', async () => {
