@@ -1,4 +1,4 @@
-/** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan`. */
+/** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan` or `help`. */
 import { readFile } from 'node:fs/promises';
 import { flagOf } from '../src/base/config/options.ts';
 import { CopysetError } from '../src/base/errors.ts';

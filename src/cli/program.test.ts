@@ -7,9 +7,28 @@ import { commands } from './program.ts';
 
 const run = (line: string) => runWithText(line.split(' '));
 const headingsIn = (help: string) => help.match(/^\S.*(?=:$)/gm);
+const entriesIn = (help: string) => help.match(/(?<=^ {2})\S.*?(?= {2})/gm)?.flatMap((names) => names.split(', '));
 
-test('the help lists all commands under the headings', async () => {
-  expect(headingsIn((await run('--help')).out)).toEqual(['Options', ...Object.keys(headings)]);
+test('the help fits on one screen, names existing commands, and points to the full list', async () => {
+  const { out } = await run('--help');
+  const lines = out.split('\n');
+  expect(lines.length).toBeLessThan(24);
+  expect(lines.filter((line) => line.length > 80)).toEqual([]);
+  expect(entriesIn(out)?.filter((word) => commandsOf(word, commands).length === 0)).toEqual([]);
+  expect(out).toContain('copyset help --all');
+  expect(await run('help')).toMatchObject({ code: 0, out });
+  expect(await runWithText([])).toMatchObject({ code: 2, err: out });
+});
+
+test('`help` explains a command of two words, and refuses an unknown one', async () => {
+  expect((await run('help node join')).out).toContain('Usage: copyset node join');
+  expect(await run('help node frob')).toMatchObject({ code: 2, out: '' });
+});
+
+test('`help --all` lists all commands under the headings', async () => {
+  const { out } = await run('help --all');
+  expect(headingsIn(out)).toEqual(Object.keys(headings));
+  expect(new Set(entriesIn(out))).toEqual(new Set([...commands, ...planCommands].map(({ name }) => name)));
   const words = Object.values(headings).flatMap(Object.keys);
   expect(words.filter((word) => commandsOf(word, [...commands, ...planCommands]).length === 0)).toEqual([]);
 });

@@ -50,6 +50,7 @@ import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
 import { runWithConfirmation } from './confirmation.ts';
 import { adminConnection } from './connect-admin.ts';
+import { fullHelp, shortHelp } from './help.ts';
 import { reportError } from './report-error.ts';
 
 export const commands: readonly Command[] = [
@@ -97,12 +98,11 @@ export const commands: readonly Command[] = [
 ];
 
 /**
- * Returns the available commands. The planner is a separate workspace and is loaded only for `copyset plan`, so that
- * other commands start quickly.
+ * Returns the available commands. The planner is a separate workspace and is loaded only for `plan` and `help`, so
+ * that other commands start quickly.
  */
 async function commandsFor(args: readonly string[]): Promise<readonly Command[]> {
-  const word = args[0] === 'help' ? args[1] : args[0];
-  if (word !== 'plan') return commands;
+  if (args[0] !== 'plan' && args[0] !== 'help') return commands;
   const { planCommands } = await import('../../planner/commands.ts');
   return [...commands, ...planCommands];
 }
@@ -144,19 +144,33 @@ async function runCommand(command: Command, { given, positional }: Line, termina
 type Action = (command: Command, given: Given, positional: readonly string[]) => Promise<void>;
 
 function parserOf(all: readonly Command[], terminal: Terminal, action: Action): Parser {
-  const program = withTerminal(new Parser('copyset').version(version), terminal)
-    .description('S3 object store that keeps several verified copies of all data on different disks.')
-    .enablePositionalOptions();
-  for (const [heading, entries] of Object.entries(headings)) {
-    program.commandsGroup(`${heading}:`);
+  const program = withTerminal(new Parser('copyset').version(version), terminal).enablePositionalOptions();
+  for (const entries of Object.values(headings)) {
     for (const [word, text] of Object.entries<string | undefined>(entries)) {
       const entry = withTerminal(program.command(word), terminal);
-      if (text !== undefined) entry.summary(text).description(text).enablePositionalOptions();
+      if (text !== undefined) entry.description(text).enablePositionalOptions();
       for (const command of commandsOf(word, all))
         for (const parser of parsersFor(command, entry)) addCommand(withTerminal(parser, terminal), command, action);
     }
   }
-  return program.commandsGroup('Run:').helpCommand('help [command]', 'show the help of a command');
+  addHelp(program, all, terminal);
+  return program;
+}
+
+/** Call this last, because a command that is added later would inherit the short help. */
+function addHelp(program: Parser, all: readonly Command[], terminal: Terminal): void {
+  withTerminal(program.command('help [command...]'), terminal)
+    .description('show the help of a command')
+    .option('--all', 'list all commands')
+    .action((words: readonly string[], flags: { readonly all?: boolean }) => {
+      if (flags.all) terminal.out(fullHelp(all, terminal.columns));
+      else words.reduce(subcommandOf, program).outputHelp();
+    });
+  program.configureHelp({ formatHelp: () => shortHelp });
+}
+
+function subcommandOf(parser: Parser, word: string): Parser {
+  return parser.commands.find((each) => each.name() === word) ?? parser.error(`error: unknown command '${word}'`);
 }
 
 /** Returns one parser for each spelling of the command. `entry` is the parser of its first word. */

@@ -1,4 +1,4 @@
-/** The entries of `copyset --help` under their headings. A command whose first word is not here does not compile. */
+/** The headings of `copyset help --all`. A command whose first word is not here does not compile. */
 
 /** Marks a command without subcommands. The help shows the text of that command. */
 const single = undefined;
@@ -41,7 +41,7 @@ export const headings = {
   },
   'Disks and nodes': {
     volume: 'manage the volumes (disks) that store the data',
-    node: 'list, drain, replace and forget the nodes of a site',
+    node: 'form a site with init and join; list, drain, replace and forget its nodes',
     balancer: single,
     scrub: single,
     object: 'show and verify the copies of an object, and list lost objects',
