@@ -60,3 +60,8 @@ test.each([
   expect(listed).toContain(verb);
   expect(listed).not.toContain(former);
 });
+
+test.each(['key', 'role'])('`%s set` refuses contradictory flags, and a call without a change', async (group) => {
+  expect((await run(`${group} set ANN --disable --enable`)).err).toContain('exclude one another');
+  expect((await run(`${group} set ANN`)).err).toContain('Say what to change');
+});

@@ -101,7 +101,7 @@ export function SwitchDialog({
     <ActionDialog
       title={`${label} the key ${name}`}
       label={label}
-      command={sh`copyset key ${label.toLowerCase()} ${accessKeyId}`}
+      command={sh`copyset key set ${accessKeyId} --${label.toLowerCase()}`}
       run={() => callAdmin('setKey', { accessKeyId, enabled })}
       onClose={onClose}
     >

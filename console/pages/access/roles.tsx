@@ -77,14 +77,14 @@ function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
     {
       label: 'Disable',
       applies: state === 'active',
-      command: sh`copyset role disable ${name}`,
+      command: sh`copyset role set ${name} --disable`,
       run: () => callAdmin('setRole', { name, enabled: false }),
       text: 'The store rejects all requests of this role until you enable it.',
     },
     {
       label: 'Enable',
       applies: state === 'disabled' && (isAtHome || isDisabledOnlyHere === true),
-      command: sh`copyset role enable ${name}`,
+      command: sh`copyset role set ${name} --enable`,
       run: () => callAdmin('setRole', { name, enabled: true }),
       text: 'The store accepts the role again.',
     },

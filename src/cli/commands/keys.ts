@@ -64,34 +64,26 @@ const list = defineCommand({
 
 const set = defineCommand({
   name: 'key set',
-  text: 'replace the policy of an access key, or change the limits of its team',
+  text: 'disable or enable an access key, replace its policy, or change the limits of its team',
   arguments: [keyArgument],
-  options: ['policy', 'adminAccess', ...limitOptions, 'dir', 'json'],
+  options: ['disable', 'enable', 'policy', 'adminAccess', ...limitOptions, 'dir', 'json'],
   run: async ({ args: [accessKeyId = ''], options: { dir, ...choice } }, { connect, output }) => {
-    const limits = limitChangeOf(choice);
-    const keepsPolicy = Object.keys(limits).length > 0 && (choice.policy ?? choice.adminAccess) === undefined;
-    const ifMissing =
-      'Give the new policy with --policy FILE, or limits with --max-requests, --max-read or --max-write';
-    const change = keepsPolicy ? limits : { ...limits, policy: await chosenPolicy(choice, ifMissing) };
+    const hasPolicy = choice.policy !== undefined || choice.adminAccess !== undefined;
+    const change = {
+      ...stateChangeOf(choice),
+      ...limitChangeOf(choice),
+      ...(hasPolicy && { policy: await chosenPolicy(choice, needsPolicy) }),
+    };
+    if (Object.keys(change).length === 0)
+      throw new CopysetError('request.invalid', 'Say what to change; `copyset key set --help` lists the options');
     output.rows([await connect(dir).setKey({ accessKeyId, ...change })], columns);
     return exitCodes.ok;
   },
 });
 
-const disable = switchCommand('key disable', 'reject all requests of an access key, until it is enabled', false);
-const enable = switchCommand('key enable', 'accept a disabled access key again', true);
-
-function switchCommand(name: Command['name'], text: string, enabled: boolean) {
-  return defineCommand({
-    name,
-    text,
-    arguments: [keyArgument],
-    options: ['dir', 'json'],
-    run: async ({ args: [accessKeyId = ''], options: { dir } }, { connect, output }) => {
-      output.rows([await connect(dir).setKey({ accessKeyId, enabled })], columns);
-      return exitCodes.ok;
-    },
-  });
+export function stateChangeOf({ disable, enable }: Values<'disable' | 'enable'>): { readonly enabled?: boolean } {
+  if (disable && enable) throw new CopysetError('request.invalid', '--disable and --enable exclude one another');
+  return disable || enable ? { enabled: enable } : {};
 }
 
 const remove = defineCommand({
@@ -176,4 +168,4 @@ function withoutWrapper(text: string): string {
   }
 }
 
-export const keyCommands: readonly Command[] = [create, list, set, disable, enable, remove, replaceRoot];
+export const keyCommands: readonly Command[] = [create, list, set, remove, replaceRoot];

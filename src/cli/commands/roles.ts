@@ -8,7 +8,7 @@ import { type Command, defineCommand, exitCodes } from '../../clients/terminal/c
 import { describeMembers } from '../../clients/terminal/describe-role.ts';
 import type { Column } from '../../clients/terminal/print.ts';
 import { reasonOf } from '../report-error.ts';
-import { chosenPolicy, stateColumn } from './keys.ts';
+import { chosenPolicy, stateChangeOf, stateColumn } from './keys.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 const columns: readonly Column<RoleStatus>[] = [
@@ -59,12 +59,13 @@ const list = defineCommand({
 
 const set = defineCommand({
   name: 'role set',
-  text: "change a role; the given groups, subjects or keys replace the role's, and '' leaves none",
+  text: "change, disable or enable a role; the given groups, subjects or keys replace the role's, and '' leaves none",
   arguments: [roleArgument],
-  options: ['policy', 'adminAccess', ...trustOptions, ...limitOptions, 'endSessions', 'dir', 'json'],
+  options: ['disable', 'enable', 'policy', 'adminAccess', ...trustOptions, ...limitOptions, 'endSessions', 'dir', 'json'],
   run: async ({ args: [name = ''], options }, { connect, output }) => {
     const hasPolicy = options.policy !== undefined || options.adminAccess !== undefined;
     const change = {
+      ...stateChangeOf(options),
       ...(await trustOf(options)),
       ...limitChangeOf(options),
       ...(hasPolicy && { policy: await chosenPolicy(options, '') }),
@@ -76,22 +77,6 @@ const set = defineCommand({
     return exitCodes.ok;
   },
 });
-
-function switchCommand(name: Command['name'], text: string, enabled: boolean) {
-  return defineCommand({
-    name,
-    text,
-    arguments: [roleArgument],
-    options: ['dir', 'json'],
-    run: async ({ args: [role = ''], options: { dir } }, { connect, output }) => {
-      output.rows([await connect(dir).setRole({ name: role, enabled })], columns);
-      return exitCodes.ok;
-    },
-  });
-}
-
-const disable = switchCommand('role disable', 'reject all requests of a role, until it is enabled', false);
-const enable = switchCommand('role enable', 'accept a disabled role again', true);
 
 const remove = defineCommand({
   name: 'role rm',
@@ -127,4 +112,4 @@ function readText(path: string): Promise<string> {
   });
 }
 
-export const roleCommands: readonly Command[] = [create, list, set, disable, enable, remove];
+export const roleCommands: readonly Command[] = [create, list, set, remove];

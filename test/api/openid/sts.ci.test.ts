@@ -306,9 +306,9 @@ test('the commands manage a role, whose sessions follow it at every site', async
     maxSessionSeconds: 3600,
   });
   await expectEverywhere('200');
-  await role('disable', 'cli');
+  await role('set', 'cli', '--disable');
   await expectEverywhere('403 InvalidClientTokenId');
-  await role('enable', 'cli');
+  await role('set', 'cli', '--enable');
   await expectEverywhere('200');
   await role('set', 'cli', '--end-sessions');
   await expectEverywhere('403 InvalidClientTokenId');

@@ -118,18 +118,15 @@ export const commandTopics = {
       const limited = choose.limitedKey() ?? spare;
       return choose.oneOf(
         `${spare} --admin full`,
+        `${spare} ${choose.oneOf('--disable', '--enable')}`,
         `${limited} --max-requests ${choose.oneOf('5', String(limitedTeam.requests))}`,
         `${limited} --max-read ${choose.oneOf('1MiB', 'off')} --max-write ${choose.oneOf('1MiB', 'off')}`,
       );
     },
-    'key disable': (choose) => choose.spareKey(),
-    'key enable': (choose) => choose.spareKey(),
     'key rm': (choose) => choose.spareKey(),
     'role create': async (choose) =>
       `${choose.oneOf('spare', 'other')} --admin read-only --key ${await choose.spareKey()}`,
-    'role set': (choose) => `spare --end-sessions ${choose.maybe('--max-requests 10')}`,
-    'role disable': () => 'spare',
-    'role enable': () => 'spare',
+    'role set': (choose) => `spare ${choose.oneOf('--end-sessions', '--disable', '--enable')} ${choose.maybe('--max-requests 10')}`,
     'role rm': () => 'spare',
   },
   copies: {

@@ -48,11 +48,11 @@ test('an empty site with S3 threads joins while it runs, and obeys the commands'
 
   expect((await run(b, 'key', 'rm', ann.accessKeyId)).err).toContain('Run the command at site a');
   expect((await run(a, 'key', 'replace-root')).err).toContain('must have the same root key');
-  expect((await run(b, 'key', 'disable', ann.accessKeyId)).last).toMatchObject({ isDisabledOnlyHere: true });
+  expect((await run(b, 'key', 'set', ann.accessKeyId, '--disable')).last).toMatchObject({ isDisabledOnlyHere: true });
   const bob = await a.admin.createKey({ name: 'bob', policy });
   await expect.poll(() => accepts(b, bob)).toBe(true);
   expect([await accepts(a, ann), await accepts(b, ann)]).toEqual([true, false]);
-  await run(b, 'key', 'enable', ann.accessKeyId);
+  await run(b, 'key', 'set', ann.accessKeyId, '--enable');
   expect((await run(b, 'site', 'limit', 'a', '10MiB')).last.sites).toMatchObject([
     { limitBytesPerSecond: 10 << 20 },
     {},
