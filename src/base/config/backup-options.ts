@@ -46,7 +46,6 @@ export const backupOptions = {
   backupKeepDaily: option(integer(0, 3650), 14, 'number of days for which the last backup of the day is kept'),
   backupKeepWeekly: option(integer(0, 520), 8, 'number of weeks for which the last backup of the week is kept'),
   drillSchedule: option(schedule, '30 3 * * 0', 'when to verify the newest backup, in cron syntax and UTC'),
-  drillPercent: option(integer(0, 100), 5, 'percentage of the data that a drill reads; each reads another part'),
   readPercent: option(integer(0, 100), 100, 'percentage of the data to read; all metadata is always read'),
   at: optional(
     anyText('TIME|SNAPSHOT'),

@@ -77,7 +77,6 @@ export const serverOptionNames = [
   'backupKeepDaily',
   'backupKeepWeekly',
   'drillSchedule',
-  'drillPercent',
   'webhooks',
   'webhookSecrets',
   'maxWaitingEvents',

@@ -20,6 +20,9 @@ import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts'
 import { drillDueMs, isBackupDue, withoutFutureDates } from './schedule.ts';
 import { listSnapshots } from './snapshots.ts';
 
+/** A scheduled drill reads this percentage of the data, and another part each time. */
+const drillPercent = 5;
+
 /** For each kind of job, the kinds that it cannot run beside. */
 const exclusions = {
   backup: ['backup', 'prune', 'drill'],
@@ -128,7 +131,7 @@ export class Backups {
     if (parts.isCatalogOld() || (await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
     // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.
     if (isDrillDue) {
-      await this.#logged(this.service.verifyBackup({ percent: settings.drillPercent }, options));
+      await this.#logged(this.service.verifyBackup({ percent: drillPercent }, options));
       return;
     }
     const { result, error } = (await this.#logged(this.service.createBackup({}, options))) ?? {};

@@ -20,7 +20,6 @@ export type BackupSettings = {
   readonly backupKeepDaily: number;
   readonly backupKeepWeekly: number;
   readonly drillSchedule: string;
-  readonly drillPercent: number;
 };
 
 export type BackupParts = {
