@@ -1,15 +1,13 @@
 /**
  * Lists the names that docs/stability.md promises to keep. They come from the references, which other tests compare
  * with the code. `stable-names.txt` has those of all releases, and a test fails if one of them is missing. Before a
- * release, `npm run docs:stable` adds the new names to that file. It never removes one.
+ * release, `npm run docs:stable` adds the new names of stable features to that file. It never removes one.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { commands } from '../../src/cli/program.ts';
 import { root } from '../process.ts';
 import { resultSchemasPath } from './result-schemas.ts';
-
-/** A subject such as `command status`, and one of its members such as `--json`. */
-type Name = readonly [subject: string, member: string];
+import { isStable, type Name } from './stable-features.ts';
 
 type Schema = {
   readonly $ref?: string;
@@ -54,12 +52,6 @@ export function currentNames(directory = root): Name[] {
     ...rows('status-codes').flatMap(([code, severity = '']) =>
       /^(problem|warning)$/.test(severity) ? under(`status code ${wordsOf(code).join()}`, ['exists']) : [],
     ),
-    ...rows('metrics').flatMap(([names, type = '']) => {
-      // The labels precede the values that the page lists for some of them.
-      const labels = wordsOf(type.replaceAll(/= `[^`]+`(, `[^`]+`(?! =))*/g, ''));
-      const kinds = type.match(/counter|gauge|histogram/g) ?? [];
-      return wordsOf(names).flatMap((name) => under(`metric ${name}`, [...kinds, ...labels]));
-    }),
   ];
 }
 
@@ -98,7 +90,7 @@ function variantsOf(schema: Schema, schemas: Schemas): Schema[] {
 }
 
 if (import.meta.main) {
-  const subjects = Map.groupBy([...releasedNames(), ...currentNames()], ([subject]) => subject);
+  const subjects = Map.groupBy([...releasedNames(), ...currentNames().filter(isStable)], ([subject]) => subject);
   const lines = [...subjects].map(([subject, names]) => {
     const members = new Set(names.map(([, member]) => member));
     return `${subject}: ${[...members].sort().join(' ')}\n`;
