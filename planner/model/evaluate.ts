@@ -4,7 +4,18 @@ import { bytesPerGB, monthSec } from '../units.ts';
 import { docObjective, domainQuorumAvailability } from './availability.ts';
 import { cheLru } from './cache.ts';
 import { at, range, sumOf } from './math.ts';
-import { clientDistances, commCost, commitLatency, type Mode, majority, nearestNode, nodeDistances, type ReadLevel, type RttMatrix, readLatency } from './protocols.ts';
+import {
+  clientDistances,
+  commCost,
+  commitLatency,
+  type Mode,
+  majority,
+  nearestNode,
+  nodeDistances,
+  type ReadLevel,
+  type RttMatrix,
+  readLatency,
+} from './protocols.ts';
 
 export type ReducedConfig = {
   readonly mode: Mode;

@@ -11,8 +11,21 @@ import { commCost, commitLatency, readLatency } from './protocols.ts';
 import vectors from './vectors.json' with { type: 'json' };
 
 const formulas: Readonly<Record<string, (input: never) => Readonly<Record<string, unknown>>>> = {
-  cheLru, commCost, commitLatency, docObjective, domainQuorumAvailability, evaluate, money, mttdl, paretoFront,
-  poissonBinomialTail, quorumLatencyQuantile, readLatency, recommend, repairTime, windowDurability,
+  cheLru,
+  commCost,
+  commitLatency,
+  docObjective,
+  domainQuorumAvailability,
+  evaluate,
+  money,
+  mttdl,
+  paretoFront,
+  poissonBinomialTail,
+  quorumLatencyQuantile,
+  readLatency,
+  recommend,
+  repairTime,
+  windowDurability,
 };
 
 function poissonBinomialTail({ p, k }: { readonly p: readonly number[]; readonly k: number }) {

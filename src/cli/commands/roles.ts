@@ -61,7 +61,17 @@ const set = defineCommand({
   name: 'role set',
   text: "change, disable or enable a role; the given groups, subjects or keys replace the role's, and '' leaves none",
   arguments: [roleArgument],
-  options: ['disable', 'enable', 'policy', 'adminAccess', ...trustOptions, ...limitOptions, 'endSessions', 'dir', 'json'],
+  options: [
+    'disable',
+    'enable',
+    'policy',
+    'adminAccess',
+    ...trustOptions,
+    ...limitOptions,
+    'endSessions',
+    'dir',
+    'json',
+  ],
   run: async ({ args: [name = ''], options }, { connect, output }) => {
     const hasPolicy = options.policy !== undefined || options.adminAccess !== undefined;
     const change = {

@@ -126,7 +126,8 @@ export const commandTopics = {
     'key rm': (choose) => choose.spareKey(),
     'role create': async (choose) =>
       `${choose.oneOf('spare', 'other')} --admin read-only --key ${await choose.spareKey()}`,
-    'role set': (choose) => `spare ${choose.oneOf('--end-sessions', '--disable', '--enable')} ${choose.maybe('--max-requests 10')}`,
+    'role set': (choose) =>
+      `spare ${choose.oneOf('--end-sessions', '--disable', '--enable')} ${choose.maybe('--max-requests 10')}`,
     'role rm': () => 'spare',
   },
   copies: {
