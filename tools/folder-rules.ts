@@ -79,3 +79,14 @@ export const environmentFolders: readonly string[] = [
   'cli',
   'console/build.ts',
 ];
+
+/** Only these files may encode a version. Those outside the catalog send, measure or quote it, but never store one. */
+export const versionEncoders: readonly string[] = [
+  'store/catalog/plan-versions.ts',
+  'store/catalog/records',
+  'store/object/complete-upload.ts',
+  'features/sites/edges/read-changes.ts',
+  'features/sites/undo/undo-deletes.ts',
+  'features/sites/verify/differences.ts',
+  'features/sites/verify/serve.ts',
+];

@@ -44,6 +44,7 @@ export const faultLists = [
   'peers',
   'pruning',
   'quotas',
+  'versions',
   'failover',
   'differences',
   'coded-blocks',

@@ -2,7 +2,7 @@
  * Calls and statements that are not allowed, with what to use instead. Most of them would make a seeded simulation
  * unpredictable. Default exports, `any`, enums and others are rejected by Biome and the compiler.
  */
-import { clockFiles, environmentFolders, ioFolders } from '../folder-rules.ts';
+import { clockFiles, environmentFolders, ioFolders, versionEncoders } from '../folder-rules.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 type Ban = {
@@ -26,6 +26,12 @@ const bans: readonly Ban[] = [
     instead: 'Random of base/random.ts, seeded in tests',
     allowedIn: clockFiles,
     everywhere: true,
+  },
+  { uses: ['versionCodec.encode'], instead: 'planVersions() of store/catalog', allowedIn: versionEncoders },
+  {
+    uses: ['planUsage()', 'tombstonePut()', 'reserveRemoved()', 'eventPuts()'],
+    instead: 'planVersions() of store/catalog',
+    allowedIn: ['store/catalog'],
   },
   { uses: ['process.env'], instead: 'an option; config/ reads the environment', allowedIn: environmentFolders },
   {

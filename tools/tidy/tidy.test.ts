@@ -149,6 +149,8 @@ describe('bans', () => {
     ['AbortSignal.timeout(1)', 'deadline()'],
     ['Math.random()', 'Random'],
     ['crypto.randomUUID()', 'Random'],
+    ['versionCodec.encode(v)', 'planVersions()'],
+    ['tombstonePut(b, v, 1)', 'planVersions()'],
     ['process.env.HOME', 'an option'],
     ["new Error('x')", 'CopysetError'],
   ])('the error for %s names the replacement', (use, instead) => {

@@ -9,13 +9,12 @@ import { KiB, MiB } from '../../base/units.ts';
 import { describeKeys } from '../../clients/admin/backup-service.ts';
 import { findNullVersions, findReplaceable, stillCurrent } from '../../store/catalog/find-version.ts';
 import { bindingRetention } from '../../store/catalog/object-lock.ts';
-import { planUsage } from '../../store/catalog/quotas.ts';
+import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../store/catalog/records/layout-entry.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { requireWriter } from '../../store/catalog/replicated.ts';
-import { absent, maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
-import { recordKeyUse } from '../../store/catalog/used-keys.ts';
+import { maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
 import { reloadBucket } from '../../store/catalog/versions.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
@@ -89,11 +88,6 @@ export class Restore {
         const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
         for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
         const whole = missing.filter((_, at) => copies[at]?.status === 'fulfilled' && copies[at].value);
-        await recordKeyUse(
-          this.#context.kv,
-          whole.map(({ version }) => version),
-          this.#call,
-        );
         await this.#commitBatch(session, bucket, whole);
         for (const saved of whole) this.#count(saved);
       });
@@ -112,17 +106,12 @@ export class Restore {
       let [bucket, left] = [opened, batch];
       for (let tries = 0; tries < maxAttempts; tries++) {
         requireSameRestore(opened.record, bucket.record);
-        const added = left.map(({ version }) =>
-          version.isDeleteMarker ? version : { ...version, classId: guard.classId },
+        const changes = left.map(({ version }) =>
+          adding(version.isDeleteMarker ? version : { ...version, classId: guard.classId }),
         );
-        const usage = await planUsage(kv, bucket.record, { added, isReceived: true, stamps }, this.#call);
-        const put = added.map((each) => ({
-          key: versionKey(bucket.record.id, each),
-          value: versionCodec.encode(each),
-        }));
+        const plan = await planVersions(kv, bucket.record, { cause: 'restore', changes, stamps }, this.#call);
         const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
-        const expect = [epoch, unchanged(bucket), ...put.map(({ key }) => absent(key)), ...usage.expect];
-        const result = await kv.commit({ expect, put: [...put, ...usage.put] }, this.#call);
+        const result = await kv.commit({ ...plan, expect: [epoch, unchanged(bucket), ...plan.expect] }, this.#call);
         if (result.committed) return undefined;
         if (result.failed === 0) return 'layout-moved';
         [bucket, left] = [await reloadBucket(kv, bucket, this.#call), await this.#withoutExisting(bucket, left)];
@@ -201,9 +190,9 @@ export class Restore {
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
       const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.passedMs());
       const version = { ...stored, ...unrelated, lock, classId: session.classId };
-      await recordKeyUse(kv, [version], this.#call);
       const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
-      const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
+      const write = { cause: 'writeBack', session, bucket, version, expect } as const;
+      const outcome = await tryCommitVersion(this.#context, write, this.#call);
       if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
       else this.#count(saved);
     });

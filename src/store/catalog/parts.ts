@@ -42,7 +42,7 @@ export async function putPart(
   const partPut = { key: partKey(part.uploadId, part.number), value: partCodec.encode(part) };
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
-    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, stamps, options);
+    bucket = await resumeWrites(kv, bucket, stamps, options);
     const usage = await planPartUsage(kv, bucket.record, request, options);
     const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
     const put = [partPut, ...reopenPut(upload), ...usage.put];
@@ -79,7 +79,7 @@ function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
 export async function removeUpload(kv: Kv, request: UploadChange, options: CallOptions = {}): Promise<void> {
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
-    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, request.stamps, options);
+    bucket = await resumeWrites(kv, bucket, request.stamps, options);
     const hasQuota = bucket.record.quotaBytes !== undefined;
     if (hasQuota) upload = await markCompleting(kv, upload, options);
     const partBytes = hasQuota ? -totalPartBytes(await listParts(kv, upload.record.id, options)) : 0;

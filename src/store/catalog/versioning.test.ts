@@ -255,7 +255,7 @@ describe('a version', () => {
     const { revision } = await subject.kv.status();
     const { current: version } = await findCurrent(subject.kv, bucket, 'a');
     if (version === undefined) throw new Error('it was put');
-    const options = { bucket: await subject.bucket(), change: { tags: { colour: 'red' } } };
+    const options = { bucket: await subject.bucket(), stamps: subject.stamps, change: { tags: { colour: 'red' } } };
     expect((await changeVersion(subject.kv, version, options))?.stamp).toBe(stamp);
     expect(await changeVersion(subject.kv, version, options)).toBeUndefined();
     expect((await findCurrent(subject.kv, bucket, 'a')).current?.record.tags).toEqual({ colour: 'red' });

@@ -2,8 +2,7 @@
  * Object versions. A version becomes visible in one commit. That commit fails if the bucket or the layout of its blocks
  * has changed since they were read, or if the version that was current then is no longer current. The bucket decides
  * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
- * version if it is suspended. In a replicated bucket, the commit that removes a version also writes its tombstone.
- * No commit removes a version that object lock protects.
+ * version if it is suspended. plan-versions.ts applies the rules for locks, quotas, tombstones and events.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -13,19 +12,20 @@ import type { VersionLock } from '../../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { earliestDateMs } from './checkpoints.ts';
-import { type EventCause, eventPuts, removalEvent } from './events.ts';
+import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
-import { changedLock, type LockCheck, lockOfNew, refuseLocked, removesOnlyAtHome } from './object-lock.ts';
-import { endPause, planUsage } from './quotas.ts';
+import { changedLock, type LockCheck, lockOfNew, removesOnlyAtHome } from './object-lock.ts';
+import { adding, planRewrite, planVersions, removing, replacing, type VersionPlan } from './plan-versions.ts';
+import { endPause } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { movePut } from './records/move.ts';
-import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
-import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
+import { tombstoneKey } from './records/tombstone.ts';
+import type { Content, VersionRecord } from './records/version.ts';
 import { isReplicated, requireHome, requireWriter } from './replicated.ts';
 import { ifUsable, type ReservedId } from './reserved-id.ts';
-import { reserveRemoved, type Stamp, type Stamps } from './stamps.ts';
+import type { Stamp, Stamps } from './stamps.ts';
 import { absent, maxAttempts, type Stored, unchanged, withoutRepeats } from './stored.ts';
 
 /** The layout epoch that the placement of the blocks is based on. */
@@ -46,6 +46,8 @@ export function requireSiteFor(bucket: BucketRecord, condition: Condition | unde
 }
 
 export type PutVersion = {
+  /** The default is `request`. */
+  readonly cause?: 'request' | 'writeBack';
   readonly bucket: Stored<BucketRecord>;
   readonly version: NewVersion;
   readonly stamps: Stamps;
@@ -87,8 +89,8 @@ export async function putVersion(kv: Kv, request: PutVersion, options: CallOptio
   const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
   let { bucket, found } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
-    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, request.stamps, options);
-    const change = await planVersion(kv, { ...request, bucket, found }, options);
+    bucket = await resumeWrites(kv, bucket, request.stamps, options);
+    const change = await planNewVersion(kv, { ...request, bucket, found }, options);
     found = undefined;
     const { version } = change;
     if (request.approve !== undefined) await request.approve(bucket.record, version);
@@ -120,13 +122,14 @@ function movePutIfMisplaced({ record }: Stored<BucketRecord>, version: VersionRe
   return version.classId === classOf(record) ? [] : [movePut(record, version.stamp)];
 }
 
-/** Ends an expired pause of writes and returns the updated bucket. Throws if writes are still paused. */
+/** Ends an expired pause of writes, if there is one, and returns the bucket. Throws if writes are still paused. */
 export async function resumeWrites(
   kv: Kv,
   bucket: Stored<BucketRecord>,
   stamps: Stamps,
   options: CallOptions,
 ): Promise<Stored<BucketRecord>> {
+  if (bucket.record.pausedUntilMs === undefined) return bucket;
   await endPause(kv, bucket.record, stamps.next().modifiedAtMs, options);
   return reloadBucket(kv, bucket, options);
 }
@@ -144,21 +147,15 @@ export async function reloadBucket(
   });
 }
 
-type PlannedCommit<V = VersionRecord> = {
-  readonly version: V;
-  readonly expect: readonly Expectation[];
-  readonly put: readonly Put[];
-  readonly delete: readonly Uint8Array[];
-};
-
-type PlanRequest = Pick<
-  PutVersion,
-  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event' | 'place' | 'reservedId'
->;
+type PlannedCommit<V = VersionRecord> = VersionPlan & { readonly version: V };
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
-async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
-  const { stamps } = request;
+async function planNewVersion(
+  kv: Kv,
+  request: Omit<PutVersion, 'guard'>,
+  options: CallOptions,
+): Promise<PlannedCommit> {
+  const { cause = 'request', stamps, event, endedPartBytes } = request;
   const bucket = request.bucket.record;
   requireSiteFor(bucket, request.condition);
   if (bucket.restore?.isNew === true)
@@ -190,61 +187,16 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   };
   // A new `null` version replaces the old one. Versions with an id replace nothing.
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
-  const removed = replaced.map(({ record }) => record);
-  refuseProtected(bucket, removed, { stamps });
-  const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0), stamps };
-  const usage = await planUsage(kv, bucket, change, options);
-  const tombstones = isReplicated(bucket) ? await planTombstones(kv, bucket, { removed, stamps }, options) : nothing;
-  return {
-    version,
-    expect: [
-      ...stillCurrent(bucket, found),
-      ...(held ?? []),
-      ...replaced.filter((each) => each !== current).map(unchanged),
-      ...usage.expect,
-      ...tombstones.expect,
-      // Another site may have removed an earlier version with this id. The next attempt then takes a later stamp.
-      ...(bucket.sites?.writers === undefined ? [] : [absent(tombstoneKey(bucket.id, version))]),
-    ],
-    put: [
-      { key: versionKey(bucket.id, version), value: versionCodec.encode(version) },
-      ...usage.put,
-      ...tombstones.put,
-      ...eventPuts(bucket, version, request),
-    ],
-    delete: [...replaced.map(({ key }) => key), ...usage.delete],
-  };
-}
-
-/** Throws unless object lock allows this site to remove the versions. The commit must expect them to be unchanged. */
-function refuseProtected(
-  bucket: BucketRecord,
-  removed: readonly VersionRecord[],
-  { stamps, bypassesGovernance }: Pick<RemoveVersion, 'stamps' | 'bypassesGovernance'>,
-): void {
-  for (const version of removed) {
-    if (version.lock === undefined) continue;
-    requireHome(bucket);
-    refuseLocked(version, { nowMs: stamps.passedMs(), bypassesGovernance });
-  }
-}
-
-const nothing: Pick<PlannedCommit, 'expect' | 'put'> = { expect: [], put: [] };
-
-/**
- * Plans the tombstones of removed versions. Their stamps are reserved as well, because a new version with the same
- * stamp would be removed by the old tombstone in the other sites.
- */
-async function planTombstones(
-  kv: Kv,
-  bucket: BucketRecord,
-  { removed, stamps }: { readonly removed: readonly VersionRecord[]; readonly stamps: Stamps },
-  options: CallOptions,
-): Promise<typeof nothing> {
-  if (removed.length === 0) return nothing;
-  const { expect, put } = await reserveRemoved(kv, Math.max(...removed.map(({ stamp }) => stamp)), options);
-  const { modifiedAtMs } = stamps.next();
-  return { expect, put: [...put, ...removed.map((version) => tombstonePut(bucket.id, version, modifiedAtMs))] };
+  const changes = [adding(version), ...replaced.map(removing)];
+  const plan = await planVersions(kv, bucket, { cause, changes, stamps, event, endedPartBytes }, options);
+  const expect = [
+    ...stillCurrent(bucket, found),
+    ...(held ?? []),
+    ...plan.expect,
+    // Another site may have removed an earlier version with this id. The next attempt then takes a later stamp.
+    ...(bucket.sites?.writers === undefined ? [] : [absent(tombstoneKey(bucket.id, version))]),
+  ];
+  return { ...plan, version, expect: replaced.length === 0 ? expect : withoutRepeats(expect) };
 }
 
 function visibleObject(version: Stored<VersionRecord> | undefined): VersionRecord | undefined {
@@ -281,7 +233,7 @@ export async function removeVersion(
 ): Promise<Removal> {
   let now = bucket;
   for (let tries = 0; tries < maxAttempts; tries++) {
-    if (now.record.pausedUntilMs !== undefined) now = await resumeWrites(kv, now, options.stamps, options);
+    now = await resumeWrites(kv, now, options.stamps, options);
     const plan = await planRemoval(kv, now, key, options);
     const commit = { ...plan, expect: [unchanged(now), ...plan.expect] };
     const result = await kv.commit(commit, options);
@@ -297,11 +249,11 @@ async function planRemoval(
   key: string,
   options: RemoveVersion,
 ): Promise<PlannedCommit<VersionRecord | undefined>> {
-  const { versionId, stamps, condition } = options;
+  const { versionId, stamps, condition, bypassesGovernance } = options;
   if (keepsVersions(bucket.record) && versionId === undefined) {
     const event = removalEvent('DeleteMarkerCreated', options.origin);
     const place = options.stamp === undefined ? undefined : { stamp: options.stamp };
-    return planVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place }, options);
+    return planNewVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place }, options);
   }
   requireSiteFor(bucket.record, condition);
   const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
@@ -314,26 +266,12 @@ async function planRemoval(
       ? await findNullVersions(kv, bucket.record, found, options)
       : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
   const isCurrent = [...stillCurrent(bucket.record, found), ...(held ?? [])];
-  const removed = versions.map(({ record }) => record);
-  const [version] = removed;
+  const version = versions[0]?.record;
   if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };
-  refuseProtected(bucket.record, removed, options);
-  let traces = nothing;
-  if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
-  else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
-  const usage = await planUsage(kv, bucket.record, { removed, stamps }, options);
-  const events = eventPuts(bucket.record, version, { stamps, event: removalEvent('Delete', options.origin) });
-  return {
-    version,
-    expect: [
-      ...versions.map(unchanged),
-      ...(condition === undefined ? [] : isCurrent),
-      ...traces.expect,
-      ...usage.expect,
-    ],
-    put: [...traces.put, ...usage.put, ...events],
-    delete: [...versions.map((each) => each.key), ...usage.delete],
-  };
+  const event = removalEvent('Delete', options.origin);
+  const request = { cause: 'request', changes: versions.map(removing), stamps, event, bypassesGovernance } as const;
+  const plan = await planVersions(kv, bucket.record, request, options);
+  return { ...plan, version, expect: [...plan.expect, ...(condition === undefined ? [] : isCurrent)] };
 }
 
 export function deleteMarker(key: string): NewVersion {
@@ -345,9 +283,10 @@ type VersionChange = CallOptions & {
   readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>> & {
     readonly lock?: (VersionLock & LockCheck) | undefined;
   };
-  /** Further conditions and records of the commit. */
+  readonly stamps: Stamps;
+  readonly event?: EventCause | undefined;
+  /** Further conditions of the commit. */
   readonly expect?: readonly Expectation[];
-  readonly events?: readonly Put[];
 };
 
 /**
@@ -357,7 +296,7 @@ type VersionChange = CallOptions & {
 export async function changeVersion(
   kv: Kv,
   version: Stored<VersionRecord>,
-  { bucket, change, expect = [], events = [], signal }: VersionChange,
+  { bucket, change, stamps, event, expect = [], signal }: VersionChange,
 ): Promise<VersionRecord | undefined> {
   requireHome(bucket.record);
   const { sites } = bucket.record;
@@ -365,9 +304,10 @@ export async function changeVersion(
   const lock =
     change.lock === undefined ? version.record.lock : changedLock(bucket.record, version.record, change.lock);
   const record = { ...version.record, ...change, lock, ...counted };
-  const put = [{ key: version.key, value: versionCodec.encode(record) }, ...events];
-  const expected = withoutRepeats([unchanged(bucket), unchanged(version), ...expect]);
-  const result = await kv.commit({ expect: expected, put }, { signal });
+  const changes = [replacing(version, record)];
+  const plan = await planVersions(kv, bucket.record, { cause: 'request', changes, stamps, event }, { signal });
+  const expected = withoutRepeats([unchanged(bucket), ...plan.expect, ...expect]);
+  const result = await kv.commit({ ...plan, expect: expected }, { signal });
   return result.committed ? record : undefined;
 }
 
@@ -385,9 +325,8 @@ export async function changeContent(
   options: CallOptions = {},
 ): Promise<boolean | 'layout-moved'> {
   const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
-  const value = versionCodec.encode({ ...version.record, manifest: undefined, manifestDepth: undefined, ...content });
-  const commit = { expect: [epoch, unchanged(version), ...expect], put: [{ key: version.key, value }] };
-  const result = await kv.commit(commit, options);
+  const plan = planRewrite(version, { manifest: undefined, manifestDepth: undefined, ...content });
+  const result = await kv.commit({ ...plan, expect: [epoch, ...plan.expect, ...expect] }, options);
   return result.committed || (result.failed === 0 ? 'layout-moved' : false);
 }
 

@@ -4,7 +4,7 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { changeEvent, eventPuts, putEvent } from '../catalog/events.ts';
+import { changeEvent, putEvent } from '../catalog/events.ts';
 import { type Fence, planFences } from '../catalog/fences.ts';
 import {
   type Found,
@@ -311,7 +311,8 @@ export async function changeObject(
       bucket: found.bucket,
       change: { ...change, lock },
       expect,
-      events: eventPuts(found.bucket.record, found.version.record, { event, stamps }),
+      stamps,
+      event,
     });
     if (changed !== undefined) return foundInfo({ ...found, version: { ...found.version, record: changed } }, options);
   }

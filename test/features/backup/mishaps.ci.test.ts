@@ -262,7 +262,11 @@ test('a restore under another name makes no object public', async () => {
   await backups.put('a');
   const bucket = await findBucket(context.kv, 'runs');
   const { current } = await findCurrent(context.kv, bucket.record, 'a');
-  await changeVersion(context.kv, present(current, 'a version'), { bucket, change: { acl: 'public-read' } });
+  await changeVersion(context.kv, present(current, 'a version'), {
+    bucket,
+    stamps: context.stamps,
+    change: { acl: 'public-read' },
+  });
   await restoreObjects(backups.repository, await backups.backUp(), context, { bucket: 'runs', into: 'private' });
   await expect(store.head('private', 'a', { acls: ['public-read'] })).rejects.toMatchObject({ code: 'access.denied' });
 });

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { partitionCount } from '../../../src/base/block-name.ts';
-import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { copyCatalog } from '../../../src/store/catalog/copy-catalog.ts';
 import { findCurrent } from '../../../src/store/catalog/find-version.ts';
 import { Stamps } from '../../../src/store/catalog/stamps.ts';
@@ -45,6 +45,18 @@ test('a replica refuses every change, and a replicated bucket cannot be deleted'
       await expect(change()).rejects.toMatchObject({ code: 'site.not_home', details: { home: 'a' } });
     await sites.store().delete(bucket, 'key');
     await expect(sites.store().deleteBucket(bucket)).rejects.toThrow('--stop');
+  }));
+
+test('a bucket gets no replica while a restore adds versions with their old ids', () =>
+  tell({}, async (sites) => {
+    const { kv } = present(sites.home.running, 'the home').storage;
+    const restore = { snapshot: 'abc', bucket, prefix: '' };
+    for (const state of [{ restore: { ...restore, isNew: true } }, { restore, partlyRestoredFrom: `abc ${bucket}` }]) {
+      await changeBucket(kv, bucket, (record) => ({ ...record, ...state }));
+      await expect(sites.replicate('b')).rejects.toThrow('Finish the restore first');
+    }
+    await changeBucket(kv, bucket, (record) => ({ ...record, restore: undefined }));
+    await withReplica(sites, 'key');
   }));
 
 test('a copied object sends no data, and the status of a version names its sites', () =>

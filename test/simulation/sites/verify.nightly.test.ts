@@ -5,9 +5,11 @@ import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import type { PeerMethod } from '../../../src/features/sites/peers.ts';
 import type { VerifyRequest } from '../../../src/features/sites/replication.ts';
+import { removeHeld, setAsideBucketName } from '../../../src/features/sites/unreplicated/holding-buckets.ts';
 import type { CacheServers } from '../../../src/store/cache/cache-servers.ts';
 import { CacheTier } from '../../../src/store/cache/cache-tier.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import { tombstoneKey, tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
 import {
   type VersionRecord,
@@ -107,6 +109,35 @@ test.each(modes)('what either site has forgotten is repaired, and no copy is los
     expect(await findDifferences(sites)).toEqual([]);
   }),
 );
+
+/** Lets a repair set aside a version of 100 bytes in site b, and then gives the bucket that holds it a quota. */
+async function setAsideWithQuota(sites: RolesStory) {
+  await putAll(sites, ['key'], 100);
+  const atReplica = await tamper(sites, 'b', 'key');
+  await (await tamper(sites, 'a', 'key')).erase();
+  await findDifferences(sites, true);
+  const { context } = present(sites.site('b').running, 'a site');
+  const readHolder = async () => (await findBucket(context.kv, setAsideBucketName(bucket))).record;
+  const holder = await readHolder();
+  await setQuota(context.kv, holder.name, 1_000, { clock: context.clock });
+  return { context, holder, atReplica, usage: async () => quotaUsage(context.kv, await readHolder()) };
+}
+
+test('a version that is set aside twice counts once against a quota', () =>
+  tellRoles(twoSites, async (sites) => {
+    const { atReplica, usage } = await setAsideWithQuota(sites);
+    await atReplica.put();
+    expect(await findDifferences(sites, true)).toEqual(['key: extra (repaired)']);
+    expect(await usage()).toEqual({ bytes: 100, objects: 1 });
+  }));
+
+test('a discard frees the space of a quota that was set after it had begun', () =>
+  tellRoles(twoSites, async (sites) => {
+    const { context, holder, usage } = await setAsideWithQuota(sites);
+    const held = present(await firstRecord(context.kv, versionCodec, versionsOf(holder.id, 'key')), 'the version');
+    expect(await removeHeld(context, { holder, held, cause: 'discard' }, {})).toBe(true);
+    expect(await usage()).toEqual({ bytes: 0, objects: 0 });
+  }));
 
 test('an empty replica gets everything back, over several pages', () =>
   tellRoles(twoSites, async (sites) => {

@@ -2,15 +2,13 @@
 
 import { assert } from '../../../base/assert.ts';
 import { equalBytes } from '../../../base/bytes.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
-import { breaksCompliance } from '../../../store/catalog/object-lock.ts';
-import { planUsage } from '../../../store/catalog/quotas.ts';
+import { planVersions } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
-import { tombstoneKey, tombstonePut } from '../../../store/catalog/records/tombstone.ts';
+import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
 import {
-  siteNumberOf,
   type VersionName,
   type VersionRecord,
   versionCodec,
@@ -18,8 +16,7 @@ import {
 } from '../../../store/catalog/records/version.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { operationsPerContent } from '../../../store/catalog/shared-content.ts';
-import { reserveRemoved } from '../../../store/catalog/stamps.ts';
-import { absent, asRead, readRecord, type Stored } from '../../../store/catalog/stored.ts';
+import { readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import { mayShareContent } from '../../../store/object/content/content-id.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
@@ -55,7 +52,7 @@ export type Arrival = {
 
 /** Returns a commit that applies the changes in order. It expects every version and tombstone that it changes. */
 export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkCommit> {
-  const { context, bucket } = run.parts;
+  const { kv, stamps } = run.parts.context;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
   const before = await Promise.all([...names.values()].map((name) => readLocal(run, name)));
   const locals = new Map(before.map((local) => [idOf(local.name), local]));
@@ -74,52 +71,24 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
     // A version can arrive in the same commit that removes it.
     effects.push({ version: localRecord(version, local, arrival), isRemoval: next.isRemoved });
   }
-  const changed = before.flatMap((local) => {
+  const changes = before.flatMap((local) => {
     const { record } = states.get(idOf(local.name)) as VersionState;
     return states.get(idOf(local.name)) === local
       ? []
-      : { local, record: record && localRecord(record, local, arrival) };
+      : { name: local.name, before: local.stored, after: record && localRecord(record, local, arrival) };
   });
-  const added = changed.flatMap(({ record }) => record ?? []);
-  const versions = [...added, ...effects.map(({ version }) => version)];
-  await recordKeyUse(context.kv, versions, { ...run.call, ignoresSites: true });
-  const removed = changed.flatMap(({ local }) => local.record ?? []);
-  const received = { added, removed, isReceived: true, stamps: context.stamps };
-  const usage = await planUsage(context.kv, run.bucket, received, run.call);
-  // If another site has removed a version that this site wrote, this site must never give that id to a new version.
-  const ownStamps = changed
-    .filter(({ record, local }) => record === undefined && siteNumberOf(local.name) === run.bucket.sites.selfNumber)
-    .map(({ local }) => local.name.stamp);
-  const reserved =
-    ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;
-  const nowMs = context.stamps.passedMs();
-  const retained = changed.find(({ local, record }) => breaksCompliance(local.record?.lock, record?.lock, nowMs));
-  if (retained !== undefined) throw wouldBreakRetention(run.ends, retained.local.name.key);
+  const request = { cause: 'replication', changes, stamps } as const;
+  const plan = await planVersions(kv, run.bucket, request, run.call).catch((error: unknown) => {
+    throw isCopysetError(error, 'object.locked') ? wouldBreakRetention(run.ends, String(error.details.key)) : error;
+  });
+  // A removed version may be kept for undo, and then still needs its master key.
+  const removed = effects.filter(({ isRemoval }) => isRemoval).map(({ version }) => version);
+  await recordKeyUse(kv, removed, run.call);
   const kept = await planKeeping(run, effects);
   return {
-    expect: [
-      ...changed.flatMap(({ local: { name, stored } }) => [
-        asRead(versionKey(bucket.id, name), stored),
-        absent(tombstoneKey(bucket.id, name)),
-      ]),
-      ...usage.expect,
-      ...kept.expect,
-      ...(reserved?.expect ?? []),
-    ],
-    put: [
-      ...changed.map(({ local, record }) =>
-        record === undefined
-          ? tombstonePut(bucket.id, local.name, nowMs)
-          : { key: versionKey(bucket.id, record), value: versionCodec.encode(record) },
-      ),
-      ...usage.put,
-      ...kept.put,
-      ...(reserved?.put ?? []),
-    ],
-    delete: [
-      ...changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
-      ...usage.delete,
-    ],
+    expect: [...plan.expect, ...kept.expect],
+    put: [...plan.put, ...kept.put],
+    delete: plan.delete,
     bucket: changedBucket(run, arrival.changes),
   };
 }

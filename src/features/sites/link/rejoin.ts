@@ -9,7 +9,7 @@ import { type BucketId, newId } from '../../../base/ids.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { findReplaceable } from '../../../store/catalog/find-version.ts';
-import { planUsage } from '../../../store/catalog/quotas.ts';
+import { adding, planVersions, type RecordChange, removing, replacing } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
 import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
@@ -21,9 +21,9 @@ import {
   versionKey,
 } from '../../../store/catalog/records/version.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import { realIdOf, reserveRemoved, versionIdOf } from '../../../store/catalog/stamps.ts';
+import { realIdOf, versionIdOf } from '../../../store/catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
-import { deleteMarker } from '../../../store/catalog/versions.ts';
+import { deleteMarker, resumeWrites } from '../../../store/catalog/versions.ts';
 import type { Commit, Put } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { isSameWrite } from '../core/merge.ts';
@@ -61,35 +61,29 @@ export type SetAsideOptions = {
 
 /** Moves the version to the local bucket in one commit. It keeps its blocks, and also its id unless that is taken. */
 export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replace }: SetAsideOptions = {}) {
-  const { kv, stamps } = run.parts.context;
   await run.transact(async () => {
     await run.waitWhilePaused();
     const holder = await openSetAsideBucket(run);
     const { stored } = await readLocal(run, name);
     if (stored === undefined || onlyIf?.(stored.record) === false) return {};
-    const added = replace === undefined ? [] : [replace(stored.record)];
-    const received = { isReceived: true, stamps };
-    const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], ...received }, run.call);
-    const to = await planUsage(kv, holder.record, { added: [stored.record], ...received }, run.call);
-    const { moved, isFree } = await withFreeId(run, holder.record, { ...stored.record, isNull: false });
+    const leaving = replace === undefined ? removing(stored) : replacing(stored, replace(stored.record));
+    const arriving = await withFreeId(run, holder.record, { ...stored.record, isNull: false });
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
-    const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;
-    if (isOwn) stamps.next(name.stamp);
-    const reserved = isOwn ? await reserveRemoved(kv, name.stamp, run.call) : { expect: [], put: [] };
+    if (siteNumberOf(name) === run.bucket.sites.selfNumber) run.parts.context.stamps.next(name.stamp);
+    const from = await planChange(run, run.bucket, leaving);
+    const to = await planChange(run, holder.record, arriving);
     return {
-      expect: [unchanged(stored), unchanged(holder), isFree, ...from.expect, ...to.expect, ...reserved.expect],
-      put: [
-        { key: versionKey(holder.record.id, moved), value: versionCodec.encode(moved) },
-        ...(moved.lock === undefined ? [] : [lockedBucketPut(holder)]),
-        ...added.map((record) => ({ key: stored.key, value: versionCodec.encode(record) })),
-        ...from.put,
-        ...to.put,
-        ...reserved.put,
-      ],
-      delete: [...(added.length === 0 ? [stored.key] : []), ...from.delete],
+      expect: [unchanged(holder), ...from.expect, ...to.expect],
+      put: [...to.put, ...(stored.record.lock === undefined ? [] : [lockedBucketPut(holder)]), ...from.put],
+      delete: [...from.delete, ...to.delete],
       link: counted(run, 'setAside'),
     };
   });
+}
+
+function planChange({ parts, call }: LinkRun, bucket: BucketRecord, change: RecordChange) {
+  const { kv, stamps } = parts.context;
+  return planVersions(kv, bucket, { cause: 'rejoin', changes: [change], stamps }, call);
 }
 
 /** A locked version stays locked. Its new bucket needs object lock, so that the root key can release a legal hold. */
@@ -98,15 +92,15 @@ function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
 }
 
 /**
- * Returns the version with an id that is free in `holder`. A site that was restored can use an id twice, and the second
+ * Returns the change that gives the version a free id in `holder`. A restored site can use an id twice, and the second
  * write must not replace the first one if that was set aside earlier. Nothing may replace a locked version.
  */
-async function withFreeId(run: LinkRun, holder: BucketRecord, version: VersionRecord) {
+async function withFreeId(run: LinkRun, holder: BucketRecord, version: VersionRecord): Promise<RecordChange> {
   for (let { stamp } = version; ; stamp++) {
-    const key = versionKey(holder.id, { ...version, stamp });
-    const other = await readRecord(run.parts.context.kv, versionCodec, key, run.call);
-    if (other === undefined || (isSameWrite(other.record, version) && other.record.lock === undefined))
-      return { moved: { ...version, stamp }, isFree: asRead(key, other) };
+    const moved = { ...version, stamp };
+    const other = await readRecord(run.parts.context.kv, versionCodec, versionKey(holder.id, moved), run.call);
+    if (other === undefined) return adding(moved);
+    if (isSameWrite(other.record, version) && other.record.lock === undefined) return replacing(other, moved);
   }
 }
 
@@ -129,8 +123,8 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
     const { stored } = await readLocal(run, home);
     if (stored === undefined) return {};
     const { tags, acl, lock, changeCount, homeEpoch } = home;
-    const value = versionCodec.encode({ ...stored.record, tags, acl, lock, changeCount, homeEpoch });
-    return { expect: [unchanged(stored)], put: [{ key: stored.key, value }] };
+    const record = { ...stored.record, tags, acl, lock, changeCount, homeEpoch };
+    return planChange(run, run.bucket, replacing(stored, record));
   });
 }
 
@@ -150,7 +144,8 @@ async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Prom
   // The marker names the version that was removed, which distinguishes it from a marker that a client has made.
   const name = { stamp, site, undoOf: realIdOf({ stamp, site }) };
   const marker = { ...deleteMarker(key), ...name, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
-  return { expect: [unchanged(holder)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
+  const plan = await planChange(run, holder.record, adding(marker));
+  return { ...plan, expect: [unchanged(holder), ...plan.expect] };
 }
 
 function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDeletes') {
@@ -161,7 +156,7 @@ async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
   const { kv, random, stamps } = run.parts.context;
   const name = await findHolderName(kv, run.bucket, run.call);
   const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
-  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) return stored;
+  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) return resumeWrites(kv, stored, stamps, run.call);
   if (stored !== undefined)
     throw new CopysetError(
       'site.refused',

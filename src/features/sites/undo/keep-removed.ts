@@ -2,7 +2,7 @@
  * Plans the part of a link's commit that keeps the removed versions and counts the lost objects. A version that was
  * overwritten is not kept: an undo would never restore it, and a busy bucket would need space for a day of writes.
  */
-import { keptKey, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
+import { keptPut, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
 import { type VersionRecord, versionCodec, versionsOf } from '../../../store/catalog/records/version.ts';
 import { asRead, readRecord } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
@@ -52,7 +52,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
       tally = { ...tally, givenUpAtMs: nowMs };
       continue;
     }
-    kept.push({ key: keptKey(id, version), value: versionCodec.encode({ ...version, removedAtMs: nowMs }) });
+    kept.push(keptPut(id, version, nowMs));
     const oldestMs = Math.min(nowMs, tally.oldestMs ?? nowMs);
     tally = { ...tally, versions: tally.versions + 1, bytes: tally.bytes + version.bytes, oldestMs };
   }

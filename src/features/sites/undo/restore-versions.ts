@@ -27,7 +27,6 @@ import {
 import { isReplicated, isWriter, requireHome } from '../../../store/catalog/replicated.ts';
 import { realIdOf, stampsPerMs } from '../../../store/catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../../store/catalog/stored.ts';
-import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import {
   type NewVersion,
   type PutVersion,
@@ -178,12 +177,11 @@ export class Restorer {
         key: task.version.key,
       });
       await toStandby.finish({ ...task.version, classId: session.classId }, options);
-      await recordKeyUse(context.kv, [task.version], options);
       return await session.commit<Result>(async (guard) => {
         const write = await this.#planWrite(task, options);
         if (write === undefined) return { outcome: 'changed' };
         const version = { ...write.version, classId: session.classId };
-        const { kind } = await putVersion(context.kv, { ...write, version, guard }, options);
+        const { kind } = await putVersion(context.kv, { ...write, cause: 'writeBack', version, guard }, options);
         return kind === 'layout-moved' ? kind : { outcome: kind === 'committed' ? 'restored' : 'changed' };
       }, options);
     } finally {

@@ -4,11 +4,13 @@ import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash.ts';
 import { listBuckets, removeBucket } from '../../../store/catalog/buckets.ts';
-import { planUsage } from '../../../store/catalog/quotas.ts';
+import { planVersions, removing } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
+import { resumeWrites } from '../../../store/catalog/versions.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
 import { setAsideSuffix } from '../../../store/object/names.ts';
 
 /** `original` is the bucket to which the writes were made. It is missing if this site cannot tell which one that is. */
@@ -79,17 +81,27 @@ function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
   return found.length === 1 ? found[0] : undefined;
 }
 
-/**
- * Removes a write unless it has changed since it was read, and resolves with whether it is gone. The caller must have
- * checked its lock.
- */
-export function removeHeld(kv: Kv, holder: BucketRecord, held: Stored<VersionRecord>, options: CallOptions) {
+type HeldRemoval = {
+  readonly holder: BucketRecord;
+  readonly held: Stored<VersionRecord>;
+  readonly cause: 'discard' | 'cleanUp';
+};
+
+/** Removes a write unless it has changed since it was read, and resolves with whether it is gone. */
+export function removeHeld(
+  { kv, stamps }: Pick<ObjectContext, 'kv' | 'stamps'>,
+  { holder, held, cause }: HeldRemoval,
+  options: CallOptions,
+): Promise<boolean> {
   const attempt = async () => {
     const now = await kv.get(held.key, options);
     if (now === undefined || !equalBytes(now.value, held.value)) return { commit: {}, value: now === undefined };
-    const usage = await planUsage(kv, holder, { removed: [held.record] }, options);
-    const commit = { expect: [unchanged(held), ...usage.expect], put: usage.put, delete: [held.key, ...usage.delete] };
-    return { commit, value: true };
+    const stored = await readRecord(kv, bucketCodec, bucketKey(holder.name), options);
+    // Only an empty bucket can be deleted.
+    if (stored?.record.id !== holder.id) return { commit: {}, value: true };
+    const bucket = await resumeWrites(kv, stored, stamps, options);
+    const plan = await planVersions(kv, bucket.record, { cause, changes: [removing(held)], stamps }, options);
+    return { commit: { ...plan, expect: [unchanged(bucket), ...plan.expect] }, value: true };
   };
   return transact(kv, attempt, options);
 }

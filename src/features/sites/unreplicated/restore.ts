@@ -135,7 +135,8 @@ export class Restore {
     const scope = this.#scope;
     const { record } = held;
     this.#judge.noteRestored(record, { hasMore: await hasLaterWrite(scope, held) });
-    const isGone = (await isLockKept(scope, record)) && (await removeHeld(scope.context.kv, scope.holder, held, scope));
+    const removal = { holder: scope.holder, held, cause: 'cleanUp' } as const;
+    const isGone = (await isLockKept(scope, record)) && (await removeHeld(scope.context, removal, scope));
     const reason = 'it was restored, but its lock has changed since, so its copy stays set aside';
     return describeWrite(scope.original.name, record, isGone ? { outcome: 'restored' } : { outcome: 'failed', reason });
   }

@@ -83,10 +83,10 @@ async function* skipAll(task: Task): AsyncGenerator<UnreplicatedWrite> {
 
 async function* discard(task: Task): AsyncGenerator<UnreplicatedWrite> {
   const { parts, holder, original = holder } = task;
-  const { kv, stamps } = parts.context;
+  const { context } = parts;
   const discardOne = async (held: Stored<VersionRecord>) => {
-    const protection = protectionOf(held.record.lock, { nowMs: stamps.passedMs() });
-    const isGone = protection === undefined && (await removeHeld(kv, holder, held, task));
+    const protection = protectionOf(held.record.lock, { nowMs: context.stamps.passedMs() });
+    const isGone = protection === undefined && (await removeHeld(context, { holder, held, cause: 'discard' }, task));
     const reason = protection ? `object lock protects it in s3://${holder.name} with ${protection}` : 'it has changed';
     return describeWrite(
       original.name,

@@ -8,20 +8,21 @@
  * - A lost block is fetched from the other site, and verified by its name.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { equalBytes } from '../../../base/bytes.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { removesOnlyAtHome, weakens } from '../../../store/catalog/object-lock.ts';
+import { planRewrite } from '../../../store/catalog/plan-versions.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
 import {
+  isSameRecord,
   type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
 } from '../../../store/catalog/records/version.ts';
 import { acceptsWrites, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import { transact, unchanged } from '../../../store/catalog/stored.ts';
+import { readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { decodeNode, walkContent } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
@@ -81,7 +82,7 @@ async function replaceContent(comparison: Comparison, { name, home }: Pair, own:
     (await comparison.ask(resendVersion, { version: name, onlyChecks })).isReadable;
   if (home.record !== undefined && !(await resend(true))) return cannotSupply(site);
   const isKept = !home.isRemoved || losesLock(run, own, undefined);
-  if (isKept) await setAside(run, name, { onlyIf: (now) => isSame(now, own) });
+  if (isKept) await setAside(run, name, { onlyIf: (now) => isSameRecord(now, own) });
   if (home.record !== undefined || home.isRemoved) await resend(false);
   if (!isKept) return `It was deleted in site ${run.bucket.sites.self}, too.`;
   return `${await setAsideNote(run)}${home.record === undefined ? '' : ` The version was copied from site ${site}.`}`;
@@ -99,12 +100,8 @@ async function replaceAttributes(comparison: Comparison, own: VersionRecord, hom
     if (isReadable) return taken;
   }
   const replace = ({ classId, encryption }: VersionRecord) => ({ ...home, classId, encryption });
-  await setAside(run, own, { onlyIf: (now) => isSame(now, own), replace });
+  await setAside(run, own, { onlyIf: (now) => isSameRecord(now, own), replace });
   return `${taken} ${await setAsideNote(run)}`;
-}
-
-function isSame(left: VersionRecord, right: VersionRecord): boolean {
-  return equalBytes(versionCodec.encode(left), versionCodec.encode(right));
 }
 
 function losesLock({ parts }: LinkRun, own: VersionRecord, home: VersionRecord | undefined): boolean {
@@ -124,8 +121,12 @@ function cannotSupply(site: string): string {
 export function logAgain(kv: Kv, bucket: ReplicatedBucket, name: VersionName, options: CallOptions): Promise<void> {
   const attempt = async () => {
     const roles = unchanged(await findUnchanged(kv, bucket, options));
-    const entry =
-      (await kv.get(versionKey(bucket.id, name), options)) ?? (await kv.get(tombstoneKey(bucket.id, name), options));
+    const version = await readRecord(kv, versionCodec, versionKey(bucket.id, name), options);
+    if (version !== undefined) {
+      const plan = planRewrite(version, {});
+      return { commit: { ...plan, expect: [roles, ...plan.expect] }, value: undefined };
+    }
+    const entry = await kv.get(tombstoneKey(bucket.id, name), options);
     const put = entry === undefined ? [] : [{ key: entry.key, value: entry.value }];
     const expect = [roles, ...put.map((each) => ({ kind: 'value', ...each }) as const)];
     return { commit: { expect, put }, value: undefined };

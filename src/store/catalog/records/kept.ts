@@ -3,16 +3,18 @@
  * (features/sites/undo). The value of a kept version is its version record with `removedAtMs`.
  */
 import type { BucketId } from '../../../base/ids.ts';
+import type { Put } from '../../kv/kv.ts';
 import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-import { type VersionName, versionKeyParts } from './version.ts';
+import { type VersionRecord, versionCodec, versionKeyParts } from './version.ts';
 
 const versionPart = Uint8Array.of(0);
 const tallyPart = Uint8Array.of(1);
 
-export function keptKey(bucket: BucketId, version: VersionName): Uint8Array {
-  return keyOf('undo', versionPart, ...versionKeyParts(bucket, version));
+export function keptPut(bucket: BucketId, version: VersionRecord, removedAtMs: number): Put {
+  const key = keyOf('undo', versionPart, ...versionKeyParts(bucket, version));
+  return { key, value: versionCodec.encode({ ...version, removedAtMs }) };
 }
 
 /** The kept versions of a bucket, or those whose key starts with `prefix`. */

@@ -4,7 +4,7 @@
  */
 
 import { cannedAcls } from '../../../base/acl.ts';
-import { hex, successor } from '../../../base/bytes.ts';
+import { equalBytes, hex, successor } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import {
   type BlockRef,
@@ -132,6 +132,10 @@ export function haveSameBlocks(left: Content, right: Content): boolean {
     ...blocks.map(({ name }) => name),
   ];
   return describe(left).join() === describe(right).join();
+}
+
+export function isSameRecord(left: VersionRecord, right: VersionRecord): boolean {
+  return equalBytes(versionCodec.encode(left), versionCodec.encode(right));
 }
 
 export function versionKey(bucket: BucketId, version: VersionName): Uint8Array {

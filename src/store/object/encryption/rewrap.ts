@@ -15,11 +15,12 @@ import { keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { planRewrite } from '../../catalog/plan-versions.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
 import { allKept } from '../../catalog/records/kept.ts';
 import { allUploads, uploadCodec } from '../../catalog/records/upload.ts';
 import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
-import { maxAttempts, readRecord, type Stored, scanRecords, unchanged } from '../../catalog/stored.ts';
+import { maxAttempts, readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { changeUsedKeys } from '../../catalog/used-keys.ts';
 import type { ObjectContext } from '../context.ts';
 import type { RaiseBarrier } from '../running-writes.ts';
@@ -102,7 +103,6 @@ function outdatedCheck({ keys }: ObjectContext, currentId: string | undefined, o
   };
 }
 
-/** Other sites ignore this change, because it does not raise the version's change count. */
 async function rewrapVersion(
   context: ObjectContext,
   found: Stored<VersionRecord>,
@@ -116,8 +116,7 @@ async function rewrapVersion(
     const key = await openContentKey(context, old, options);
     const { record } = await wrapContentKey(context, old, { ...options, key });
     const encryption = { ...old, masterKeyId: undefined, serviceKeyId: undefined, ...record };
-    const put = [{ key: found.key, value: versionCodec.encode({ ...version.record, encryption }) }];
-    if ((await kv.commit({ expect: [unchanged(version)], put }, options)).committed) return;
+    if ((await kv.commit(planRewrite(version, { encryption }), options)).committed) return;
     version = await readRecord(kv, versionCodec, found.key, options);
   }
   throw new CopysetError('conflict', `gave up after ${maxAttempts} races for ${found.record.key}`);

@@ -1,0 +1,198 @@
+/**
+ * Plans every write and every delete of a version's record. The caller says what changes and why. The table `causes`
+ * says what is checked, and which other records change in the same commit.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Expectation, Kv, Put } from '../kv/kv.ts';
+import { type EventCause, eventPuts } from './events.ts';
+import { breaksCompliance, refuseLocked } from './object-lock.ts';
+import { planUsage } from './quotas.ts';
+import type { BucketRecord } from './records/bucket.ts';
+import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
+import {
+  type Content,
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from './records/version.ts';
+import { isReplicated, requireHome } from './replicated.ts';
+import { reserveRemoved, type Stamps } from './stamps.ts';
+import { absent, type Stored, unchanged } from './stored.ts';
+import { recordKeyUse } from './used-keys.ts';
+
+type Rules = {
+  /**
+   * - `all`: only the home removes a version that has a lock, and only if the lock no longer protects it.
+   * - `compliance`: the home has checked the lock, but this site lets no compliance retention end early.
+   * - `none`: the caller makes sure that a version whose lock must stay has a locked copy in another bucket.
+   */
+  readonly locks: 'all' | 'compliance' | 'none';
+  /** Both values update the usage of a quota. `limit` also refuses a change that would exceed the quota. */
+  readonly usage: 'limit' | 'count';
+  /**
+   * - `create`: a removal in a replicated bucket leaves a tombstone, which removes the version in the other sites.
+   * - `copy`: a removal stores another site's tombstone, and no version that has a tombstone is written.
+   * - `none`: the other sites do not learn of a removal.
+   */
+  readonly tombstones: 'create' | 'copy' | 'none';
+  /** Whether the bucket's webhooks get the event of the change. */
+  readonly events: boolean;
+  /** Whether the versions' master keys are recorded as used. A request does that when it wraps its content key. */
+  readonly keys: boolean;
+  /**
+   * - `new`: the caller chooses unused ids. The stamp of a removed version is reserved if anyone can know its id.
+   * - `given`: the versions bring their ids, which must be free. Only this site's own stamps are reserved.
+   */
+  readonly ids: 'new' | 'given';
+};
+
+const causes = {
+  /** A client, or a lifecycle or checkpoint rule, writes, changes or deletes a version. */
+  request: { locks: 'all', usage: 'limit', tombstones: 'create', events: true, keys: false, ids: 'new' },
+  /** A version that was deleted, set aside or saved in a backup returns as a new version. */
+  writeBack: { locks: 'all', usage: 'limit', tombstones: 'create', events: true, keys: true, ids: 'new' },
+  /** A restore from a backup fills a bucket that it has created. */
+  restore: { locks: 'all', usage: 'count', tombstones: 'none', events: false, keys: true, ids: 'given' },
+  /** A link applies the changes of another site. */
+  replication: { locks: 'compliance', usage: 'count', tombstones: 'copy', events: false, keys: true, ids: 'given' },
+  /** A rejoin or a repair sets a version aside, or gives it the attributes that it has in the home. */
+  rejoin: { locks: 'none', usage: 'count', tombstones: 'none', events: false, keys: true, ids: 'given' },
+  /** An operator discards a version that was set aside. */
+  discard: { locks: 'all', usage: 'count', tombstones: 'none', events: false, keys: false, ids: 'given' },
+  /** A version that was set aside is removed because it has been written back. */
+  cleanUp: { locks: 'none', usage: 'count', tombstones: 'none', events: false, keys: false, ids: 'given' },
+} as const satisfies Record<string, Rules>;
+
+export type Cause = keyof typeof causes;
+
+/** The record of one version before and after a commit. Both are missing if only a tombstone arrives. */
+export type RecordChange = {
+  readonly name: VersionName;
+  readonly before?: Stored<VersionRecord> | undefined;
+  readonly after?: VersionRecord | undefined;
+};
+
+export function adding(after: VersionRecord): RecordChange {
+  return { name: after, after };
+}
+
+export function replacing(before: Stored<VersionRecord>, after: VersionRecord): RecordChange {
+  return { name: after, before, after };
+}
+
+export function removing(before: Stored<VersionRecord>): RecordChange {
+  return { name: before.record, before };
+}
+
+type PlanRequest = {
+  readonly cause: Cause;
+  /** Each version may appear only once. */
+  readonly changes: readonly RecordChange[];
+  readonly stamps: Stamps;
+  /** The event reports the first change. */
+  readonly event?: EventCause | undefined;
+  readonly bypassesGovernance?: boolean | undefined;
+  /** The size of all parts of the upload that this commit ends. They no longer count against the quota. */
+  readonly endedPartBytes?: number | undefined;
+};
+
+export type VersionPlan = {
+  readonly expect: readonly Expectation[];
+  readonly put: readonly Put[];
+  readonly delete: readonly Uint8Array[];
+};
+
+/**
+ * Returns the operations that make the changes. They expect every record that they replace or remove. The commit must
+ * also expect that `bucket` is unchanged, and must not add or remove versions while the bucket's writes are paused.
+ * Rejects with `object.locked` or, for a full quota, with `request.too_large`.
+ */
+export async function planVersions(
+  kv: Kv,
+  bucket: BucketRecord,
+  request: PlanRequest,
+  options: CallOptions,
+): Promise<VersionPlan> {
+  const { changes, stamps, endedPartBytes = 0 } = request;
+  const rules: Rules = causes[request.cause];
+  checkLocks(rules, bucket, request);
+  const added = changes.flatMap(({ after }) => after ?? []);
+  const removed = changes.flatMap(({ before }) => before?.record ?? []);
+  if (rules.keys) await recordKeyUse(kv, added, { signal: options.signal });
+  const counted = { added, removed, partBytes: -endedPartBytes, stamps, isReceived: rules.usage === 'count' };
+  const usage = await planUsage(kv, bucket, counted, options);
+  const removals = changes.filter(({ after }) => after === undefined);
+  const usedStamps = removals.filter((each) => reservesStamp(rules, bucket, each)).map(({ name }) => name.stamp);
+  const reserved = usedStamps.length === 0 ? undefined : await reserveRemoved(kv, Math.max(...usedStamps), options);
+  const reported = changes[0]?.after ?? changes[0]?.before?.record;
+  return {
+    expect: [
+      ...changes.flatMap((change) => expectationsOf(rules, bucket, change)),
+      ...usage.expect,
+      ...(reserved?.expect ?? []),
+    ],
+    put: [
+      ...added.map((version) => ({ key: versionKey(bucket.id, version), value: versionCodec.encode(version) })),
+      ...usage.put,
+      ...(reserved?.put ?? []),
+      ...tombstonePuts(rules, bucket, removals, stamps),
+      ...(rules.events && reported !== undefined ? eventPuts(bucket, reported, request) : []),
+    ],
+    delete: [...removals.flatMap(({ before }) => before?.key ?? []), ...usage.delete],
+  };
+}
+
+function checkLocks({ locks }: Rules, bucket: BucketRecord, { changes, stamps, bypassesGovernance }: PlanRequest) {
+  for (const { name, before, after } of changes) {
+    if (locks === 'none' || before?.record.lock === undefined) continue;
+    const nowMs = stamps.passedMs();
+    if (locks === 'all' && after === undefined) {
+      requireHome(bucket);
+      refuseLocked(before.record, { nowMs, bypassesGovernance });
+    }
+    if (breaksCompliance(before.record.lock, after?.lock, nowMs))
+      throw new CopysetError('object.locked', 'The compliance retention of this version has not ended', {
+        details: { key: name.key },
+      });
+  }
+}
+
+/**
+ * No new version may get the id of a removed one. A client could take it for the old version, and the old tombstone
+ * would remove it in the other sites.
+ */
+function reservesStamp({ ids }: Rules, bucket: BucketRecord, { name, before }: RecordChange): boolean {
+  if (ids === 'given') return siteNumberOf(name) === bucket.sites?.selfNumber;
+  return isReplicated(bucket) || before?.record.isNull === false;
+}
+
+function expectationsOf(rules: Rules, { id }: BucketRecord, { name, before }: RecordChange): Expectation[] {
+  const expect: Expectation[] = [];
+  if (before !== undefined) expect.push(unchanged(before));
+  else if (rules.ids === 'given') expect.push(absent(versionKey(id, name)));
+  if (rules.tombstones === 'copy') expect.push(absent(tombstoneKey(id, name)));
+  return expect;
+}
+
+function tombstonePuts(rules: Rules, bucket: BucketRecord, removals: readonly RecordChange[], stamps: Stamps): Put[] {
+  if (rules.tombstones === 'none' || removals.length === 0) return [];
+  if (rules.tombstones === 'create' && !isReplicated(bucket)) return [];
+  const removedAtMs = rules.tombstones === 'create' ? stamps.next().modifiedAtMs : stamps.passedMs();
+  return removals.map(({ name }) => tombstonePut(bucket.id, name, removedAtMs));
+}
+
+/**
+ * Plans to write a record again, with other blocks for the same content or with a rewrapped content key. No rule of the
+ * table concerns these fields, so the change needs neither a cause nor a bucket. Other sites that have the version
+ * ignore it, because the change count stays the same.
+ */
+export function planRewrite(
+  version: Stored<VersionRecord>,
+  fields: Partial<Pick<VersionRecord, keyof Content | 'encryption'>>,
+): Omit<VersionPlan, 'delete'> {
+  const value = versionCodec.encode({ ...version.record, ...fields });
+  return { expect: [unchanged(version)], put: [{ key: version.key, value }] };
+}
