@@ -28,7 +28,7 @@ export type ConsoleHost = {
   readonly sites: Sites;
   readonly account: ServerAccount;
   readonly dataKey: Uint8Array | undefined;
-  readonly cluster?: Pick<Cluster, 'name' | 'clockProblem'> | undefined;
+  readonly cluster?: Pick<Cluster, 'name'> | undefined;
   /** The URL of the S3 API. */
   readonly endpoint: string;
   /** The URL of the admin listener. */

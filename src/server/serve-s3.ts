@@ -12,8 +12,6 @@ import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
 import type { AccessKey, Account } from '../store/access/credentials.ts';
-import type { Cluster } from '../store/cluster/cluster.ts';
-import { type Kv, withCommit } from '../store/kv/kv.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
 import type { Storage } from '../store/startup/storage.ts';
@@ -44,7 +42,6 @@ type ServeS3Options = {
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
   readonly mirror?: Mirror | undefined;
-  readonly cluster?: Pick<Cluster, 'clockProblem'> | undefined;
 };
 
 export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
@@ -86,22 +83,16 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
   return { ...server, setAccount };
 }
 
-type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror' | 'cluster'>;
+type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
 
-export function storeOf(parts: StoreParts): ObjectStore {
-  return { ...ownStoreOf(parts), forward: parts.sites.forward };
-}
-
-/** Returns a store that cannot forward requests to other sites. */
-function ownStoreOf({ storage: { context }, sites, mirror, cluster }: StoreParts): ObjectStore {
-  // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
-  const commit: Kv['commit'] = (change, options) => {
-    const problem = cluster?.clockProblem;
-    return problem === undefined ? context.kv.commit(change, options) : Promise.reject(problem);
-  };
-  const kv = cluster === undefined ? context.kv : withCommit(context.kv, commit);
-  const store = sites.replication.guard(createObjectStore({ ...context, kv }));
-  return { ...store, ...(mirror && { askMirror: mirror.answer.bind(mirror) }) };
+/** Assembles the object store that the S3 API, the admin API, the console and the hub use. */
+export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = true } = {}): ObjectStore {
+  const context = { ...storage.context, kv: storage.clientKv };
+  return sites.replication.guard({
+    ...createObjectStore(context),
+    forward: canForward ? sites.forward : undefined,
+    askMirror: mirror?.answer.bind(mirror),
+  });
 }
 
 /**
@@ -110,7 +101,7 @@ function ownStoreOf({ storage: { context }, sites, mirror, cluster }: StoreParts
  */
 function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
   const { storage, sites, monitoring } = parts;
-  const { api, setAccount } = apiOnStore(ownStoreOf(parts), settings);
+  const { api, setAccount } = apiOnStore(storeOf(parts, { canForward: false }), settings);
   const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
     ...api,

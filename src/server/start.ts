@@ -138,10 +138,10 @@ async function startInto(
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
   const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
-  startHubCleanup(host, storeOf({ ...started, sites, cluster }));
+  startHubCleanup(host, storeOf({ ...started, sites }));
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
-  const { mirror, ...hub } = await startHub(host, storeOf({ ...started, sites, cluster }));
+  const { mirror, ...hub } = await startHub(host, storeOf({ ...started, sites }));
   const console = consoleAddressOf(options);
   const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
@@ -178,6 +178,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
+    store: storeOf({ ...started, sites }),
     group: sites.group,
     mirroredBucket: mirror?.settings.bucket,
     features,
@@ -369,13 +370,15 @@ async function startStorage(
   const tiers = await startTiers(stack, opened, options);
   const digestThreads = new DigestThreads();
   stack.defer(() => digestThreads.close());
-  const kv = await opened.history.start(catalog, options);
+  await opened.history.start(catalog, options);
   stack.defer(() => opened.history.stop());
   opened.claims.start(catalog);
   stack.defer(() => opened.claims.stop());
   const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, cluster }, options);
   const storage = assembleStorage({
-    kv: meteredKv(kv, metrics, systemClock),
+    kv: catalog.kv,
+    meter: (kv) => meteredKv(kv, metrics, systemClock),
+    cluster,
     history: opened.history,
     clock: opened.clock,
     stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number }),

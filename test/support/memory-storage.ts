@@ -75,6 +75,7 @@ export type MemoryStorageOptions = {
 };
 
 export type MemoryStorage = {
+  readonly clientKv: Kv;
   readonly kv: Kv;
   readonly store: ObjectStore;
   readonly registry: VolumeRegistry;
@@ -157,6 +158,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const repair = { kv, layouts, registry, read, clock, graceMs, inventory: new BlockInventory(registry, clock) };
   return {
     kv,
+    clientKv: context.kv,
     store: storeAsAsked(createObjectStore(context)),
     registry,
     context,

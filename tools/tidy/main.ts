@@ -6,8 +6,18 @@ import { layering, noCycles } from './layering.ts';
 import { noPacking } from './packing.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
+import { explicitWrappers } from './wrappers.ts';
 
-const rules: readonly Rule[] = [layering, noCycles, sizes, bannedUses, noLeftovers, noModuleState, noPacking];
+const rules: readonly Rule[] = [
+  layering,
+  noCycles,
+  sizes,
+  explicitWrappers,
+  bannedUses,
+  noLeftovers,
+  noModuleState,
+  noPacking,
+];
 
 /** All source files except generated ones. */
 async function readTree(): Promise<Source[]> {

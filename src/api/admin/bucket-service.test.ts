@@ -15,7 +15,10 @@ const prepareCode = () => expect.unreachable('these buckets have copies');
 test('the size of a bucket is counted, or says how it is known', async () => {
   const memory = await startMemoryStorage({ volumes: 3 });
   const storage = { ...memory, layouts: memory.repair.layouts };
-  const service = bucketService({ storage, prepareCode, jobs: new Jobs(systemClock) }, { maxCountedVersions: 2 });
+  const service = bucketService(
+    { store: memory.store, storage, prepareCode, jobs: new Jobs(systemClock) },
+    { maxCountedVersions: 2 },
+  );
   const size = async (input = {}) => {
     const [{ objects, usedBytes, sizeIs } = {} as never] = await service.listBuckets(input);
     return [sizeIs, objects, usedBytes];
@@ -40,6 +43,7 @@ test('a large bucket is counted in the background, and again only when that coun
   const work = async () => {
     const memory = await startMemoryStorage({ volumes: 3, clock });
     const service = bucketService({
+      store: memory.store,
       storage: { ...memory, layouts: memory.repair.layouts },
       prepareCode,
       jobs: new Jobs(clock),
@@ -69,7 +73,7 @@ test('a move to full volumes ends after a while and names them; the same command
   const work = async () => {
     const memory = await startMemoryStorage({ volumes: 3, clock });
     const storage = { ...memory, layouts: memory.repair.layouts };
-    const service = bucketService({ storage, prepareCode, jobs: new Jobs(clock) });
+    const service = bucketService({ store: memory.store, storage, prepareCode, jobs: new Jobs(clock) });
     const volumes = storage.registry.all().map(({ volume }) => volume as MemoryVolume);
     const place = async () =>
       (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2 }))).at(-1);
@@ -91,6 +95,7 @@ test('a move to full volumes ends after a while and names them; the same command
 test('the command of a conversion can be repeated after a disk was lost', async () => {
   const memory = await startMemoryStorage({ volumes: 4 });
   const service = bucketService({
+    store: memory.store,
     storage: { ...memory, layouts: memory.repair.layouts },
     prepareCode: async (wanted) => ({ classId: await classWithCode(memory.kv, wanted), usableBytes: 0 }),
     jobs: new Jobs(systemClock),

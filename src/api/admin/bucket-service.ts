@@ -10,8 +10,7 @@ import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
-import { changeBucket, createBucket } from '../../store/object/buckets.ts';
-import { createObjectStore } from '../../store/object/object-store.ts';
+import { changeBucket } from '../../store/object/buckets.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
 import { BucketSizes } from './bucket-sizes.ts';
@@ -22,11 +21,10 @@ import type { ServiceParts } from './service-parts.ts';
  * takes a fraction of a second.
  */
 export function bucketService(
-  parts: PlacementParts & Pick<ServiceParts, 'mirroredBucket'>,
+  parts: PlacementParts & Pick<ServiceParts, 'store' | 'mirroredBucket'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
-  const { storage, mirroredBucket } = parts;
-  const store = createObjectStore(storage.context);
+  const { storage, store, mirroredBucket } = parts;
   const { kv, stamps } = storage.context;
   const sizes = new BucketSizes(storage);
   const statusOf = async (bucket: BucketRecord, maxCounted: number, options?: CallOptions): Promise<BucketStatus> => {
@@ -46,7 +44,7 @@ export function bucketService(
       const { bucket, expireDays, erasure: _, ...set } = request;
       const { classId, usableBytes } = await prepareNewBucket(parts, request, options);
       const lifecycle = expireDays === undefined ? undefined : expiringAfter(expireDays);
-      await createBucket(storage.context, bucket, { ...options, lifecycle, classId, set: withoutUndefined(set) });
+      await store.createBucket(bucket, { ...options, lifecycle, classId, set: withoutUndefined(set) });
       return { ...(await read(bucket, options)), usableBytes };
     },
     listBuckets: async ({ withoutCounting, countAtMost = maxCountedVersions }, options) => {
@@ -55,7 +53,10 @@ export function bucketService(
       return Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
     },
     setBucket: async ({ bucket, ...set }, options) => {
-      await changeBucket(storage.context, bucket, { ...options, change: { options: withoutUndefined(set) } });
+      const change = { options: withoutUndefined(set) };
+      // Only `md5Etags` is replicated. An operator must be able to change the other options while a site is down.
+      if (set.md5Etags === undefined) await changeBucket(storage.context, bucket, { ...options, change });
+      else await store.changeBucket(bucket, change, options);
       return read(bucket, options);
     },
     placeBucket: (input, options = {}) => changePlacement(parts, input, options),

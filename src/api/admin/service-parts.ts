@@ -19,6 +19,7 @@ import type { StoreDate } from '../../store/maintenance/store-date.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
 import type { SiteVoters } from '../../store/managed-etcd/members/site-voters.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 import type { StoreDirectory } from '../../store/startup/directory/store-directory.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { Feature } from './feature.ts';
@@ -27,6 +28,8 @@ export type ServiceParts = {
   /** In a site with managed etcd, all nodes that have joined, including those that have never started. */
   readonly admittedNodes?: () => readonly { readonly name: string }[];
   readonly storage: Storage;
+  /** The object store with the guards that the S3 API has. */
+  readonly store: ObjectStore;
   readonly directory: Pick<StoreDirectory, 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
   /** Cache tiers on other servers. */
   readonly tiers: readonly CacheTier[];

@@ -5,6 +5,7 @@
 
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { edgeOfKey } from '../../store/access/edge-keys.ts';
@@ -105,15 +106,17 @@ export function limitToEdge(head: RequestHead, target: Target, identity: Identit
   );
 }
 
+/** Runs at the upstream. Returns whether an edge has forwarded a request that is signed with its own key. */
+export function hasEdgesKey({ forwarded }: RequestHead, identity: Identity): boolean {
+  return identity.kind !== 'anonymous' && identity.accessKeyId === forwarded?.edge?.accessKeyId;
+}
+
 /**
- * Runs at the upstream, and returns the store for a request. Every machine of an edge has the edge's key, so that key
- * must not make the site decrypt anything. SSE-C is the exception, because its client supplies the secret.
+ * Every machine of an edge has the edge's key, so that key must not make the site decrypt anything. SSE-C is the
+ * exception, because its client supplies the secret.
  */
-export function storeFor(store: ObjectStore, { forwarded }: RequestHead, identity: Identity): ObjectStore {
-  if (forwarded?.edge === undefined) return store;
-  if (identity.kind === 'anonymous' || identity.accessKeyId !== forwarded.edge.accessKeyId) return store;
+export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
   return {
-    ...store,
     head: async (...query) => unlessEncrypted(await store.head(...query)),
     get: async (...query) => {
       // A reader holds nothing until it is read.
@@ -121,6 +124,43 @@ export function storeFor(store: ObjectStore, { forwarded }: RequestHead, identit
       unlessEncrypted(reader.info);
       return reader;
     },
+    // `limitToEdge` has already refused requests that write, including copies.
+    createBucket: store.createBucket,
+    changeBucket: store.changeBucket,
+    deleteBucket: store.deleteBucket,
+    put: store.put,
+    delete: store.delete,
+    copy: store.copy,
+    changeObject: store.changeObject,
+    createUpload: store.createUpload,
+    putPart: store.putPart,
+    copyPart: store.copyPart,
+    completeUpload: store.completeUpload,
+    abortUpload: store.abortUpload,
+    acquireLock: store.acquireLock,
+    renewLock: store.renewLock,
+    releaseLock: store.releaseLock,
+    // These calls return no content of objects.
+    headBucket: store.headBucket,
+    freeQuota: store.freeQuota,
+    listBuckets: store.listBuckets,
+    findKeyChain: store.findKeyChain,
+    list: store.list,
+    listVersions: store.listVersions,
+    listParts: store.listParts,
+    listUploads: store.listUploads,
+    listLocks: store.listLocks,
+    listCheckpointRules: store.listCheckpointRules,
+    listCheckpoints: store.listCheckpoints,
+    latestCheckpoint: store.latestCheckpoint,
+    checkpointProgress: store.checkpointProgress,
+    payForRequest: store.payForRequest,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+    askMirror: store.askMirror,
+    // A request with an edge's key is never forwarded; see `needsOwnCopy`.
+    forward: store.forward,
   };
 }
 

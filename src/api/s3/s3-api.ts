@@ -6,13 +6,12 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
 import { canonicalPath, splitTarget } from '../../clients/s3/sigv4/canonical.ts';
-import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
-import type { BodySource, ObjectStore, WriteOptions } from '../../store/object/store.ts';
-import { type AclLimits, type AuthorizedRequest, Authorizer, type AuthorizerOptions, unlimited } from './authorizer.ts';
+import type { BodySource, ObjectStore } from '../../store/object/store.ts';
+import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
 import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
-import { type EdgeRoute, type EdgeView, routeAtEdge, storeFor } from './edge-requests.ts';
+import { type EdgeRoute, type EdgeView, routeAtEdge } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
@@ -22,6 +21,7 @@ import type { S3Limits } from './limits.ts';
 import { type Call, defaultRegion, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
+import { storeForRequest } from './request-store.ts';
 import { claimedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
 import { charged, type Hold, type Transfer, TransferMemory } from './transfer-memory.ts';
@@ -96,7 +96,7 @@ export class S3Api {
     const { requester, signal } = incoming;
     refuseExposedKey(head.headers, authorized.client);
     const { body, hold } = this.#openBody(authorized, incoming);
-    const store = chargingKeys(limitedStore(storeFor(this.#store, head, identity), limits), requester);
+    const store = storeForRequest(this.#store, { head, identity, requester, limits });
     const url = () => urlOf(authorized);
     const { headers } = head;
     const now = () => this.#clock.wallMs();
@@ -250,43 +250,4 @@ function withoutMissingKey(error: unknown, { mayList, limits: { lacking } }: Aut
 async function releaseAfter(work: Promise<Reply>, held: DisposableStack): Promise<Reply> {
   using _ = held;
   return await work;
-}
-
-/** Wraps the store so that it enforces the restrictions on a request that rest on an ACL or on tags. */
-function limitedStore(store: ObjectStore, limits: AclLimits): ObjectStore {
-  if (limits === unlimited) return store;
-  const { acls, createsOnly, expectedTags } = limits;
-  const create = async <T, O extends WriteOptions>(write: (options: O) => Promise<T>, options: O): Promise<T> => {
-    if (!createsOnly) return write(options);
-    try {
-      return await write({ ...options, condition: { ...options.condition, ifNoneMatch: '*' } });
-    } catch (error) {
-      if (!isCopysetError(error, 'precondition_failed')) throw error;
-      throw new CopysetError('access.denied', 'the ACL of the bucket allows to create objects, not to replace them');
-    }
-  };
-  const noUploads = async () => {
-    throw new CopysetError('access.denied', 'the ACL of the bucket does not allow multipart uploads');
-  };
-  const noLocks = async () => {
-    throw new CopysetError('access.denied', 'an ACL does not allow locks');
-  };
-  return {
-    ...store,
-    acquireLock: noLocks,
-    renewLock: noLocks,
-    releaseLock: noLocks,
-    listLocks: noLocks,
-    ...(createsOnly ? { createUpload: noUploads, putPart: noUploads, completeUpload: noUploads } : {}),
-    get: (bucket, key, options) => store.get(bucket, key, { ...options, acls, expectedTags }),
-    head: (bucket, key, options) => store.head(bucket, key, { ...options, acls, expectedTags }),
-    changeObject: (bucket, key, change, options) =>
-      store.changeObject(bucket, key, change, { ...options, expectedTags }),
-    copyPart: createsOnly
-      ? noUploads
-      : (from, to, options) => store.copyPart({ ...from, acls, expectedTags }, to, options),
-    copy: (from, to, options = {}) =>
-      create((given) => store.copy({ ...from, acls, expectedTags }, to, given), options),
-    put: (bucket, key, object, options = {}) => create((given) => store.put(bucket, key, object, given), options),
-  };
 }

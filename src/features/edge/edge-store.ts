@@ -14,10 +14,12 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { decryptRange, readableOf, storedBytes, storedRange } from '../../store/object/encryption/read-plain.ts';
+import type { Forward } from '../../store/object/forwarded-request.ts';
 import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
@@ -50,8 +52,10 @@ export type EdgeStore = ObjectStore & {
   ) => Promise<Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>>;
 };
 
-export function createEdgeStore(parts: EdgeStoreParts): EdgeStore {
+export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrapper<EdgeStore> {
   const { context } = parts;
+  const store = createObjectStore(context);
+  const atUpstream = async () => needsUpstream();
   const reads = new Reads(parts);
   const chargedTo = ({ requester, signal }: GetOptions) => ({
     memory: requester === undefined ? context.memory : context.memory.forRequester(requester),
@@ -63,13 +67,44 @@ export function createEdgeStore(parts: EdgeStoreParts): EdgeStore {
     return { found, info: foundInfo(found, options) };
   };
   return {
-    // The S3 API of an edge serves only GET and HEAD, so nothing calls the functions that write.
-    ...createObjectStore(context),
-    listLocks: async () => needsUpstream(),
-    listCheckpointRules: async () => needsUpstream(),
-    listCheckpoints: async () => needsUpstream(),
-    latestCheckpoint: async () => needsUpstream(),
-    checkpointProgress: async () => needsUpstream(),
+    // The edge's catalog has the buckets and their versions.
+    headBucket: store.headBucket,
+    listBuckets: store.listBuckets,
+    list: store.list,
+    listVersions: store.listVersions,
+    // The limits of teams need no catalog.
+    payForRequest: store.payForRequest,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+    // The edge's catalog lacks the records that these calls read.
+    freeQuota: atUpstream,
+    findKeyChain: atUpstream,
+    listParts: atUpstream,
+    listUploads: atUpstream,
+    listLocks: atUpstream,
+    listCheckpointRules: atUpstream,
+    listCheckpoints: atUpstream,
+    latestCheckpoint: atUpstream,
+    checkpointProgress: atUpstream,
+    // An edge changes nothing itself, and has no mirror.
+    createBucket: atUpstream,
+    changeBucket: atUpstream,
+    deleteBucket: atUpstream,
+    put: atUpstream,
+    delete: atUpstream,
+    copy: atUpstream,
+    changeObject: atUpstream,
+    createUpload: atUpstream,
+    putPart: atUpstream,
+    copyPart: atUpstream,
+    completeUpload: atUpstream,
+    abortUpload: atUpstream,
+    acquireLock: atUpstream,
+    renewLock: atUpstream,
+    releaseLock: atUpstream,
+    askMirror: undefined,
+    forward,
     head: async (bucket, key, options) => (await find({ bucket, key }, options)).info,
     get: async (bucket, key, options = {}) => {
       const { found, info } = await find({ bucket, key }, options);

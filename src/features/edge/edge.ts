@@ -103,7 +103,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   upstream.noteStartEnded();
   const freeBytes = () => budgetBytes - pins.space.takenBytes;
   return {
-    store: { ...createEdgeStore({ context, fetcher, freeBytes }), forward: forwardFrom(parts, options) },
+    store: createEdgeStore({ context, fetcher, freeBytes }, forwardFrom(parts, options)),
     view,
     status: () => statusOf(parts),
     evictedBytes: () => cache.evictedBytes,

@@ -3,11 +3,13 @@
  * sends it to the bucket's home if this site cannot serve it. See docs/decisions/hub.md.
  */
 
-import { limitToEdge, needsOwnCopy, storeFor } from '../../api/s3/edge-requests.ts';
+import { unlimited } from '../../api/s3/authorizer.ts';
+import { limitToEdge, needsOwnCopy } from '../../api/s3/edge-requests.ts';
 import { hasMoved } from '../../api/s3/forwarding.ts';
 import { type HubApi, parseHubTarget, type SideCall } from '../../api/s3/hub-api.ts';
 import type { Reply } from '../../api/s3/operation.ts';
 import type { RequestHead } from '../../api/s3/request.ts';
+import { storeForRequest } from '../../api/s3/request-store.ts';
 import type { S3Api, S3ApiOptions } from '../../api/s3/s3-api.ts';
 import { joinTinyPieces } from '../../api/s3/tiny-pieces.ts';
 import { charged } from '../../api/s3/transfer-memory.ts';
@@ -19,7 +21,6 @@ import { hubEndpoint } from '../../clients/hub/format/layout.ts';
 import { noOwners } from '../../clients/hub/format/owners.ts';
 import { anonymous } from '../../store/access/credentials.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
-import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
 import type { BucketInfo } from '../../store/object/store.ts';
@@ -81,7 +82,7 @@ export class Hub implements HubApi {
     const { name, path, query, route, params, holder, isEdgesOwn } = await this.#identify(request);
     const identity = holder?.credential.identity ?? anonymous;
     const requester = await request.admit(identity);
-    const store = chargingKeys(storeFor(this.#options.store, head, identity), requester);
+    const store = storeForRequest(this.#options.store, { head, identity, requester, limits: unlimited });
     const sites = await this.#findSites(name, request);
     const forwarding = { route, name, sites, isEdgesOwn };
     const forwardToHome = () => this.#forward(request, forwarding);

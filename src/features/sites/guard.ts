@@ -14,6 +14,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketChangeOptions } from '../../base/notifications.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
   isReplica,
@@ -48,7 +49,7 @@ const holdPollMs = 20;
 const unseenPollMs = 100;
 const maxWriteDelayMs = 2_000;
 
-export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
+export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
   // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
@@ -59,7 +60,6 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
   const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
   const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
   return {
-    ...store,
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
       const info = await store.headBucket(bucket, options);
@@ -72,6 +72,14 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
       read(below(bucket, query.prefix), options, () => store.list(bucket, query, options)),
     listVersions: (bucket, query, options) =>
       read(below(bucket, query.prefix), options, () => store.listVersions(bucket, query, options)),
+    listLocks: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.listLocks(bucket, query, options)),
+    listCheckpoints: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.listCheckpoints(bucket, query, options)),
+    latestCheckpoint: (bucket, run, options) =>
+      read(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
+    checkpointProgress: (bucket, path, options) =>
+      read(below(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
     copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
     copy: (from, to, options) =>
       read(source(from), options, () => write(to, options, () => store.copy(from, to, options))),
@@ -91,6 +99,27 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
     releaseLock: (lock, options) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
       decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, options ?? {})),
+    // An open upload exists only in the site where it began.
+    putPart: store.putPart,
+    abortUpload: store.abortUpload,
+    listParts: store.listParts,
+    listUploads: store.listUploads,
+    // A new bucket is not replicated yet, and the store refuses to delete a replicated one.
+    createBucket: store.createBucket,
+    deleteBucket: store.deleteBucket,
+    // As with `headBucket`, a site reads settings and keys from its own copy, even while it is cut off.
+    listBuckets: store.listBuckets,
+    listCheckpointRules: store.listCheckpointRules,
+    freeQuota: store.freeQuota,
+    findKeyChain: store.findKeyChain,
+    // The other site and the mirror use guarded stores themselves.
+    forward: store.forward,
+    askMirror: store.askMirror,
+    // The limits of teams concern no bucket.
+    payForRequest: store.payForRequest,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
   };
 }
 

@@ -112,7 +112,7 @@ type LocalOption = 'signal' | 'announce' | 'toStandby';
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
  */
 type VerbSignature<V extends Verb> =
-  Required<Parameters<Required<ObjectStore>[V]>> extends [...infer Args, infer Options]
+  Required<Parameters<NonNullable<ObjectStore[V]>>> extends [...infer Args, infer Options]
     ? { readonly args: Args['length']; readonly options: Readonly<Record<Exclude<keyof Options, LocalOption>, true>> }
     : never;
 

@@ -39,6 +39,7 @@ test('a process takes over after the duration of the lease; the paused one can n
 
   await new LeasedKv(kv, second).commit({ put: [put('x', '2')] });
   await expect(firstKv.get(utf8('x'))).rejects.toMatchObject({ code: 'not_serving' });
+  await expect(firstKv.trim(1)).rejects.toMatchObject({ code: 'not_serving' });
   await expect(firstKv.commit({ put: [put('x', '3')] })).rejects.toMatchObject({ code: 'not_serving' });
   expect(await kv.get(utf8('x'))).toMatchObject({ value: utf8('2') });
   await expect(first.commit({ put: [put('x', '3')] })).rejects.toMatchObject({ code: 'not_serving' });

@@ -4,10 +4,11 @@
  * with stale data.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 import type { Change, Commit, CommitResult, Entry, Kv, KvLimits, KvStatus, RangeQuery, RangeResult } from '../kv/kv.ts';
 import type { Lease } from './lease.ts';
 
-export class LeasedKv implements Kv {
+export class LeasedKv implements Wrapper<Kv> {
   readonly limits: KvLimits;
   readonly #inner: Kv;
   readonly #lease: Lease;
@@ -37,7 +38,7 @@ export class LeasedKv implements Kv {
   }
 
   trim(upTo: number, options?: CallOptions): Promise<void> {
-    return this.#inner.trim(upTo, options);
+    return this.#whileHeld(() => this.#inner.trim(upTo, options));
   }
 
   status(options?: CallOptions): Promise<KvStatus> {

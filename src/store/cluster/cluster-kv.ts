@@ -7,19 +7,20 @@ import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { idBytes } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 import { keyPrefixes } from '../catalog/codec/keys.ts';
 import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
 import { RecordCache } from '../catalog/record-cache.ts';
 import { settingsKey } from '../catalog/records/lease.ts';
 import { maxAttempts } from '../catalog/stored.ts';
-import { type Commit, type CommitResult, type Expectation, type Kv, withCommit } from '../kv/kv.ts';
+import type { Commit, CommitResult, Expectation, Kv } from '../kv/kv.ts';
 import type { Membership } from './membership.ts';
 
 const { bucket, accessKey, volume, epoch } = keyPrefixes;
 const settingPrefixes = [bucket, accessKey, volume, epoch].map((prefix) => prefix.charCodeAt(0));
 
 /** `database` is the catalog without a lease. Closing the result closes it. */
-export function clusterKv(database: Kv, membership: Membership, random: Random): Kv {
+export function clusterKv(database: Kv, membership: Membership, random: Random): Wrapper<Kv> {
   const kv = new LeasedKv(database, membership.lease);
   const cache = new RecordCache();
   membership.onSettings(() => cache.clear());
@@ -51,7 +52,7 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
   };
 
   return {
-    ...withCommit(kv, commit),
+    commit,
     limits: withRoomForOneOperation(kv.limits),
     get: async (key, options) => {
       throwIfAborted(options?.signal);
@@ -59,6 +60,12 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
       kv.check();
       return entry;
     },
+    // These calls neither use the cache nor change a setting.
+    range: kv.range.bind(kv),
+    changes: kv.changes.bind(kv),
+    trim: kv.trim.bind(kv),
+    status: kv.status.bind(kv),
+    close: kv.close.bind(kv),
   };
 }
 

@@ -24,6 +24,7 @@
  * - Cancellation: every call takes `{signal}`; see base/async/abort.ts.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
 
 export type Revision = number;
 
@@ -143,10 +144,13 @@ export type Kv = {
   close(): Promise<void>;
 };
 
-/** Returns a view of the store in which `commit` is replaced by the given function. */
-export function withCommit(kv: Kv, commit: Kv['commit']): Kv {
+/**
+ * Returns a view of the store in which `commit` is replaced by the given function. The wrappers that guard changes rely
+ * on the fact that no other method changes an entry. A new method that does must become a parameter here.
+ */
+export function withCommit(kv: Kv, commit: Kv['commit'], limits = kv.limits): Wrapper<Kv> {
   return {
-    limits: kv.limits,
+    limits,
     get: kv.get.bind(kv),
     range: kv.range.bind(kv),
     commit,

@@ -40,7 +40,8 @@ async function dump(database: MemoryKv): Promise<() => Promise<void>> {
 async function startProcess(database: Kv, volume = newVolume()) {
   const history = new CatalogHistory({ clock, random, log });
   const watched = history.watch(volume);
-  const kv = await history.start({ kv: database, hasJournals: true }, {});
+  const kv = history.track(database);
+  await history.start({ kv: database, hasJournals: true }, {});
   onTestFinished(() => history.stop());
   const mark = async () => {
     await history.round();

@@ -50,6 +50,7 @@ export class CatalogHistory implements HistoryGuard {
   readonly #volumes = new Set<VolumeMark>();
   readonly #checks = new Semaphore('checks of the catalog', 1, maxWaitingChecks);
   #opened: Kv | undefined;
+  #hasJournals = false;
   #job: BackgroundJob | undefined;
   /** The last mark that this process has added. */
   #own: HistoryMark | undefined;
@@ -100,15 +101,23 @@ export class CatalogHistory implements HistoryGuard {
     });
   }
 
-  /** Makes the first check and starts the marks. Returns the view through which all later commits must go. */
-  async start({ kv, hasJournals }: { readonly kv: Kv; readonly hasJournals: boolean }, call: CallOptions): Promise<Kv> {
+  /** Makes the first check and starts the marks. */
+  async start(
+    { kv, hasJournals }: { readonly kv: Kv; readonly hasJournals: boolean },
+    call: CallOptions,
+  ): Promise<void> {
     const { clock, log } = this.#options;
     this.#opened = kv;
+    this.#hasJournals = hasJournals;
     await settlesWithin(Promise.all([...this.#volumes].map((each) => each.read())), waitMs, { clock, ...call });
     await this.check(call).catch(throwIfBug); // The job repeats the check, and nothing is deleted without one.
     const pauseMs = hasJournals ? pausesMs.journals : pausesMs.database;
     const round = (signal: AbortSignal) => this.round({ signal });
     this.#job = new BackgroundJob({ name: 'catalog marks', clock, log, pauseMs, round });
+  }
+
+  /** Returns the view of the catalog through which all commits after `start` must go. */
+  track(kv: Kv): Kv {
     return withCommit(kv, async (commit, options) => {
       const floor = this.#floor;
       try {
@@ -118,7 +127,7 @@ export class CatalogHistory implements HistoryGuard {
         if (result.committed && !this.isOld && needsMark(commit)) this.#floor = Math.max(this.#floor, result.revision);
         return result;
       } finally {
-        if (needsMark(commit)) this.#noteChange({ isUrgent: !hasJournals });
+        if (needsMark(commit)) this.#noteChange({ isUrgent: !this.#hasJournals });
       }
     });
   }

@@ -58,9 +58,9 @@ export type ForwardedReply = {
 /** The functions that the server adds to the store. S3 threads reach the main thread through them. */
 export type ServerCalls = {
   /** Sends a request to another site. */
-  readonly forward?: Forward;
+  readonly forward?: Forward | undefined;
   /** Calls the mirror of the hub. hub/mirror/contract.ts describes the messages. */
-  readonly askMirror?: (message: unknown, options?: CallOptions) => Promise<unknown>;
+  readonly askMirror?: ((message: unknown, options?: CallOptions) => Promise<unknown>) | undefined;
 };
 
 /** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */

@@ -14,7 +14,7 @@ import type { CacheTier } from '../cache/cache-tier.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
-import type { Kv } from '../kv/kv.ts';
+import { type Kv, withCommit } from '../kv/kv.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
@@ -37,7 +37,12 @@ import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
 const unknownCommitMs = 60_000;
 
 export type StorageOptions = {
+  /** The catalog as it was opened. A shared one already checks the lease of this process. */
   readonly kv: Kv;
+  /** Wraps the catalog so that its commits are measured. */
+  readonly meter?: (kv: Kv) => Kv;
+  /** Only in a site of nodes: says whether the clock of this node is wrong. */
+  readonly cluster?: { readonly clockProblem: CopysetError | undefined } | undefined;
   /** A monotonic clock, which determines the age of blocks. */
   readonly clock: Clock;
   /** Timestamps from the system clock. */
@@ -67,7 +72,7 @@ export type StorageOptions = {
   readonly keepDeletedMs?: number | undefined;
   /** Only in a site of nodes: raises a barrier for the writes of all nodes. */
   readonly raiseBarrier?: RaiseBarrier | undefined;
-  readonly history?: HistoryGuard | undefined;
+  readonly history?: (HistoryGuard & { track(kv: Kv): Kv }) | undefined;
   /** Called when a corrupt copy was found. */
   readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
   /** Called when a call to a volume has failed, so that the volume's health can be checked. */
@@ -78,6 +83,8 @@ export type Storage = {
   readonly registry: VolumeRegistry;
   readonly layouts: Layouts;
   readonly context: ObjectContext;
+  /** The view of the catalog that replaces `context.kv` in the requests of clients. */
+  readonly clientKv: Kv;
   readonly repair: ScrubContext;
   readonly collector: Collector;
   readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
@@ -107,8 +114,12 @@ const hedge = { minMs: 20, maxMs: 500 };
 const stragglerMs = 250;
 
 export function assembleStorage(options: StorageOptions): Storage {
-  const { kv, clock, random, onFailure, raiseBarrier, history, limits = defaultObjectLimits } = options;
+  const { clock, random, onFailure, raiseBarrier, history, limits = defaultObjectLimits } = options;
   const hasNodes = raiseBarrier !== undefined;
+  // A node need not wait for commits with an unknown outcome, because its lease stops them.
+  const unknownMs = hasNodes ? 0 : Math.min(unknownCommitMs, 2 * limits.requestDeadlineMs);
+  const writes = new RunningWrites({ clock, unknownMs });
+  const { kv, objectKv, clientKv } = wrapCatalog(options, writes);
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
@@ -133,11 +144,8 @@ export function assembleStorage(options: StorageOptions): Storage {
   const blocks = new CachedBlocks({ layouts, read, write, hash: options.hash, tiers, countRead });
   const memory = memoryFor(options);
   const { keepDeletedMs: graceMs = 2 * limits.requestDeadlineMs } = options;
-  // A node need not wait for commits with an unknown outcome, because its lease stops them.
-  const unknownMs = hasNodes ? 0 : Math.min(unknownCommitMs, 2 * limits.requestDeadlineMs);
-  const writes = new RunningWrites({ clock, unknownMs });
   const context: ObjectContext = {
-    kv: writes.track(kv),
+    kv: objectKv,
     writes,
     blocks,
     clock,
@@ -165,12 +173,26 @@ export function assembleStorage(options: StorageOptions): Storage {
     registry,
     layouts,
     context,
+    clientKv,
     repair,
     collector: new Collector({ ...repair, blocks, writes, raiseBarrier, history }),
     history,
     unreadable: { own: new Set(), elsewhere: new Set() },
     repaired: { blocks: 0, bytes: 0 },
   };
+}
+
+/** Assembles the wrappers of the open catalog, from the inside out. Layouts and repair need only the inner ones. */
+function wrapCatalog({ kv: opened, history, meter, cluster }: StorageOptions, writes: RunningWrites) {
+  const marked = history?.track(opened) ?? opened;
+  const kv = meter?.(marked) ?? marked;
+  const objectKv = writes.track(kv);
+  // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
+  const commit: Kv['commit'] = (change, options) => {
+    const problem = cluster?.clockProblem;
+    return problem === undefined ? objectKv.commit(change, options) : Promise.reject(problem);
+  };
+  return { kv, objectKv, clientKv: cluster === undefined ? objectKv : withCommit(objectKv, commit) };
 }
 
 function memoryFor({ memoryBytes, clock }: StorageOptions): MemoryBudget {

@@ -54,3 +54,25 @@ test('replicas and edges answer, multi-primary is refused, and wait ends after a
   expect((await run(b, 'wait s3://runs/a/step-2/')).err).toContain('site a has not returned');
   expect((await run(b, 'wait s3://runs/a/step-2/ --sites 1')).code).toBe(0);
 }, 120_000);
+
+test('a site that is cut off names no latest checkpoint, and acknowledges no replicated setting', async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  const { a, b } = sites;
+  await a.client().createBucket({ Bucket: bucket });
+  await a.admin.replicateBucket({ bucket, sites: ['a', 'b'], readsLatest: true });
+  await b.client().createBucket({ Bucket: 'own' });
+  await b.admin.replicateBucket({ bucket: 'own', sites: ['a', 'b'], standby: 'a' });
+  await vi.waitFor(async () => expect(await run(a, rule)).toMatchObject({ code: 0 }), 30_000);
+  await save(a, 1);
+  expect((await run(b, 'wait s3://runs/a/step-1/')).code).toBe(0);
+  expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
+  const own = async () => (await b.admin.listReplication()).find((each) => each.bucket === 'own');
+  await vi.waitFor(async () => expect((await own())?.standby?.state).toBe('ready'), 30_000);
+
+  await a.stop();
+  expect(await run(b, 'checkpoint latest s3://runs/a')).toMatchObject({ code: 3, lines: [] });
+  const unreachable = { code: 'site.unreachable' };
+  await expect(b.admin.setHubOwners({ bucket: 'own', local: ['team'] })).rejects.toMatchObject(unreachable);
+  await expect(b.admin.setBucket({ bucket: 'own', md5Etags: false })).rejects.toMatchObject(unreachable);
+  expect(await b.admin.setBucket({ bucket: 'own', writeQuorum: 1 })).toMatchObject({ writeQuorum: 1 });
+}, 120_000);

@@ -1,5 +1,6 @@
 /** Planned moves, forced and automatic failover, the standby, and `readsLatest` in a primary-replica bucket. */
 import { describe, expect, test } from 'vitest';
+import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
 
@@ -179,3 +180,19 @@ test('with readsLatest, a replica reads what the home has just acknowledged, or 
     sites.cutOff('c');
     await expect(sites.text('c', 'key')).rejects.toMatchObject(unreachable);
   }));
+
+test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
+  ['latestCheckpoint', 'c', (store) => store.latestCheckpoint(bucket, 'run/')],
+  ['listCheckpoints', 'c', (store) => store.listCheckpoints(bucket, { prefix: '' })],
+  ['checkpointProgress', 'c', (store) => store.checkpointProgress(bucket, 'run/1')],
+  ['listLocks', 'a', (store) => store.listLocks(bucket, { prefix: '', after: '', limit: 1 })],
+])('with readsLatest, %s fails once site %s is cut off', (_, site, ask) =>
+  tellRoles({ roles: { standby: 'b', readsLatest: true } }, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { checkpointRules: { put: { pattern: 'run/{step}' } } });
+    await sites.write('a', 'run/1');
+    await sites.settled('a', 'b', 'c');
+    await ask(sites.client(site));
+    sites.cutOff(site);
+    await expect(ask(sites.client(site))).rejects.toMatchObject(unreachable);
+  }),
+);

@@ -10,7 +10,7 @@ import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { BackgroundJob } from '../../../base/jobs/background-job.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
-import type { Kv } from '../../../store/kv/kv.ts';
+import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type GroupView, type PeerMethod } from '../peers.ts';
 import { connectToPeers, type PeerClient } from '../wire/connect.ts';
 import { listenForPeers } from '../wire/listen.ts';
@@ -93,7 +93,7 @@ export class Group {
     this.#records = records;
     this.#listener = listener;
     this.peers = peers;
-    this.keyCatalog = { ...catalog, commit };
+    this.keyCatalog = withCommit(catalog, commit);
   }
 
   /**

@@ -167,5 +167,5 @@ export function keyCatalog(parts: HistoryParts): Kv {
     throw new CopysetError('conflict', `${maxAttempts} attempts conflicted with other changes of access keys`);
   };
   const maxOpsPerCommit = kv.limits.maxOpsPerCommit - operationsOfChange;
-  return { ...withCommit(kv, commit), limits: { ...kv.limits, maxOpsPerCommit } };
+  return withCommit(kv, commit, { ...kv.limits, maxOpsPerCommit });
 }

@@ -7,6 +7,7 @@ import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Fault, FaultSchedule } from '../../../base/fault-schedule.ts';
+import type { Wrapper } from '../../../base/wrapper.ts';
 import type { Kv } from '../kv.ts';
 import type { StagedBatch, StagingKv } from '../staging.ts';
 
@@ -22,7 +23,7 @@ type Call = {
 const plain: readonly Fault[] = ['error', 'delay', 'hang'];
 const growing: readonly Fault[] = [...plain, 'full'];
 
-export function withKvFaults(kv: Kv, faults: KvFaults): Kv {
+export function withKvFaults(kv: Kv, faults: KvFaults): Wrapper<Kv> {
   const call = caller(faults, plain);
   const commit = caller(faults, [...growing, 'unknown', 'torn']);
   return {

@@ -1,6 +1,13 @@
 /**
  * Reads content in order, as verified blocks. The following blocks are fetched while the current block is being sent.
  * Each block counts against the memory budget until the reader releases it.
+ *
+ * | reader        | applies to                                                    | returns                   |
+ * |---------------|---------------------------------------------------------------|---------------------------|
+ * | `readWhole`   | a GET within one block, if the range is small or needs no I/O | one buffer or file range  |
+ * | `readPieces`  | any other GET, if the connection can use `sendfile`           | file ranges and buffers   |
+ * | `readContent` | the remaining GETs, copies and checksums                      | buffers of up to a block  |
+ * | `readSlabs`   | every read that decrypts, instead of the three above          | small buffers if possible |
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';

@@ -1,12 +1,12 @@
 /** A request that lists or deletes many keys costs more than others, so it counts as several requests. */
 import type { Membership } from '../../../base/team.ts';
+import type { Wrapper } from '../../../base/wrapper.ts';
 import type { ObjectStore } from '../store.ts';
 
 const keysPerRequest = 100;
 
 /** Returns the store for one request. The charge delays the team's next requests, and never this one. */
-export function chargingKeys(store: ObjectStore, member: Membership): ObjectStore {
-  if (member.limits?.requests === undefined) return store;
+export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<ObjectStore> {
   let unchargedKeys = 0;
   const charge = async <T>(work: Promise<T>, countKeys: (result: T) => number): Promise<T> => {
     const result = await work;
@@ -17,7 +17,6 @@ export function chargingKeys(store: ObjectStore, member: Membership): ObjectStor
     return result;
   };
   return {
-    ...store,
     delete: (...query) => charge(store.delete(...query), () => 1),
     list: (...query) => charge(store.list(...query), (page) => page.objects.length + page.commonPrefixes.length),
     listVersions: (...query) =>
@@ -25,5 +24,38 @@ export function chargingKeys(store: ObjectStore, member: Membership): ObjectStor
     listCheckpoints: (...query) => charge(store.listCheckpoints(...query), (page) => page.checkpoints.length),
     listUploads: (...query) =>
       charge(store.listUploads(...query), (page) => page.uploads.length + page.commonPrefixes.length),
+    listParts: (...query) => charge(store.listParts(...query), (page) => page.parts.length),
+    listLocks: (...query) => charge(store.listLocks(...query), (locks) => locks.length),
+    listBuckets: (...query) => charge(store.listBuckets(...query), (buckets) => buckets.length),
+    // Each of these calls concerns one bucket, key or checkpoint, for which the request has already paid.
+    createBucket: store.createBucket,
+    changeBucket: store.changeBucket,
+    deleteBucket: store.deleteBucket,
+    headBucket: store.headBucket,
+    freeQuota: store.freeQuota,
+    listCheckpointRules: store.listCheckpointRules,
+    findKeyChain: store.findKeyChain,
+    put: store.put,
+    get: store.get,
+    head: store.head,
+    copy: store.copy,
+    changeObject: store.changeObject,
+    createUpload: store.createUpload,
+    putPart: store.putPart,
+    copyPart: store.copyPart,
+    completeUpload: store.completeUpload,
+    abortUpload: store.abortUpload,
+    latestCheckpoint: store.latestCheckpoint,
+    checkpointProgress: store.checkpointProgress,
+    acquireLock: store.acquireLock,
+    renewLock: store.renewLock,
+    releaseLock: store.releaseLock,
+    // These calls list and delete nothing in this store.
+    payForRequest: store.payForRequest,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+    forward: store.forward,
+    askMirror: store.askMirror,
   };
 }

@@ -36,3 +36,18 @@ test('the pages that one request lists add up to further requests', async () => 
   for (let page = 0; page < 10; page++) await own.list('bucket', { prefix: '', delimiter: '', after: '', limit: 100 });
   expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
 });
+
+test('listed buckets, locks and parts count like keys', async () => {
+  const { store, run } = await start();
+  const id = await store.createUpload('bucket', 'key', { headers: { metadata: {} } });
+  const upload = { bucket: 'bucket', key: 'key', id };
+  await run(store.putPart(upload, 1, bodyOf(new Uint8Array(1))));
+  await run(store.acquireLock({ bucket: 'bucket', name: 'lock', ttlMs: 1000 }, { owner: 'a' }));
+  const own = chargingKeys(store, requester);
+  for (let page = 0; page < 100; page++) {
+    await own.listBuckets();
+    await own.listLocks('bucket', { prefix: '', after: '', limit: 1 });
+    await own.listParts(upload, 0, { limit: 1 });
+  }
+  expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
+});

@@ -85,13 +85,13 @@ export class ServerParts {
     this.meter = (volume) => this.history.watch(this.#diskErrors.watch(measure(volume)));
   }
 
-  /** Starts the marks and the date. All later commits must go through the returned `kv`. */
+  /** Starts the marks and the date. The returned `kv` measures its commits. */
   async startCatalog({ catalog, cluster }: Opened): Promise<{ readonly kv: Kv; readonly date: StoreDate }> {
     const { stack, process: clock, log, metrics } = this.#base;
-    const kv = await this.history.start(catalog, {});
+    await this.history.start(catalog, {});
     stack.defer(() => this.history.stop());
     const date = await startDate(stack, { kv: catalog.kv, clock, log, cluster });
-    return { kv: meteredKv(kv, metrics, clock), date };
+    return { kv: meteredKv(catalog.kv, metrics, clock), date };
   }
 
   async startJobs(started: Started): Promise<void> {

@@ -1,0 +1,92 @@
+/** Assembles the wrappers of the object store that depend on the sender of a request. */
+
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { Membership } from '../../base/team.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
+import type { Identity } from '../../store/access/credentials.ts';
+import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
+import type { ObjectStore, WriteOptions } from '../../store/object/store.ts';
+import { type AclLimits, unlimited } from './authorizer.ts';
+import { hasEdgesKey, withoutDecryption } from './edge-requests.ts';
+import type { RequestHead } from './request.ts';
+
+type Request = {
+  readonly head: RequestHead;
+  readonly identity: Identity;
+  readonly requester: Membership;
+  readonly limits: AclLimits;
+};
+
+/** Returns the store for one request to the S3 API or the hub. Most requests need none of the wrappers. */
+export function storeForRequest(shared: ObjectStore, { head, identity, requester, limits }: Request): ObjectStore {
+  let store = shared;
+  if (hasEdgesKey(head, identity)) store = withoutDecryption(store);
+  if (limits !== unlimited) store = limitedStore(store, limits);
+  if (requester.limits?.requests !== undefined) store = chargingKeys(store, requester);
+  return store;
+}
+
+/** Wraps the store so that it enforces the restrictions on a request that rest on an ACL or on tags. */
+function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStore> {
+  const { acls, createsOnly, expectedTags } = limits;
+  const create = async <T, O extends WriteOptions>(write: (options: O) => Promise<T>, options: O): Promise<T> => {
+    if (!createsOnly) return write(options);
+    try {
+      return await write({ ...options, condition: { ...options.condition, ifNoneMatch: '*' } });
+    } catch (error) {
+      if (!isCopysetError(error, 'precondition_failed')) throw error;
+      throw new CopysetError('access.denied', 'the ACL of the bucket allows to create objects, not to replace them');
+    }
+  };
+  const noUploads = async () => {
+    throw new CopysetError('access.denied', 'the ACL of the bucket does not allow multipart uploads');
+  };
+  const noLocks = async () => {
+    throw new CopysetError('access.denied', 'an ACL does not allow locks');
+  };
+  return {
+    acquireLock: noLocks,
+    renewLock: noLocks,
+    releaseLock: noLocks,
+    listLocks: noLocks,
+    createUpload: createsOnly ? noUploads : store.createUpload,
+    putPart: createsOnly ? noUploads : store.putPart,
+    completeUpload: createsOnly ? noUploads : store.completeUpload,
+    get: (bucket, key, options) => store.get(bucket, key, { ...options, acls, expectedTags }),
+    head: (bucket, key, options) => store.head(bucket, key, { ...options, acls, expectedTags }),
+    changeObject: (bucket, key, change, options) =>
+      store.changeObject(bucket, key, change, { ...options, expectedTags }),
+    copyPart: createsOnly
+      ? noUploads
+      : (from, to, options) => store.copyPart({ ...from, acls, expectedTags }, to, options),
+    copy: (from, to, options = {}) =>
+      create((given) => store.copy({ ...from, acls, expectedTags }, to, given), options),
+    put: (bucket, key, object, options = {}) => create((given) => store.put(bucket, key, object, given), options),
+    // A bucket's ACL allows listings as a whole, whatever ACLs and tags its objects have.
+    headBucket: store.headBucket,
+    list: store.list,
+    listVersions: store.listVersions,
+    listUploads: store.listUploads,
+    listCheckpoints: store.listCheckpoints,
+    latestCheckpoint: store.latestCheckpoint,
+    checkpointProgress: store.checkpointProgress,
+    // No ACL allows these operations, and no policy can make them depend on the tags of an object.
+    createBucket: store.createBucket,
+    changeBucket: store.changeBucket,
+    deleteBucket: store.deleteBucket,
+    listBuckets: store.listBuckets,
+    listCheckpointRules: store.listCheckpointRules,
+    delete: store.delete,
+    abortUpload: store.abortUpload,
+    listParts: store.listParts,
+    // The server makes these calls for itself.
+    freeQuota: store.freeQuota,
+    findKeyChain: store.findKeyChain,
+    payForRequest: store.payForRequest,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+    forward: store.forward,
+    askMirror: store.askMirror,
+  };
+}
