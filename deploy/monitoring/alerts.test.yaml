@@ -259,6 +259,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetOldCatalog"}', value: 1 }
 
+  - name: a background job fails for changing reasons
+    interval: 1m
+    input_series:
+      - { series: 'copyset_jobs_failing{job="copyset", instance="a", name="repair", reason="timeout"}', values: "1x9 stale" }
+      - { series: 'copyset_jobs_failing{job="copyset", instance="a", name="repair", reason="busy"}', values: "_x10 1x15" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CopysetJobFailing"}', value: 1 }
+
   - name: the lifecycle passes of one bucket fail
     interval: 1m
     input_series:

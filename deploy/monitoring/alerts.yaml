@@ -305,6 +305,14 @@ groups:
           summary: The catalog is older than the volumes. No blocks are deleted until you decide.
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetoldcatalog
 
+      - alert: CopysetJobFailing
+        expr: max by (job, instance, name) (copyset_jobs_failing) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The background job '{{ $labels.name }}' on {{ $labels.instance }} fails or makes no progress"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetjobfailing
+
       - alert: CopysetLifecycleBehind
         expr: max by (job, bucket) (copyset_lifecycle_behind) > 0
         for: 30m

@@ -5,3 +5,4 @@ export const GiB = 1024 * MiB;
 
 /** The length of a day in UTC, in milliseconds. */
 export const dayMs = 86_400_000;
+export const hourMs = 3_600_000;

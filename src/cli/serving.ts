@@ -39,10 +39,10 @@ export async function runServer(
   const options = await unlessStopped(withPeers(configured, stopping), stopping);
   if (options === undefined) return stoppedEarly(terminal);
   await using stack = new AsyncDisposableStack();
-  const managed = await startManaged(stack, options);
+  const outer = await startManaged(stack, options);
   const start = async (wanted: ServerOptions): Promise<RunningServer | undefined> => {
     try {
-      return await unlessStopped(startServer({ ...wanted, managed }, { signal: stopping }), stopping);
+      return await unlessStopped(startServer({ ...wanted, ...outer }, { signal: stopping }), stopping);
     } catch (error) {
       if (wanted.catalog === undefined || !isCopysetError(error, ...rejoinCodes)) throw error;
       onFailure(error);
@@ -59,10 +59,15 @@ export async function runServer(
 }
 
 /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
-async function startManaged(stack: AsyncDisposableStack, options: ServerOptions): Promise<ServerOptions['managed']> {
-  if (options.catalog !== managedCatalog && options.siteTls === undefined) return undefined;
+async function startManaged(
+  stack: AsyncDisposableStack,
+  options: ServerOptions,
+): Promise<Pick<ServerOptions, 'managed' | 'outerRunner'>> {
+  if (options.catalog !== managedCatalog && options.siteTls === undefined) return {};
   const { startFormerNode, startManagedNode } = await import('../server/start-managed.ts');
-  return (options.catalog === managedCatalog ? startManagedNode : startFormerNode)(stack, options);
+  if (options.catalog !== managedCatalog) return { outerRunner: await startFormerNode(stack, options) };
+  const managed = await startManagedNode(stack, options);
+  return { managed, outerRunner: managed.runner };
 }
 
 async function withPeers(options: ServerOptions, signal: AbortSignal): Promise<ServerOptions> {

@@ -6,6 +6,7 @@ import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
 import type { InitialVolumes } from '../base/config/initial-volumes.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
+import type { JobRunner } from '../base/jobs/runner.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';
 import type { CatalogCopySettings } from '../features/backup/catalog-copy/start.ts';
@@ -46,6 +47,8 @@ type OwnOptions = {
   readonly catalog: string | undefined;
   /** Set if `catalog` is `managed`. It comes from start-managed.ts, and outlives this server. */
   readonly managed?: ManagedNode | undefined;
+  /** Runs the jobs of start-managed.ts. This server reports them with its own. */
+  readonly outerRunner?: JobRunner | undefined;
   readonly peerSettings?: PeerSettings | undefined;
   /** Set if the node signs the certificate of `tls` itself. */
   readonly siteTls?: SiteTls | undefined;

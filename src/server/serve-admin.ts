@@ -20,7 +20,7 @@ export async function serveAdmin(
   parts: ConsoleHost,
 ): Promise<string> {
   const { options, account } = parts;
-  const { log, audit, metrics } = parts.monitoring;
+  const { log, audit, metrics, runner } = parts.monitoring;
   const { directory, adminListen: listen, trustedProxies = [], adminTls: files = options.tls } = options;
   const calls = metrics.counter('copyset_admin_calls_total', 'Calls of the admin API, by operation and result.');
   calls.add(0, { op: 'status', result: 'denied' });
@@ -50,13 +50,8 @@ export async function serveAdmin(
   Atomics.store(new Int32Array(parts.consoleAddress.port), 0, Number(url.split(':').at(-1)));
   stack.defer(() => admin.close());
   if (files !== undefined && current !== undefined) {
-    const stopping = new AbortController();
     const onChange = (certificate: Certificate) => admin.setCertificate(contextOptions(certificate));
-    const watching = watchCertificate({ files, current, onChange, clock: systemClock, log }, stopping);
-    stack.defer(async () => {
-      stopping.abort();
-      await watching;
-    });
+    stack.use(watchCertificate('admin', { files, current, onChange, runner, log }));
   } else if (!isLoopback(listen.host) && trustedProxies.length === 0 && options.consoleUrl === undefined) {
     log.warn('The admin API refuses other machines, because it has no TLS. Set admin-tls-cert and admin-tls-key.');
   }

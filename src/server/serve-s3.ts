@@ -49,13 +49,11 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
   if (files === undefined) return await serve(options, undefined);
   const tls = await readCertificate(files);
   const server = await serve(options, tls);
-  const stopping = new AbortController();
-  const { log } = options.monitoring;
+  const { log, runner } = options.monitoring;
   const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
-  const watching = watchCertificate({ files, current: tls, onChange, clock: systemClock, log }, stopping);
+  const watching = watchCertificate('S3', { files, current: tls, onChange, runner, log });
   const drain = async (deadlineMs: number) => {
-    stopping.abort();
-    await Promise.all([watching, server.drain(deadlineMs)]);
+    await Promise.all([watching.stop(), server.drain(deadlineMs)]);
   };
   return { ...server, drain };
 }

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type Clock, systemClock } from '../base/clock.ts';
+import { JobRunner } from '../base/jobs/runner.ts';
 import { silentLog } from '../base/observe/log.ts';
 import { dayMs } from '../base/units.ts';
 import { keepSiteCertificate } from './site-certificate.ts';
@@ -13,7 +14,12 @@ test('the certificate is for servers only, and follows the clock in both directi
   const folder = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-tls-')), (path) => rm(path, { recursive: true }));
   let nowMs = Date.UTC(2030, 0);
   const clock: Clock = { ...systemClock, wallMs: () => nowMs, sleep: (_, call) => systemClock.sleep(5, call) };
-  const node = { stack, siteKey: 's'.repeat(32), log: silentLog, self: { address: 'node1:9001' } };
+  const node = {
+    stack,
+    siteKey: 's'.repeat(32),
+    runner: new JobRunner({ clock, log: silentLog }),
+    self: { address: 'node1:9001' },
+  };
   const path = join(folder, 'server.pem');
   await keepSiteCertificate(node, { path, names: ['s3.example.com'] }, clock);
   const read = async () => new X509Certificate(await readFile(path));

@@ -5,7 +5,6 @@
 import { hostname } from 'node:os';
 import { basename, dirname } from 'node:path';
 import { type Clock, systemClock } from '../base/clock.ts';
-import { BackgroundJob } from '../base/jobs/background-job.ts';
 import { dayMs } from '../base/units.ts';
 import { isWildcard, machineAddresses } from '../store/cluster/node-address.ts';
 import { parseAddress } from '../store/managed-etcd/addresses.ts';
@@ -18,7 +17,7 @@ import type { SiteTls } from './running-server.ts';
 const validMs = 90 * dayMs;
 const pauseMs = 60_000;
 
-type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'log'> & { readonly self: { readonly address: string } };
+type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'runner'> & { readonly self: { readonly address: string } };
 
 /** Writes the certificate, and `authority.pem` next to it. Renews it daily, and when the machine's addresses change. */
 export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clock = systemClock): Promise<void> {
@@ -38,6 +37,7 @@ export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clo
     signed = { names: names.join(), atMs };
   };
   await round();
-  const job = new BackgroundJob({ name: 'renewal of the certificate', clock, log: node.log, pauseMs, round });
-  node.stack.defer(() => job.stop());
+  node.stack.use(
+    node.runner.every('renewal of the certificate', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round),
+  );
 }

@@ -76,12 +76,12 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const { metricsListen: listen, logLevel, logFields, logTo = process.stderr } = options;
   const monitoring = await startMonitoring({ listen, logLevel, logFields, logTo, clock: systemClock, isEdge: true });
   stack.defer(() => monitoring.close());
-  const { log, audit, metrics, readiness } = monitoring;
+  const { log, audit, metrics, readiness, runner } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
   const context = await openContext(stack, directory, { shares, monitoring });
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
   const member = memberOf(options);
-  const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log });
+  const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });
   const own = { waiting: () => context.memory.waiting, limits: shares.s3Api };
   const endpoint = await serveReads(stack, { edge, token, monitoring, options }, own);
   const status = () => ({ ...edge.status(), version, endpoint, metrics: monitoring.url });
@@ -194,16 +194,10 @@ async function serveReads(
   });
   stack.defer(() => server.drain(options.drainTimeoutMs));
   if (files !== undefined && tls !== undefined) {
-    const stopping = new AbortController();
     const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
-    const watching = watchCertificate(
-      { files, current: tls, onChange, clock: systemClock, log: monitoring.log },
-      stopping,
+    stack.use(
+      watchCertificate('S3', { files, current: tls, onChange, runner: monitoring.runner, log: monitoring.log }),
     );
-    stack.defer(async () => {
-      stopping.abort();
-      await watching;
-    });
   }
   return urlOf(server.address, tls === undefined ? 'http' : 'https');
 }

@@ -2,6 +2,7 @@
 
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
+import { JobRunner } from '../base/jobs/runner.ts';
 import { createLog } from '../base/observe/log.ts';
 import { withNewestCopy } from '../features/backup/catalog-copy/read-copy.ts';
 import { answerApplicants } from '../store/managed-etcd/admission/admit-nodes.ts';
@@ -37,11 +38,16 @@ export async function startManagedNode(stack: AsyncDisposableStack, options: Ser
 }
 
 /** After the catalog has moved to an external database, only the renewal of the certificate of `tls: site` is left. */
-export async function startFormerNode(stack: AsyncDisposableStack, options: ServerOptions): Promise<undefined> {
+export async function startFormerNode(
+  stack: AsyncDisposableStack,
+  options: ServerOptions,
+): Promise<JobRunner | undefined> {
   const { directory, siteTls } = options;
   if (siteTls === undefined) return;
   const [{ self }, siteKey] = await Promise.all([readSiteFile(directory), loadSiteKey(directory)]);
-  await keepSiteCertificate({ stack, self, siteKey, log: logOf(options) }, siteTls);
+  const runner = new JobRunner({ clock: systemClock, log: logOf(options) });
+  await keepSiteCertificate({ stack, self, siteKey, runner }, siteTls);
+  return runner;
 }
 
 function logOf({ logLevel: level, logTo = process.stderr, logFields }: ServerOptions) {

@@ -11,6 +11,7 @@ import { DigestThreads } from '../base/digests/digest-threads.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
+import type { JobRunner } from '../base/jobs/runner.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
@@ -118,6 +119,7 @@ type Started = {
   readonly background: BackgroundJobs;
   readonly warnings: EarlyWarningJobs;
   readonly duties: Duties;
+  readonly runner: JobRunner;
   readonly date: StoreDate;
 };
 
@@ -137,7 +139,7 @@ async function startInto(
   const parts = { ...opened, ...started, account, options };
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
   const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
-  stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
+  stack.use(startLifecycle({ ...monitoring, ...started }));
   startHubCleanup(host, storeOf({ ...started, sites }));
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
@@ -213,20 +215,33 @@ async function startInto(
 function hostOf(
   stack: AsyncDisposableStack,
   opened: Opened,
-  { storage, duties }: Started,
+  { storage, duties, runner }: Started,
   options: ServerOptions,
 ): Host<ServerOptions> {
   const { store, dataKey, jobs, cluster } = opened;
   const { log, metrics } = opened.monitoring;
   const account = openAccount(opened, options, log);
-  return { options, stack, storage, store, dataKey, account, jobs, duties, cluster, log, metrics };
+  return {
+    options,
+    stack,
+    storage,
+    store,
+    dataKey,
+    account,
+    jobs,
+    duties,
+    runner: stack.use(runner.group()),
+    cluster,
+    log,
+    metrics,
+  };
 }
 
 /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
-async function startVoters({ stack, options: { managed: node }, cluster, storage }: Host<ServerOptions>) {
+async function startVoters({ stack, options: { managed: node }, cluster, storage, runner }: Host<ServerOptions>) {
   if (node === undefined || cluster === undefined) return undefined;
   const { SiteVoters } = await import('../store/managed-etcd/members/site-voters.ts');
-  return new SiteVoters(stack, { node, cluster, storage });
+  return new SiteVoters(stack, { node, cluster, storage, runner });
 }
 
 function reachableVolumes({ registry }: Storage, cluster: Cluster | undefined): RunningServer['volumes'] {
@@ -246,7 +261,10 @@ async function announce({ cluster, monitoring }: Opened, address: ListenAddress,
 }
 
 /** Returns the parts of the admin service that come from the store and its background jobs. */
-function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, tiers, background, warnings }: Started) {
+function storageParts(
+  { dataKey, jobs, catalog, cluster, monitoring }: Opened,
+  { storage, tiers, background, warnings }: Started,
+) {
   const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
   return {
     storage,
@@ -260,6 +278,7 @@ function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, ti
     adopt,
     remove,
     compareVolumes,
+    failingJobs: monitoring.failingJobs,
     garbageObstacle: () => background.collection.obstacle,
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
@@ -329,19 +348,20 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
     logFields,
     auditWrites,
     logTo: options.logTo ?? process.stderr,
+    outerRunner: options.outerRunner,
     clock: systemClock,
   });
   stack.defer(() => monitoring.close());
-  const { log } = monitoring;
+  const { log, runner } = monitoring;
   const clock = steadyClock(systemClock);
   const shares = divideMemory(options.memoryBytes, defaultS3Limits, { isNode: options.catalog !== undefined });
   const memory = new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes });
   const diskErrors = new DiskErrors(clock, options.warnAfterMs);
   const measure = volumeMeter(monitoring.metrics, systemClock);
-  const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log });
+  const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log, runner });
   const meter: typeof measure = (volume) => history.watch(diskErrors.watch(measure(volume)));
   const holder = await identifyHolder(options.directory);
-  const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log, holder });
+  const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log, runner, holder });
   const shared = { clock, random: systemRandom, log, memory, run, claims, meter };
   const notices = new Notices();
   const onDamage = notices.badCopy.bind(notices);
@@ -351,7 +371,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const onWaiting = (reason: string | undefined) => monitoring.waitFor(reason);
   const { incomingBytes } = shares;
   const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
-  const node = { ...options, own, version, incomingBytes, calls, onWaiting };
+  const node = { ...options, own, version, runner, incomingBytes, calls, onWaiting };
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
     : managed === undefined
@@ -374,7 +394,7 @@ async function startStorage(
   stack.defer(() => opened.history.stop());
   opened.claims.start(catalog);
   stack.defer(() => opened.claims.stop());
-  const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, cluster }, options);
+  const date = await startDate(stack, { ...monitoring, kv: catalog.kv, clock: systemClock, cluster }, options);
   const storage = assembleStorage({
     kv: catalog.kv,
     meter: (kv) => meteredKv(kv, metrics, systemClock),
@@ -406,28 +426,22 @@ async function startStorage(
   const { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, signal } = options;
   const duties = cluster === undefined ? allDuties : await cluster.start(storage, { signal });
   if (cluster === undefined) await loadRegistry(storage, directory);
-  const schedule = {
-    scrubPeriodMs,
-    collectPeriodMs,
-    lostAfterMs,
-    repairRate,
-    duties,
-    places: placesOf(options.volumes),
-  };
+  const facts = { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => opened.history.isOld };
+  const runner = monitoring.runner.group({ facts });
+  const schedule = { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, places: placesOf(options.volumes) };
   const background = await startBackgroundJobs(
-    { storage, jobs, catalog, directory, notices, log, metrics, ...schedule },
+    { storage, jobs, catalog, directory, notices, log, metrics, duties, runner, ...schedule },
     { signal },
   );
   cluster?.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
-  const warnings = startEarlyWarnings({ ...options, storage, duties, log, diskErrors: opened.diskErrors });
+  const warnings = startEarlyWarnings({ ...options, storage, duties, runner, log, diskErrors: opened.diskErrors });
   stack.defer(() => warnings.stop());
   const { node } = duties;
   storeMetrics(metrics, storage, node);
-  const watcher = watchVolumes({ ...background, storage, node, metrics, log, clock: systemClock });
-  stack.defer(() => watcher.stop());
-  return { storage, tiers, background, warnings, duties, date };
+  stack.use(watchVolumes({ ...background, storage, node, metrics, runner, clock: systemClock }));
+  return { storage, tiers, background, warnings, duties, date, runner };
 }
 
 async function startTiers(stack: AsyncDisposableStack, { key, monitoring }: Opened, { cache }: ServerOptions) {

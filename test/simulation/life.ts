@@ -5,8 +5,8 @@
 import type { BlockAddress } from '../../src/base/block-address.ts';
 import { isCopysetError } from '../../src/base/errors.ts';
 import type { VolumeId } from '../../src/base/ids.ts';
-import { BackgroundJob } from '../../src/base/jobs/background-job.ts';
 import { Jobs, type JobWork } from '../../src/base/jobs/jobs.ts';
+import { type BackgroundJob, JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog, type Log } from '../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../src/base/observe/metrics/registry.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
@@ -252,8 +252,11 @@ export class Life {
 
   #startBackgroundJobs(): void {
     const { machine, clock, kv, storage, log, jobs } = this.#ground;
+    const runner = new JobRunner({ clock, log });
     const background = (name: string, pauseMs: number, round: (signal: AbortSignal) => Promise<void>) =>
-      new BackgroundJob({ name, clock, log, pauseMs, round });
+      runner.every(name, { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, ({ signal }) =>
+        round(signal),
+      );
     background('volume monitor', pauses.monitorMs, async (signal) => {
       await this.#reopenVolumes();
       await this.#monitor.round(signal);

@@ -3,6 +3,7 @@
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { hashAlgorithms } from '../../src/base/hash.ts';
 import { newId, type StoreId } from '../../src/base/ids.ts';
+import { JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog } from '../../src/base/observe/log.ts';
 import { systemRandom as random } from '../../src/base/random.ts';
 import type { GroupService, GroupStatus } from '../../src/clients/admin/group-service.ts';
@@ -94,12 +95,15 @@ export class MemorySite implements AsyncDisposable {
       return { listen: address, address };
     };
     const alone = { node: undefined, nodes: () => [], isCoordinator: () => true };
+    const clock = this.#clock();
+    const log = createLog({ level: 'warn', clock: systemClock, write: (line) => void this.warnings.push(line) });
     const group = new Group(
       {
         kv,
-        clock: this.#clock(),
+        clock,
         random,
-        log: createLog({ level: 'warn', clock: systemClock, write: (line) => void this.warnings.push(line) }),
+        log,
+        runner: new JobRunner({ clock, log }),
         dataKey,
         account,
         findAddresses,

@@ -37,6 +37,7 @@ import { prepareCodedClass } from './coded-classes.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { encryptionService, keyReport } from './encryption.ts';
+import { jobIssues } from './failing-jobs.ts';
 import { joinReports } from './feature.ts';
 import { lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
@@ -240,9 +241,14 @@ function siteIssues(
   { database, volumes }: Pick<StoreStatus, 'database' | 'volumes'>,
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
-  if (parts.cluster === undefined) return [];
+  if (parts.cluster === undefined) return jobIssues(parts.failingJobs());
   const all = withOwnReport(parts, reports);
-  return [...(database === undefined ? [] : databaseIssues(database)), ...clonedNodes(all, volumes)];
+  const failing = [...all].flatMap(([node, { failingJobs = [] }]) => failingJobs.map((job) => ({ ...job, node })));
+  return [
+    ...(database === undefined ? [] : databaseIssues(database)),
+    ...clonedNodes(all, volumes),
+    ...jobIssues(failing),
+  ];
 }
 
 /**

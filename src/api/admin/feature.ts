@@ -5,6 +5,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
@@ -32,6 +33,8 @@ export type Host<Settings = unknown> = {
   readonly dataKey: Uint8Array | undefined;
   readonly account: ServerAccount;
   readonly jobs: Jobs;
+  /** Runs background jobs, and stops them before the store. Add a job to `stack` if it must stop earlier. */
+  readonly runner: JobRunner;
   /** Every node starts every feature. The duties say whether this node runs the jobs that a site needs only once. */
   readonly duties: Duties;
   /** Undefined for a store on one machine. */

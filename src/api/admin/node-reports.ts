@@ -5,6 +5,7 @@ import { isUrl } from '../../base/config/volume-location.ts';
 import type { JobProgress } from '../../clients/admin/contract.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import { maxListedJobs } from './failing-jobs.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
@@ -15,6 +16,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
+    failingJobs: parts.failingJobs().slice(0, maxListedJobs),
     missing: positions.missing,
     restored: positions.restored,
     observed: observations(),

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import type { ConsoleService } from '../../clients/admin/console-service.ts';
 import type { CatalogStatus, ServingState, StoreStatus } from '../../clients/admin/contract.ts';
@@ -39,6 +40,7 @@ export type ServiceParts = {
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   readonly jobs: Jobs;
+  readonly failingJobs: () => readonly FailingJob[];
   readonly history: CatalogHistory;
   readonly date: StoreDate;
   readonly volumeMonitor: VolumeMonitor;

@@ -40,6 +40,8 @@ type Job = {
    */
   first?: { readonly atMs: number; readonly done: number };
   progress: JobProgress;
+  /** When the job began or last reported progress, on the monotonic clock. */
+  advancedAtMs: number;
   readonly findings: Finding[];
   readonly ended: Promise<void>;
   failure: CopysetError | undefined;
@@ -68,6 +70,13 @@ export class Jobs {
       .filter(({ state }) => state === 'running');
   }
 
+  /** The monotonic time of the last progress in jobs of these kinds. A job that says what it waits for is not idle. */
+  advancedAtMs(...kinds: readonly JobKind[]): number {
+    const timeOf = ({ progress, advancedAtMs }: Job) =>
+      progress.state === 'running' && progress.waitsFor !== undefined ? this.#clock.monotonicMs() : advancedAtMs;
+    return Math.max(...[...this.#jobs.values()].filter(({ request }) => kinds.includes(request.kind)).map(timeOf));
+  }
+
   /** Starts the job, or returns the id of the same job if it is already running. */
   start(request: JobRequest, work: JobWork): string {
     const same = [...this.#jobs.values()].find(
@@ -80,6 +89,7 @@ export class Jobs {
     const job: Job = {
       request,
       progress: { ...shown, id, state: 'running', done: 0, startedAtMs: this.#clock.wallMs() },
+      advancedAtMs: this.#clock.monotonicMs(),
       findings: [],
       ended: Promise.resolve().then(() => this.#run(id, work)),
       failure: undefined,
@@ -91,6 +101,7 @@ export class Jobs {
   async #run(id: string, work: JobWork): Promise<void> {
     const update = (change: Partial<JobProgress>) => {
       const job = this.#job(id);
+      if (change.done !== undefined || 'waitsFor' in change) job.advancedAtMs = this.#clock.monotonicMs();
       job.progress = { ...job.progress, ...change };
     };
     const control: JobControl = {

@@ -162,8 +162,19 @@ export async function showEdge(
   return status.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
 }
 
-function printAtEdge(status: StatusAtEdge): string {
-  const { summary, version, endpoint, upstream, usedBytes, budgetBytes, buckets, pins, problems } = status;
+function printAtEdge(status: StatusAtEdge & { readonly warnings?: readonly string[] }): string {
+  const {
+    summary,
+    version,
+    endpoint,
+    upstream,
+    usedBytes,
+    budgetBytes,
+    buckets,
+    pins,
+    problems,
+    warnings = [],
+  } = status;
   const bucketColumns: readonly Column<(typeof buckets)[number]>[] = [
     { head: 'BUCKET', cell: ({ name }) => name },
     { head: 'VIEW', cell: ({ viewAgeMs: ms }) => (ms === undefined ? 'not listed yet' : `${printDuration(ms)} old`) },
@@ -181,6 +192,7 @@ function printAtEdge(status: StatusAtEdge): string {
     buckets.length === 0 ? '' : `\n${printTable(bucketColumns, buckets)}`,
     pins.length === 0 ? '' : `\n${printTable(pinColumns, pins)}`,
     problems.length === 0 ? '' : `\nProblems:\n${problems.map((problem) => `  ${problem}\n`).join('')}`,
+    warnings.length === 0 ? '' : `\nWarnings:\n${warnings.map((warning) => `  ${warning}\n`).join('')}`,
   ].join('');
 }
 

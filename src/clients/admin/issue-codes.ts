@@ -224,6 +224,10 @@ export const issueCodes = {
     'Events were dropped before a webhook received them.',
     'Let its receiver list the buckets. The problem ends after a day.',
   ),
+  'job.failing': warning(
+    'A background job keeps failing, or makes no progress.',
+    'Remove the cause in the message. If the job hangs without one, restart its process.',
+  ),
   'cache.failed': warning('A server of a cache tier does not answer, or accepts no data.', 'Repair that server.'),
   'mirror.no_bucket': warning('The bucket for the mirror of a hub does not exist.', 'Run `copyset mb`.'),
   'mirror.mixed_owner': warning(

@@ -39,7 +39,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
     cluster.onSettings((each) => followAccountId(parts, each));
     await followAccountId(parts, call);
   }
-  const backups = new Backups(parts);
+  const backups = new Backups(parts, host.runner);
   stack.defer(() => backups.stop());
   return {
     service: backups.service,

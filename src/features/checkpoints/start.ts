@@ -1,28 +1,26 @@
 /** Starts the job that applies the checkpoint rules, and reports what it has found. */
 
 import type { Feature, Host } from '../../api/admin/feature.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { JobRules } from '../../base/jobs/runner.ts';
+import { dayMs } from '../../base/units.ts';
 import { checkpointHealth } from './health.ts';
 import { CheckpointPasses } from './passes.ts';
 
 const roundPauseMs = { withRules: 500, withoutRules: 3_000 };
 
-export function startCheckpoints(host: Pick<Host, 'stack' | 'storage' | 'duties' | 'log' | 'metrics'>): Feature {
-  const { stack, storage, duties, log, metrics } = host;
+export function startCheckpoints(host: Pick<Host, 'stack' | 'storage' | 'runner' | 'log' | 'metrics'>): Feature {
+  const { stack, storage, runner, log, metrics } = host;
   const { context } = storage;
   const passes = new CheckpointPasses({ context, log, metrics });
-  const job = new BackgroundJob({
-    name: 'checkpoints',
-    clock: context.clock,
-    log,
-    get pauseMs() {
-      return passes.hasBuckets ? roundPauseMs.withRules : roundPauseMs.withoutRules;
-    },
+  const rules: JobRules = {
+    on: 'coordinator',
     // An old copy of the catalog may have rules that were removed since.
-    round: async (signal) =>
-      duties.isCoordinator() && storage.history?.isOld !== true ? passes.round({ signal }) : passes.forget(),
-  });
-  stack.defer(() => job.stop());
+    withOldCatalog: 'pause',
+    onPause: () => passes.forget(),
+    pauseMs: () => (passes.hasBuckets ? roundPauseMs.withRules : roundPauseMs.withoutRules),
+    stalledAfterMs: dayMs,
+  };
+  stack.use(runner.every('checkpoints', rules, (call) => passes.round(call)));
   return {
     service: {},
     report: async (buckets, call) => {

@@ -1,12 +1,13 @@
 /** Connects the parts of an edge. docs/decisions/edges.md explains the design. */
 
+import { jobIssues } from '../../api/admin/failing-jobs.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { EdgeService, StatusAtEdge } from '../../clients/admin/edge-service.ts';
 import { type Issue, issue, messagesOf } from '../../clients/admin/issues.ts';
 import type { Disk } from '../../store/disk/disk.ts';
@@ -26,6 +27,7 @@ import { Upstream, type UpstreamOptions } from './upstream.ts';
 import { View } from './view.ts';
 
 export type EdgeOptions = UpstreamOptions & {
+  readonly runner: JobRunner;
   /** The catalog must have the limits in `viewLimits`. The block store is not used. */
   readonly context: ObjectContext;
   readonly home: Disk;
@@ -50,7 +52,7 @@ const saveOrderEveryMs = 5 * 60_000;
 /** `status` reports a view that is older than this, although the upstream answers. */
 const oldViewMs = 5 * 60_000;
 
-type Parts = Pick<EdgeOptions, 'token'> & {
+type Parts = Pick<EdgeOptions, 'token' | 'runner'> & {
   readonly fetcher: Fetcher;
   readonly view: View;
   readonly pins: Pins;
@@ -59,7 +61,7 @@ type Parts = Pick<EdgeOptions, 'token'> & {
 
 /** Disposing the stack stops the edge. */
 export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions): Promise<Edge> {
-  const { context, clock, log, token, budgetBytes } = options;
+  const { context, clock, log, runner, token, budgetBytes } = options;
   const { kv, readMemory: memory } = context;
   if (options.member === undefined) await refuseFormerMember(options);
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
@@ -70,7 +72,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   stack.defer(() => membership?.close());
   const stopping = new AbortController();
   const nodes = present(context.nodes, 'the cache of manifests');
-  const view = await View.open({ kv, edgeId: token.id, upstream, clock, log });
+  const view = await View.open({ kv, edgeId: token.id, upstream, clock, runner });
   const sources = { cache, upstream, fleet: membership?.fleet, nodes, clock, signal: stopping.signal };
   const bases = new EdgeBases({ ...sources, kv, view });
   const fetcher = new Fetcher({ ...sources, bases });
@@ -81,7 +83,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const pins = await Pins.open({ ...options, kv, fetcher, view, edgeName: token.name });
   stack.defer(() => pins.stop());
   membership?.serve(memberHandlers(fetcher, memory));
-  const parts = { token, fetcher, view, pins, membership };
+  const parts = { token, runner, fetcher, view, pins, membership };
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({
     report: () => reportOf(parts),
@@ -96,8 +98,11 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
     onRemoved,
   });
   stack.defer(() => view.stop());
-  const saving = { name: 'order of the cache', clock, log, pauseMs: saveOrderEveryMs, round: () => cache.saveOrder() };
-  stack.adopt(new BackgroundJob(saving), (job) => job.stop());
+  stack.use(
+    runner.every('order of the cache', { on: 'every-node', withOldCatalog: 'run', pauseMs: saveOrderEveryMs }, () =>
+      cache.saveOrder(),
+    ),
+  );
   const jobs = stack.adopt(new Jobs(clock), (each) => each.stop());
   await settlesWithin(view.catchUp(), startWaitMs, { clock });
   upstream.noteStartEnded();
@@ -180,7 +185,7 @@ function statusOf(parts: Parts): ReturnType<Edge['status']> {
     removed: `Edge ${token.name} was removed at its upstream, and has deleted its data.`,
   }[state];
   const facts = { edge: token.name, summary, state, upstream: addresses, buckets, pins: list, receivedBytes } as const;
-  const issues = problemsOf(parts);
+  const issues = [...problemsOf(parts), ...jobIssues(parts.runner.failing())];
   const sharing = { bytesFrom: sourcesOf(parts), fleet: parts.membership?.status() };
   return { ...facts, ...sharing, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
 }

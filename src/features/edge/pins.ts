@@ -11,13 +11,11 @@ import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { compareBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
-import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { Log } from '../../base/observe/log.ts';
+import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { MiB } from '../../base/units.ts';
+import { hourMs, MiB } from '../../base/units.ts';
 import type { EdgePin } from '../../clients/admin/edge-service.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import { noSitePins, type PinsReport, type SitePins, sitePinsCodec } from '../../store/catalog/records/edge-pins.ts';
@@ -44,8 +42,7 @@ export type PinsOptions = {
   readonly fetcher: Fetcher;
   readonly view: Pick<View, 'catchUp'>;
   readonly edgeName: string;
-  readonly clock: Clock;
-  readonly log: Log;
+  readonly runner: JobRunner;
 };
 
 /** The plans, with the revision of the site's pins and the list of members from which they were made. */
@@ -95,7 +92,11 @@ export class Pins {
     await options.fetcher.cache.makeRoom();
     options.fetcher.cache.onLoss = () => pins.noteChanges();
     if (options.fetcher.fleet !== undefined) options.fetcher.fleet.onChange = () => pins.#planAgain();
-    pins.#job = new BackgroundJob({ ...options, name: 'pins', pauseMs, round: (signal) => pins.#round({ signal }) });
+    pins.#job = options.runner.every(
+      'pins',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, stalledAfterMs: hourMs },
+      (call, control) => pins.#round(call, control),
+    );
     return pins;
   }
 
@@ -235,7 +236,7 @@ export class Pins {
     return `\`copyset warmup ${shellWord(printPath(pin))} --edge ${this.#options.edgeName} --evict\` at the upstream`;
   }
 
-  async #round(options: CallOptions): Promise<void> {
+  async #round(options: CallOptions, { noteProgress }: RoundControl): Promise<void> {
     const { upstream } = this.#options.fetcher;
     // Without the upstream nothing can be loaded, but `status` must show what is missing.
     if (upstream.failure !== undefined && this.#hasChanges) await this.planLocally(options);
@@ -246,7 +247,7 @@ export class Pins {
     try {
       await this.#takeFromSite(options);
       const { blocks } = await this.#change(options, (pins) => this.#plan(pins, { ...options, isLocal: false }));
-      await this.#load(this.#inLoadOrder(blocks), { signal: round.signal });
+      await this.#load(this.#inLoadOrder(blocks), { signal: round.signal }, noteProgress);
       this.#failedRounds = 0;
     } catch (error) {
       this.#isOutdated = true;

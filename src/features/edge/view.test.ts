@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { hex } from '../../base/bytes.ts';
 import { systemClock as clock, settlesWithin, steadyClock } from '../../base/clock.ts';
 import type { BucketId } from '../../base/ids.ts';
+import { JobRunner } from '../../base/jobs/runner.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { versionCodec, versionKey, versionsIn } from '../../store/catalog/records/version.ts';
@@ -57,7 +58,7 @@ test('a write does not wait for another bucket, and a view ages although the clo
   const wallMs = () => clock.wallMs() - skippedMs;
   const own = { ...steadyClock(clock), wallMs, monotonicMs: () => clock.monotonicMs() + skippedMs };
   const kv = new MemoryKv({ random, limits: viewLimits });
-  const view = await View.open({ kv, edgeId: id, upstream, clock: own, log });
+  const view = await View.open({ kv, edgeId: id, upstream, clock: own, runner: new JobRunner({ clock: own, log }) });
   view.start({ report, onChanges: () => undefined, onRemoved: async () => undefined });
   await expect.poll(() => view.ageMsOf('b')).toBeDefined();
   expect.soft(await settlesWithin(view.catchUp({ bucket: 'b' }), 5_000, { clock })).toBe(true);
@@ -94,7 +95,7 @@ test('a view ends equal if the bucket changes during scans, and if the change lo
   const token = { id, name: 'edge', secret: '', addresses: [] };
   const upstream = Object.assign(new Upstream({ token, clock, log }), { peers });
   const follow = async () => {
-    const view = await View.open({ kv, edgeId: id, upstream, clock, log });
+    const view = await View.open({ kv, edgeId: id, upstream, clock, runner: new JobRunner({ clock, log }) });
     view.start({ report, onChanges: () => undefined, onRemoved: async () => undefined });
     await view.catchUp();
     await view.stop();

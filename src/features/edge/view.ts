@@ -14,9 +14,8 @@ import { compareBytes, equalBytes, hex, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
 import { getOrCreate } from '../../base/memoize.ts';
-import type { Log } from '../../base/observe/log.ts';
 import { MiB } from '../../base/units.ts';
 import {
   bytesField,
@@ -93,7 +92,7 @@ export type ViewOptions = {
   readonly edgeId: string;
   readonly upstream: Upstream;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly runner: JobRunner;
 };
 
 export type ViewListener = {
@@ -142,8 +141,11 @@ export class View {
   }
 
   start(listener: ViewListener): void {
-    const round = (signal: AbortSignal) => this.#round(listener, { signal });
-    this.#job = new BackgroundJob({ ...this.#options, name: 'follower of the upstream', pauseMs, round });
+    this.#job = this.#options.runner.every(
+      'follower of the upstream',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true, hasOwnIssue: true },
+      (call, control) => this.#round(listener, call, control),
+    );
   }
 
   async stop(): Promise<void> {
@@ -190,7 +192,7 @@ export class View {
     return Math.ceil(Math.max(clock.wallMs() - viewAtMs, clock.monotonicMs() - this.#answeredAtMs));
   }
 
-  async #round(listener: ViewListener, options: CallOptions): Promise<void> {
+  async #round(listener: ViewListener, options: CallOptions, { noteProgress }: RoundControl): Promise<void> {
     const waiting = new Map<PromiseWithResolvers<void>, string | undefined>();
     try {
       for (let hasMore = true; hasMore; ) {
@@ -198,6 +200,7 @@ export class View {
         this.#next.clear();
         await this.#deleteDropped(listener, options);
         hasMore = await this.#step(listener, options);
+        noteProgress();
         for (const [waiter, bucket] of waiting) {
           if (hasMore && (bucket === undefined || this.#mayServeOld(bucket))) continue;
           waiter.resolve();

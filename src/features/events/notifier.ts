@@ -3,8 +3,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { hourMs } from '../../base/units.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
 import { eventCodec, eventQueueCodec, eventQueueKey, eventsFor } from '../../store/catalog/records/event.ts';
@@ -21,10 +22,11 @@ export type NotifierParts = {
   /** The date by which events become too old. By default, that of `clock`. */
   readonly passedMs?: () => number;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly webhooks: readonly WebhookSettings[];
   readonly maxWaiting: number;
   readonly sender: () => Sender;
-  readonly isCoordinator: () => boolean;
+  readonly isCatalogOld: () => boolean;
 };
 
 const pollMs = 100;
@@ -41,18 +43,27 @@ export class Notifier {
 
   constructor(parts: NotifierParts) {
     this.#parts = parts;
-    const { kv, clock, sender, isCoordinator } = parts;
+    const { kv, clock, sender, runner } = parts;
     for (const settings of parts.webhooks) {
       const { name } = settings;
       const webhook = this.#stack.adopt(new Webhook(settings, clock), (each) => each.close());
       const delivery = new Delivery({ kv, clock, name, webhook, sender });
       this.#deliveries.set(name, delivery);
-      this.#start(`webhook ${name}`, pollMs, async (options) => {
-        while (isCoordinator() && (await delivery.sendPage(options)));
+      const jobs = this.#stack.use(runner.group({ subject: { webhook: name } }));
+      // An old catalog has events that were sent long ago, about objects that may have changed since.
+      const rules: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: pollMs, stalledAfterMs: hourMs };
+      jobs.every('delivery of events', rules, async (call, { mayContinue, noteProgress }) => {
+        while (mayContinue() && (await delivery.sendPage(call))) noteProgress();
       });
     }
     // Without webhooks, events can only come from rules that another site or a backup has brought.
-    this.#start('event queues', parts.webhooks.length === 0 ? 10_000 : 1_000, (options) => this.#trimQueues(options));
+    const pauseMs = parts.webhooks.length === 0 ? 10_000 : 1_000;
+    // Clients can write to an old catalog, so its queues need their limit too.
+    this.#stack.use(
+      runner.every('event queues', { on: 'coordinator', withOldCatalog: 'run', pauseMs }, (call) =>
+        this.#trimQueues(call),
+      ),
+    );
   }
 
   stop(): Promise<void> {
@@ -71,18 +82,12 @@ export class Notifier {
         name,
         waiting: oldest === undefined ? 0 : Math.max(1, waiting),
         delayMs: oldest === undefined ? 0 : Math.max(0, Math.floor(clock.wallMs()) - timeOf(oldest)),
-        error: oldest && queue?.error,
+        error: oldest && (this.#parts.isCatalogOld() ? 'no events are sent while the catalog is old' : queue?.error),
         dropped,
         gap: hasDroppedLately(queue, this.#passedMs()) ? { fromMs, toMs } : undefined,
       });
     }
     return { webhooks, issues: webhooks.flatMap(problemsOf) };
-  }
-
-  #start(name: string, pauseMs: number, work: (options: CallOptions) => Promise<void>): void {
-    const { clock, log, isCoordinator } = this.#parts;
-    const round = async (signal: AbortSignal) => (isCoordinator() ? await work({ signal }) : undefined);
-    this.#stack.adopt(new BackgroundJob({ name, clock, log, pauseMs, round }), (job) => job.stop());
   }
 
   async #names(options: CallOptions): Promise<string[]> {

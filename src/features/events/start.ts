@@ -18,7 +18,7 @@ export type EventSettings = {
 };
 
 export async function startEvents(host: Host<EventSettings>): Promise<Feature> {
-  const { options, stack, account, storage, duties, log } = host;
+  const { options, stack, account, storage, runner, log } = host;
   const webhooks = [];
   for (const spec of options.webhooks ?? [])
     webhooks.push({ ...spec, secret: await readWebhookSecret(await findSecretFile(options, spec.name)) });
@@ -30,7 +30,8 @@ export async function startEvents(host: Host<EventSettings>): Promise<Feature> {
     passedMs: () => storage.context.stamps.passedMs(),
     maxWaiting: options.maxWaitingEvents ?? eventOptions.maxWaitingEvents.default,
     sender: () => ({ region: options.region, accountId: account.current.accountId }),
-    isCoordinator: () => duties.isCoordinator(),
+    isCatalogOld: () => storage.history?.isOld === true,
+    runner,
   });
   stack.defer(() => notifier.stop());
   return {

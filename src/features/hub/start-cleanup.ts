@@ -2,21 +2,18 @@
 
 import type { Host } from '../../api/admin/feature.ts';
 import { systemClock as clock } from '../../base/clock.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import type { JobRules, Round } from '../../base/jobs/runner.ts';
 import { systemRandom as random } from '../../base/random.ts';
+import { dayMs, hourMs } from '../../base/units.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 
 const minuteMs = 60_000;
 
-export function startHubCleanup({ stack, storage, duties, jobs, log, metrics }: Host, store: ObjectStore): void {
+export function startHubCleanup({ stack, storage, runner, jobs, metrics }: Host, store: ObjectStore): void {
   const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
   for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
-  const round = async (signal: AbortSignal) => {
-    // A server that has just started has more urgent work.
-    await clock.sleep(10 * minuteMs, { signal });
-    // An old copy of the catalog may list a commit as unfinished that was finished since.
-    if (!duties.isCoordinator() || storage.history?.isOld === true) return;
+  const round: Round = async ({ signal }) => {
     const { removeLeftovers } = await import('./changes/leftovers.ts');
     const nowMs = storage.context.stamps.passedMs();
     const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress, nowMs });
@@ -28,6 +25,16 @@ export function startHubCleanup({ stack, storage, duties, jobs, log, metrics }: 
       throw error;
     }
   };
-  const job = new BackgroundJob({ name: 'cleanup of hubs', clock, log, pauseMs: 350 * minuteMs, round });
-  stack.defer(() => job.stop());
+  const rules: JobRules = {
+    on: 'coordinator',
+    // An old copy of the catalog may list a commit as unfinished that was finished since.
+    withOldCatalog: 'pause',
+    // A server that has just started has more urgent work.
+    firstPauseMs: 10 * minuteMs,
+    pauseMs: 6 * hourMs,
+    retryMs: 10 * minuteMs,
+    advancedAtMs: () => jobs.advancedAtMs('hub-cleanup'),
+    stalledAfterMs: dayMs,
+  };
+  stack.use(runner.every('cleanup of hubs', rules, round));
 }

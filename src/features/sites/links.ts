@@ -5,7 +5,7 @@
 
 import { hex } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
-import type { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob } from '../../base/jobs/runner.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Issue } from '../../clients/admin/issues.ts';
 import { rolesCodec } from '../../store/catalog/records/bucket-sites.ts';

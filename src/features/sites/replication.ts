@@ -15,6 +15,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
 import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
@@ -56,6 +57,7 @@ export type ReplicationOptions = {
   /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */
   readonly wallMs: () => number;
   readonly log: Log;
+  readonly runner: JobRunner;
   /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
   readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;

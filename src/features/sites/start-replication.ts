@@ -2,8 +2,8 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
-import { dayMs, KiB } from '../../base/units.ts';
+import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { dayMs, hourMs, KiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
@@ -71,7 +71,7 @@ export function startReplication(options: ReplicationOptions): Replication {
   const stopping = new AbortController();
   const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
   const limits = { ...defaultLimits, ...options.limits };
-  const onNewRoles = () => jobs.links.wake();
+  const onNewRoles = () => linking.wake();
   const site: SiteParts = {
     ...options,
     limits,
@@ -81,7 +81,8 @@ export function startReplication(options: ReplicationOptions): Replication {
     onNewRoles,
   };
   const parts = withComponents(site);
-  const jobs = startJobs(parts);
+  const jobs = options.runner.group();
+  const linking = startJobs(parts, jobs);
   const restorer = new Restorer(parts);
   const unseenWrites = new UnseenWrites(parts);
   return {
@@ -112,7 +113,7 @@ export function startReplication(options: ReplicationOptions): Replication {
     receivedBytes: () => parts.links.receivedBytes(),
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
-      await Promise.all(Object.values(jobs).map((job) => job.stop()));
+      await jobs.stop();
       await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
       await parts.sender.settled();
     },
@@ -161,59 +162,56 @@ async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promis
   );
 }
 
-function startJobs(parts: Parts) {
-  const { context, log, writer, limits, verifyPeriodMs = 0 } = parts;
-  const { kv, clock } = context;
-  const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
-    new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
+/**
+ * Returns the job that starts and stops the links. All jobs run with an old catalog, because the sites compare their
+ * positions, and hold a bucket that was restored.
+ */
+function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
+  const { context, writer, limits, verifyPeriodMs = 0 } = parts;
+  const { kv } = context;
+  const urgent = { on: 'every-node', withOldCatalog: 'run', isUrgent: true } as const;
+  const scanning = { on: 'coordinator', withOldCatalog: 'run', stalledAfterMs: dayMs } as const;
   // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
   const state = { mayHaveRecords: true, mayHaveKept: true };
   const keptMonitor = new KeptVersionsMonitor(parts);
-  const whenInUse = (round: (call: CallOptions) => Promise<void>) => async (call: CallOptions) =>
-    parts.isCoordinator() && state.mayHaveRecords ? round(call) : undefined;
   const tombstonesMs = Math.min(tombstonePauseMs.max, Math.max(tombstonePauseMs.min, limits.keepTombstonesMs / 4));
-  return {
-    writer: start('writer of the bucket logs', logPauseMs, async (call) => writer.hasListeners && writer.catchUp(call)),
-    links: start('links', linksPauseMs, async (call) => {
-      const group = await parts.readGroup(call);
-      await parts.exchange.run(group);
-      if (group === undefined && !state.mayHaveRecords) return;
-      const buckets = (await listBuckets(kv, call)).filter(isReplicated);
-      await parts.links.run(
-        group,
-        buckets.filter(({ sites }) => group?.self.name === sites.self),
-      );
-      if (!parts.isCoordinator()) return;
-      await followGroup(parts, buckets, call);
-      if (group === undefined) await deleteLeftovers(kv, call);
-      state.mayHaveRecords = group !== undefined;
-    }),
-    trimmer: start(
-      'trimmer of the bucket logs',
-      trimPauseMs,
-      whenInUse((call) => trimLogs(parts, call)),
-    ),
-    // Kept versions outlive the replication of their bucket, and the site's membership in a group.
-    kept: start('deleted versions', trimPauseMs, async (call) => {
-      if (!parts.isCoordinator() || !(state.mayHaveRecords || state.mayHaveKept)) return;
-      state.mayHaveKept = await keptMonitor.round(call);
-    }),
-    ...(verifyPeriodMs > 0 && {
-      verifier: start(
-        'verification between sites',
-        Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4)),
-        whenInUse((call) => verifyWhatIsDue(parts, call)),
-      ),
-    }),
-    tombstones: start(
-      'tombstones',
-      tombstonesMs,
-      whenInUse(async (call) => {
-        for (const bucket of (await listBuckets(kv, call)).filter(isReplicated))
-          await dropTombstones(parts, bucket, call).catch(ignorePassing);
-      }),
-    ),
-  };
+  jobs.every('writer of the bucket logs', { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs }, async (call) => {
+    if (writer.hasListeners) await writer.catchUp(call);
+  });
+  const linking = jobs.every('links', { ...urgent, pauseMs: linksPauseMs, stalledAfterMs: hourMs }, async (call) => {
+    const group = await parts.readGroup(call);
+    await parts.exchange.run(group);
+    if (group === undefined && !state.mayHaveRecords) return;
+    const buckets = (await listBuckets(kv, call)).filter(isReplicated);
+    await parts.links.run(
+      group,
+      buckets.filter(({ sites }) => group?.self.name === sites.self),
+    );
+    if (!parts.isCoordinator()) return;
+    await followGroup(parts, buckets, call);
+    if (group === undefined) await deleteLeftovers(kv, call);
+    state.mayHaveRecords = group !== undefined;
+  });
+  jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
+    if (state.mayHaveRecords) await trimLogs(parts, call);
+  });
+  // Kept versions outlive the replication of their bucket, and the site's membership in a group.
+  jobs.every('deleted versions', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
+    if (state.mayHaveRecords || state.mayHaveKept) state.mayHaveKept = await keptMonitor.round(call);
+  });
+  if (verifyPeriodMs > 0) {
+    const pauseMs = Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4));
+    const stalledAfterMs = Math.max(dayMs, verifyPeriodMs);
+    jobs.every('verification between sites', { ...scanning, pauseMs, stalledAfterMs }, async (call) => {
+      if (state.mayHaveRecords) await verifyWhatIsDue(parts, call);
+    });
+  }
+  jobs.every('tombstones', { ...scanning, pauseMs: tombstonesMs }, async (call) => {
+    if (!state.mayHaveRecords) return;
+    for (const bucket of (await listBuckets(kv, call)).filter(isReplicated))
+      await dropTombstones(parts, bucket, call).catch(ignorePassing);
+  });
+  return linking;
 }
 
 async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {

@@ -69,9 +69,9 @@ export async function startSitesFeature(host: SitesHost, call: CallOptions): Pro
 }
 
 /** Returns at once, whether or not the arbiter answers. */
-function connectArbiter({ stack, options: { arbiter: url }, log }: SitesHost): Arbiter | undefined {
+function connectArbiter({ stack, options: { arbiter: url }, runner }: SitesHost): Arbiter | undefined {
   if (url === undefined) return undefined;
-  return stack.adopt(new Arbiter({ url, clock: systemClock, log }), (arbiter) => arbiter.close());
+  return stack.adopt(new Arbiter({ url, clock: systemClock, runner }), (arbiter) => arbiter.close());
 }
 
 function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallOptions): Promise<Sites> {
@@ -89,6 +89,7 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       context: storage.context,
       clock: systemClock,
       log,
+      runner: host.runner,
       sentToEdges: host.metrics.counter(
         'copyset_edge_sent_bytes_total',
         'Bytes that this node has sent to the edge: blocks, listings and forwarded answers.',

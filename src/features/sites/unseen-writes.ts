@@ -12,8 +12,9 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRules, Round } from '../../base/jobs/runner.ts';
 import { getOrCreate } from '../../base/memoize.ts';
+import { dayMs } from '../../base/units.ts';
 import { changeBucket, findBucket } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplica, isReplicated, type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
@@ -87,9 +88,9 @@ export class UnseenWrites {
 
 /** Starts the job of step 4 for the writes that `site` has answered. */
 export function watchUnseenWrites(parts: SiteParts, bucket: string, site: string): BackgroundJob {
-  const round = (signal: AbortSignal) => forgetWhenSeen(parts, { bucket, site }, { signal }).catch(ignorePassing);
-  const log = parts.log.with({ bucket, site });
-  return new BackgroundJob({ name: 'unseen writes', clock: parts.context.clock, log, pauseMs, round });
+  const rules: JobRules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, isUrgent: true, stalledAfterMs: dayMs };
+  const round: Round = (call) => forgetWhenSeen(parts, { bucket, site }, call).catch(ignorePassing);
+  return parts.runner.group({ subject: { bucket, site } }).every('unseen writes', rules, round);
 }
 
 async function forgetWhenSeen(parts: SiteParts, write: Omit<ForwardedWrite, 'keys'>, options: CallOptions) {

@@ -1,6 +1,7 @@
 /** What foreign targets need from their server. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
 import type { Kv } from '../../store/kv/kv.ts';
@@ -13,6 +14,7 @@ export type TargetParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly isCoordinator: () => boolean;
   /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
   readonly isCatalogOld: () => boolean;

@@ -5,6 +5,7 @@
 
 import { LinkedAbort } from '../../base/async/abort.ts';
 import { Bandwidth } from '../../base/async/bandwidth.ts';
+import type { RoundControl } from '../../base/jobs/runner.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { groupCodec, groupKey, selfOf } from '../../store/catalog/records/group.ts';
 import {
@@ -28,7 +29,12 @@ const stepMs = 200;
 /** While nothing changes, the watermark is stored after these times. The shorter one applies just after a change. */
 const savePauseMs = { busy: 500, idle: 5_000 };
 
-export async function runTarget(parts: TargetParts, name: string, signal: AbortSignal): Promise<void> {
+export async function runTarget(
+  parts: TargetParts,
+  name: string,
+  signal: AbortSignal,
+  control: RoundControl,
+): Promise<void> {
   const { kv, clock } = parts;
   using run = new LinkedAbort(signal);
   const stored = await readRecord(kv, targetCodec, targetKey(name), run);
@@ -58,6 +64,7 @@ export async function runTarget(parts: TargetParts, name: string, signal: AbortS
       const position = follower.position();
       const watermarkMs = Math.min(position.handledMs, ledger.uncopiedSinceMs);
       await save({ ...position, watermarkMs, uncopiedObjects: ledger.uncopied, ...copier.trouble });
+      control.noteProgress();
       await clock.sleep(stepMs, run);
     }
   } catch (error) {

@@ -26,6 +26,7 @@ export function startTargets(host: Host<Settings>, attachments: Attachments): Fe
     clock: systemClock,
     random: systemRandom,
     log,
+    runner: host.runner,
     isCoordinator: () => duties.isCoordinator(),
     isCatalogOld: () => storage.history?.isOld === true,
     whenCurrent: (call) => attachments.whenCurrent(call),

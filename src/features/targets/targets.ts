@@ -6,7 +6,8 @@
 import type { Report } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRules, JobRunner, Round } from '../../base/jobs/runner.ts';
+import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../clients/admin/target-service.ts';
 import {
   allTargetStates,
@@ -38,6 +39,7 @@ const cleanUpPauseMs = 60_000;
 
 export class Targets {
   readonly #parts: TargetParts;
+  readonly #runner: JobRunner;
   readonly #manager: BackgroundJob;
   readonly #cleaner: BackgroundJob;
   /** The jobs that this process runs, by the name of the target. */
@@ -45,21 +47,16 @@ export class Targets {
 
   constructor(parts: TargetParts) {
     this.#parts = parts;
-    const { clock, log } = parts;
-    this.#manager = new BackgroundJob({
-      name: 'targets',
-      clock,
-      log,
-      pauseMs,
-      round: (signal) => this.#manage({ signal }),
-    });
-    this.#cleaner = new BackgroundJob({
-      name: 'records of removed targets',
-      clock,
-      log,
-      pauseMs: cleanUpPauseMs,
-      round: (signal) => this.#cleanUp({ signal }),
-    });
+    this.#runner = parts.runner.group();
+    // A node that is no longer the coordinator must still stop its jobs.
+    this.#manager = this.#runner.every('targets', { on: 'every-node', withOldCatalog: 'run', pauseMs }, (call) =>
+      this.#manage(call),
+    );
+    this.#cleaner = this.#runner.every(
+      'records of removed targets',
+      { on: 'coordinator', withOldCatalog: 'run', pauseMs: cleanUpPauseMs, stalledAfterMs: dayMs },
+      (call) => this.#cleanUp(call),
+    );
   }
 
   get service(): TargetService {
@@ -106,8 +103,7 @@ export class Targets {
   }
 
   async stop(): Promise<void> {
-    await Promise.all([this.#manager.stop(), this.#cleaner.stop()]);
-    await Promise.all([...this.#jobs.values()].map((job) => job.stop()));
+    await this.#runner.stop();
   }
 
   async #list(options: CallOptions): Promise<TargetStatus[]> {
@@ -149,7 +145,7 @@ export class Targets {
   }
 
   async #manage(options: CallOptions): Promise<void> {
-    const { kv, clock, log, isCoordinator, whenCurrent } = this.#parts;
+    const { kv, isCoordinator, whenCurrent } = this.#parts;
     await whenCurrent(options);
     const targets = isCoordinator() ? await collectRecords(kv, targetCodec, allTargets, options) : [];
     for (const [name, job] of this.#jobs) {
@@ -160,8 +156,13 @@ export class Targets {
     }
     for (const { name } of targets.filter((target) => !this.#jobs.has(target.name))) {
       const { runTarget } = await import('./run-target.ts');
-      const round = (signal: AbortSignal) => runTarget(this.#parts, name, signal);
-      this.#jobs.set(name, new BackgroundJob({ name: `target ${name}`, clock, log, pauseMs, round }));
+      const round: Round = ({ signal }, control) => runTarget(this.#parts, name, signal, control);
+      // With an old catalog, the round copies nothing. It records the pause, so that a scan follows.
+      const rules: JobRules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, stalledAfterMs: hourMs };
+      this.#jobs.set(
+        name,
+        this.#runner.group({ subject: { target: name } }).every('copying to a target', rules, round),
+      );
     }
   }
 

@@ -4,7 +4,7 @@ import type { Writable } from 'node:stream';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { type BackgroundJob, type FailingJob, JobRunner } from '../../base/jobs/runner.ts';
 import { type AuditLog, createAuditLog } from '../../base/observe/audit.ts';
 import { createLog, type Log, type LogFields, type LogLevel } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
@@ -33,6 +33,8 @@ export type MonitoringOptions = {
   readonly clock: Clock;
   /** An edge has no store, and defines the metrics of its status itself. */
   readonly isEdge?: boolean;
+  /** Runs the jobs that outlive the restarts of the store, such as those for managed etcd. */
+  readonly outerRunner?: JobRunner | undefined;
 };
 
 export type Monitoring = {
@@ -43,6 +45,8 @@ export type Monitoring = {
   readonly readiness: StoreReadiness;
   readonly traffic: TrafficHistory;
   readonly teams: TeamMeter;
+  readonly runner: JobRunner;
+  readonly failingJobs: () => readonly FailingJob[];
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
@@ -70,6 +74,9 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   metrics.observed('copyset_ready', '1 while clients can be served; /readyz says why not.', () => [
     { value: readiness.reasons().length === 0 ? 1 : 0 },
   ]);
+  const runner = new JobRunner({ clock, log });
+  const failingJobs = () => [...runner.failing(), ...(options.outerRunner?.failing() ?? [])];
+  jobMetrics(metrics, failingJobs);
   const count = requestMetrics(metrics);
   const traffic = new TrafficHistory(clock);
   const teams = new TeamMeter(metrics, clock);
@@ -92,6 +99,8 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     readiness,
     traffic,
     teams,
+    runner,
+    failingJobs,
     record: (request) => {
       count(request);
       traffic.add(request);
@@ -108,8 +117,20 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     show: (service, parts) => {
       shown = [service, parts];
     },
-    close: () => server.close(),
+    close: () => runner.stop().then(() => server.close()),
   };
+}
+
+/** The metric does not come from `status`, so it is there even while the catalog does not answer. */
+function jobMetrics(metrics: Metrics, failingJobs: Monitoring['failingJobs']): void {
+  metrics.observed('copyset_jobs_failing', 'Background jobs that keep failing or make no progress.', () =>
+    [...Map.groupBy(failingJobs(), ({ name }) => name)].flatMap(([name, jobs]) =>
+      [...Map.groupBy(jobs, ({ code }) => code)].map(([reason, { length }]) => ({
+        value: length,
+        labels: { name, reason },
+      })),
+    ),
+  );
 }
 
 const pauseMs = 1_000;
@@ -120,15 +141,15 @@ export type VolumeWatch = {
   readonly node: string | undefined;
   readonly volumeMonitor: VolumeMonitor;
   readonly metrics: Metrics;
-  readonly log: Log;
+  readonly runner: JobRunner;
   readonly clock: Clock;
 };
 
 /** Records the state of this process's volumes every second, for the metrics about failures. */
-export function watchVolumes({ storage, node, volumeMonitor, metrics, log, clock }: VolumeWatch): BackgroundJob {
+export function watchVolumes({ storage, node, volumeMonitor, metrics, runner, clock }: VolumeWatch): BackgroundJob {
   const history = new VolumeHistory(metrics);
   const round = async () => history.see(sightings(volumesOf(storage, node), volumeMonitor), clock.monotonicMs());
-  return new BackgroundJob({ name: 'volume watcher', clock, log, pauseMs, round });
+  return runner.every('volume watcher', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
 }
 
 /** Returns the current state of each volume. A volume that an operator retired or drained does not count as failed. */

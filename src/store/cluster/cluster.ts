@@ -7,7 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, Round } from '../../base/jobs/runner.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Finding } from '../../clients/admin/contract.ts';
 import type { Absence, Backend } from '../../clients/admin/site-status.ts';
@@ -41,7 +41,7 @@ import type { NodeParts } from './node-parts.ts';
 import { applyLabels } from './topology.ts';
 
 export type ClusterOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
-  Pick<NodeConnectionsOptions, 'connect' | 'readDirectly'> & {
+  Pick<NodeConnectionsOptions, 'connect' | 'runner' | 'readDirectly'> & {
     readonly joined: JoinedNode;
     /** Asks the servers of the catalog's database for their state. */
     readonly surveyDatabase?: (() => Promise<DatabaseMembers>) | undefined;
@@ -201,12 +201,16 @@ export class Cluster {
 
   /** Lets other nodes use this node's volumes. `onChange` is called when a volume has a new owner or none. */
   serveVolumes(onChange: () => void): void {
-    const { clock, log, leaseMs } = this.#options;
+    const { runner, leaseMs } = this.#options;
     const { volumes } = this.#whenStarted();
     volumes.onChange = onChange;
-    const round = (signal: AbortSignal) => volumes.engines.round({ signal });
+    const round: Round = ({ signal }) => volumes.engines.round({ signal });
     const pauseMs = leaseMs / balancingsPerLease;
-    this.#balancing = new BackgroundJob({ name: 'volume balancer', clock, log, pauseMs, round });
+    this.#balancing = runner.every(
+      'volume balancer',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true },
+      round,
+    );
   }
 
   /** The host and port at which the other nodes call this one. */
@@ -225,16 +229,20 @@ export class Cluster {
 
   /** Starts the job that gives up lost nodes, applies new zones and racks, and finds copied volumes. */
   #watchNodes(): void {
-    const { clock, log } = this.#options;
+    const { clock, log, runner } = this.#options;
     const { storage, volumes } = this.#whenStarted();
     const lostNodes = new LostNodes({ storage, membership: this.#membership, clock, log }, this.lostAfterMs);
-    const round = async (signal: AbortSignal) => {
+    const round: Round = async ({ signal }) => {
       await lostNodes.round({ signal });
       if (volumes.isCoordinator()) await applyLabels(storage, this.nodes, { signal });
       await this.#copiedVolumes.round({ ...this.#options, membership: this.#membership, storage });
     };
     this.#lostNodes = lostNodes;
-    this.#watching = new BackgroundJob({ name: 'node monitor', clock, log, pauseMs: lostNodesPauseMs, round });
+    this.#watching = runner.every(
+      'node monitor',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: lostNodesPauseMs, isUrgent: true },
+      round,
+    );
   }
 
   answerReports(report: () => Promise<NodeReport>): void {

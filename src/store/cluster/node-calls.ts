@@ -1,6 +1,7 @@
 /** The calls between nodes, apart from those to volumes (volume/node). */
 
 import type { VolumeId } from '../../base/ids.ts';
+import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { Finding, JobProgress } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
@@ -37,6 +38,7 @@ export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; rea
 export type NodeReport = {
   readonly isStarting?: boolean;
   readonly jobs: readonly JobProgress[];
+  readonly failingJobs?: readonly FailingJob[];
   /** A lower bound for the copies that the node's volumes lack and that are not in the repair queue yet. */
   readonly missing: number;
   /** The node's volumes that were restored from an old copy. */

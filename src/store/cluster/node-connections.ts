@@ -7,7 +7,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { NodeState } from '../catalog/nodes.ts';
@@ -26,6 +26,7 @@ export type NodeConnectionsOptions = {
   readonly readDirectly?: (path: string) => DirectReader | undefined;
   readonly clock: Clock;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly leaseMs: number;
 };
 
@@ -51,12 +52,16 @@ export class NodeConnections {
   #reported = '';
 
   constructor(options: NodeConnectionsOptions) {
-    const { membership, clock, log, leaseMs } = options;
+    const { membership, runner, leaseMs } = options;
     this.#options = options;
     membership.onRound(() => this.#update());
     membership.notifyOtherNodes = () => void this.notify();
-    const round = (signal: AbortSignal) => this.#pingAll({ signal });
-    this.#pinging = new BackgroundJob({ name: 'pings', clock, log, pauseMs: leaseMs / pingsPerLease, round });
+    const round: Round = (call) => this.#pingAll(call);
+    this.#pinging = runner.every(
+      'pings',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: leaseMs / pingsPerLease, isUrgent: true },
+      round,
+    );
   }
 
   /** Whether there are other nodes and none of them answers. */

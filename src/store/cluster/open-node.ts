@@ -11,6 +11,7 @@ import { type Address, address as addressType, managedCatalog } from '../../base
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { newId, type ProcessId } from '../../base/ids.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { rootKeyIdOf } from '../access/data-key.ts';
@@ -57,6 +58,7 @@ export type NodeOptions = NodeSettings &
     /** The catalog's URL, or the word `postgres`. */
     readonly url: string;
     readonly own: DirectoryOptions;
+    readonly runner: JobRunner;
     readonly rootKey?: AccessKey | undefined;
     /** Only a site with managed etcd has one. */
     readonly siteKey?: string | undefined;
@@ -124,6 +126,7 @@ export async function openNode(
     catalogAddresses: addressesInUrl(options.url),
     directory,
     connect,
+    runner: options.runner,
     readDirectly: (path) => openDirectReader(path, memory, own.drivers),
     clock,
     log,

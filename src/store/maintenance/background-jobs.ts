@@ -4,10 +4,11 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import { dayMs, hourMs } from '../../base/units.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import { AbandonedCursors } from '../object/collect/collector-cursors.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
@@ -39,6 +40,7 @@ export type BackgroundOptions = {
   readonly directory: StoreDirectory;
   readonly notices: Notices;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly metrics: Metrics;
   readonly scrubPeriodMs: number;
   readonly collectPeriodMs: number;
@@ -100,50 +102,59 @@ const scrubPace = { restWhenBusy: 9, restWhenIdle: 2, maxRestMs: 5_000 };
 /** Corrupt copies often occur together, so the next scrub starts soon after one is found. */
 const scrubAfterDamageMs = 5_000;
 
+/** The pause after a failed move or scrub. By then, a volume may have returned or have space again. */
+const retryMs = 60_000;
+
+/** Data needs protection with an old catalog too. The volumes then refuse all deletes; see catalog-history.ts. */
+const everywhere = { on: 'every-node', withOldCatalog: 'run' } as const;
+const urgent = { ...everywhere, isUrgent: true };
+/** These jobs may list whole volumes in one step. */
+const listing = { ...everywhere, stalledAfterMs: dayMs };
+
 export async function startBackgroundJobs(options: BackgroundOptions, call: CallOptions = {}): Promise<BackgroundJobs> {
   const { storage, jobs, catalog, directory, log, places, duties } = options;
-  const { clock } = storage.repair;
-  const started: BackgroundJob[] = [];
-  const startJob: StartJob = (name, pauseMs, round) => {
-    const job = new BackgroundJob({ name, clock, log, pauseMs, round });
-    started.push(job);
-    return job;
-  };
+  const runner = options.runner.group();
   const volumeMonitor = newVolumeMonitor(options, () => wakeRepair());
   const positions = new VolumePositions({ storage, catalog, log, duties, onMissing: () => wakeRepair() });
   await positions.opened(storage.registry.local(), call);
-  const monitoringVolumes = startJob('volume monitor', monitorPauseMs, async (signal) => {
-    const isGone = (id: VolumeId) => volumeMonitor.healthOf(id).state === 'gone';
-    const outcomes = await Promise.allSettled([
-      reopenVolumes({ storage, directory, positions, duties }, isGone),
-      volumeMonitor.round(signal).then(() => duties.noteChecks?.()),
-    ]);
-    // A volume that was opened meanwhile must no longer count as gone, or the next round would close it again.
-    const opened = storage.registry.holding().filter(({ entry, isOnOtherNode }) => !isOnOtherNode && isGone(entry.id));
-    await Promise.all(opened.map((registered) => volumeMonitor.look(registered, signal)));
-    for (const outcome of outcomes) if (outcome.status === 'rejected') throw toCopysetError(outcome.reason);
-  });
+  const monitoringVolumes = runner.every('volume monitor', { ...urgent, pauseMs: monitorPauseMs }, ({ signal }) =>
+    monitorVolumes({ ...options, volumeMonitor, positions }, signal),
+  );
   const share = { isOwn: (id: VolumeId) => duties.fills(id), bytesPerSecond: options.repairRate };
-  const repairing = startJob('repair', repairPauseMs, (signal) => repairRound(storage, jobs, signal, share));
+  const repairing = runner.every(
+    'repair',
+    { ...urgent, pauseMs: repairPauseMs, stalledAfterMs: hourMs, advancedAtMs: () => jobs.advancedAtMs('repair') },
+    ({ signal }) => repairRound(storage, jobs, signal, share),
+  );
   const wakeRepair = () => repairing.wake();
-  startCoordinatorJobs(options, startJob);
+  startCoordinatorJobs(options, runner);
   const collection = new Collection(options);
-  startJob('collector', collection.checkMs, (signal) => collection.round(signal));
-  startJob('journal monitor', journalPauseMs, (signal) => maintainJournals({ storage, catalog, log }, signal));
-  const scrubbing = startScrubbing(options, startJob);
-  const { metrics, scrubPeriodMs: periodMs } = options;
-  const journalScrubber = new JournalScrubber({ catalog, jobs, clock, log, metrics, periodMs });
-  startJob('journal scrubber', scrubPauseMs, (signal) => journalScrubber.round(signal));
-  const recording = startJob('volume positions', positionPauseMs, (signal) => positions.round(signal));
-  startJob('check of late writes', positionPauseMs, (signal) => positions.checkLateWrites(signal));
-  startJob('memory trimmer', memoryPauseMs, async () => storage.context.readMemory.trim());
-  startJob('disk space check', diskSpacePauseMs, (signal) => catalog.checkSpace({ signal }));
+  runner.every('collector', { ...urgent, pauseMs: collection.checkMs }, ({ signal }) => collection.round(signal));
+  runner.every('journal monitor', { ...urgent, pauseMs: journalPauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
+    maintainJournals({ storage, catalog, log }, signal),
+  );
+  const scrubbing = startScrubbing(options, runner);
+  const journalScrubber = startJournalScrubber(options, runner);
+  const recording = runner.every('volume positions', { ...listing, pauseMs: positionPauseMs }, ({ signal }) =>
+    positions.round(signal),
+  );
+  runner.every('check of late writes', { ...listing, pauseMs: positionPauseMs }, ({ signal }) =>
+    positions.checkLateWrites(signal),
+  );
+  runner.every('memory trimmer', { ...everywhere, pauseMs: memoryPauseMs }, async () =>
+    storage.context.readMemory.trim(),
+  );
+  runner.every('disk space check', { ...urgent, pauseMs: diskSpacePauseMs }, ({ signal }) =>
+    catalog.checkSpace({ signal }),
+  );
   const onReturn = () => {
     recording.wake();
     wakeRepair();
   };
   const takeBack = new TakeBack({ storage, directory, positions, duties, log, onReturn });
-  startJob('return of lost volumes', takeBackPauseMs, (signal) => takeBack.round(signal));
+  runner.every('return of lost volumes', { ...listing, pauseMs: takeBackPauseMs, isUrgent: true }, ({ signal }) =>
+    takeBack.round(signal),
+  );
   const checkVolumes = () => monitoringVolumes.wake();
   const onFailure = (id: VolumeId) => {
     volumeMonitor.doubt(id);
@@ -165,26 +176,66 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     scrubJournals: (job) => journalScrubber.scrub(job),
     maintainJournals: ({ signal }) => maintainJournals({ storage, catalog, log }, signal),
     stop: async () => {
-      await Promise.all(started.map((job) => job.stop()));
+      await runner.stop();
       await recordLast(positions, log);
     },
   };
 }
 
-/** Starts the jobs that a site needs only once. On the other nodes, their rounds do nothing. */
-function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): void {
+async function monitorVolumes(
+  parts: BackgroundOptions & Pick<BackgroundJobs, 'volumeMonitor' | 'positions'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { storage, directory, duties, volumeMonitor, positions } = parts;
+  const isGone = (id: VolumeId) => volumeMonitor.healthOf(id).state === 'gone';
+  const outcomes = await Promise.allSettled([
+    reopenVolumes({ storage, directory, positions, duties }, isGone),
+    volumeMonitor.round(signal).then(() => duties.noteChecks?.()),
+  ]);
+  // A volume that was opened meanwhile must no longer count as gone, or the next round would close it again.
+  const opened = storage.registry.holding().filter(({ entry, isOnOtherNode }) => !isOnOtherNode && isGone(entry.id));
+  await Promise.all(opened.map((registered) => volumeMonitor.look(registered, signal)));
+  for (const outcome of outcomes) if (outcome.status === 'rejected') throw toCopysetError(outcome.reason);
+}
+
+/** Starts the jobs that a site needs only once. */
+function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): void {
   const { storage, jobs, catalog, duties } = options;
-  const start: StartJob = (name, pauseMs, round) =>
-    startJob(name, pauseMs, async (signal) => (duties.isCoordinator() ? round(signal) : undefined));
-  start('object mover', movePauseMs, (signal) => moveRound(storage, jobs, signal));
-  start('tensor cutter', cutPauseMs, (signal) => cutRound(options, signal));
+  // A rewrite doubles the space of an object, because an old catalog frees none.
+  const rewriting = { on: 'coordinator', withOldCatalog: 'pause', stalledAfterMs: dayMs } as const;
+  const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
+  runner.every(
+    'object mover',
+    { ...rewriting, pauseMs: movePauseMs, retryMs, advancedAtMs: () => jobs.advancedAtMs('move') },
+    ({ signal }) => moveRound(storage, jobs, signal),
+  );
+  runner.every(
+    'tensor cutter',
+    { ...rewriting, pauseMs: cutPauseMs, advancedAtMs: () => jobs.advancedAtMs('cut-tensors') },
+    ({ signal }) => cutRound(options, signal),
+  );
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
-  start('expiry of locks', LockExpiry.pauseMs, (signal) => locks.round({ signal }));
+  runner.every('expiry of locks', { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true }, ({ signal }) =>
+    locks.round({ signal }),
+  );
   const cursors = new AbandonedCursors(catalog.kv, storage.repair.clock);
-  start('expiry of cursors', AbandonedCursors.pauseMs, (signal) => cursors.round({ signal }));
+  runner.every('expiry of cursors', { ...expiring, pauseMs: AbandonedCursors.pauseMs }, ({ signal }) =>
+    cursors.round({ signal }),
+  );
   // The other nodes only note the revisions, in case they become the coordinator.
   const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });
-  startJob('log trimmer', LogTrimmer.pauseMs, (signal) => trimmer.round(signal));
+  runner.every('log trimmer', { ...everywhere, pauseMs: LogTrimmer.pauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
+    trimmer.round(signal),
+  );
+}
+
+function startJournalScrubber(options: BackgroundOptions, runner: JobRunner): JournalScrubber {
+  const { storage, catalog, jobs, log, metrics, scrubPeriodMs: periodMs } = options;
+  const scrubber = new JournalScrubber({ catalog, jobs, clock: storage.repair.clock, log, metrics, periodMs });
+  const advancedAtMs = () => jobs.advancedAtMs('journal-scrub');
+  const rules = { ...everywhere, pauseMs: scrubPauseMs, retryMs: Math.min(retryMs, periodMs), advancedAtMs };
+  runner.every('journal scrubber', rules, ({ signal }) => scrubber.round(signal));
+  return scrubber;
 }
 
 function newVolumeMonitor(
@@ -230,13 +281,11 @@ function handleNotices(
   });
 }
 
-type StartJob = (name: string, pauseMs: number, round: (signal: AbortSignal) => Promise<void>) => BackgroundJob;
-
 /**
  * Starts a scrub once per period, also across restarts, or soon after a corrupt copy was found. Each node scrubs the
  * volumes that it has open, and removes their extra copies after moves.
  */
-function startScrubbing(options: BackgroundOptions, startJob: StartJob): { soon(): void } {
+function startScrubbing(options: BackgroundOptions, runner: JobRunner): { soon(): void } {
   const { storage, jobs, scrubPeriodMs, duties } = options;
   const { clock } = storage.repair;
   const nowMs = clock.wallMs();
@@ -247,16 +296,25 @@ function startScrubbing(options: BackgroundOptions, startJob: StartJob): { soon(
   const work = async (job: JobControl) => {
     comparison = await scrub(storage, scrubPace, { ...job, duties });
   };
-  startJob('comparison of silent holders', compareAgainMs, async (signal) => {
+  runner.every('comparison of silent holders', { ...listing, pauseMs: compareAgainMs }, async ({ signal }) => {
     if (comparison?.isDone === false) await continueComparison(storage, comparison, { signal });
   });
   const formerHolders = new FormerHolders(storage);
-  startJob('removal of extra copies', freeSpacePauseMs, (signal) => formerHolders.round(signal));
-  startJob('removal of moved copies', freeSpacePauseMs, (signal) => freeSpaceRound(storage, signal));
-  startJob('scrubber', scrubPauseMs, async (signal) => {
-    if (clock.monotonicMs() < dueMs) return;
+  runner.every('removal of extra copies', { ...listing, pauseMs: freeSpacePauseMs }, ({ signal }) =>
+    formerHolders.round(signal),
+  );
+  runner.every('removal of moved copies', { ...listing, pauseMs: freeSpacePauseMs }, ({ signal }) =>
+    freeSpaceRound(storage, signal),
+  );
+  const advancedAtMs = () => jobs.advancedAtMs('scrub');
+  const rules = { ...listing, pauseMs: scrubPauseMs, retryMs: Math.min(retryMs, scrubPeriodMs), advancedAtMs };
+  let isUnfinished = false;
+  runner.every('scrubber', rules, async (call) => {
+    if (!isUnfinished && clock.monotonicMs() < dueMs) return;
     dueMs = clock.monotonicMs() + scrubPeriodMs;
-    await jobs.finished(jobs.start({ kind: 'scrub', unit: 'bytes', inBackground: true }, work), { signal });
+    isUnfinished = true;
+    await jobs.finished(jobs.start({ kind: 'scrub', unit: 'bytes', inBackground: true }, work), call);
+    isUnfinished = false;
   });
   return {
     soon: () => {

@@ -4,6 +4,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId, type VolumeId } from '../../base/ids.ts';
+import { JobRunner } from '../../base/jobs/runner.ts';
 import { silentLog as log } from '../../base/observe/log.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { keyOf } from '../catalog/codec/keys.ts';
@@ -38,7 +39,7 @@ async function dump(database: MemoryKv): Promise<() => Promise<void>> {
 
 /** A process that marks only when `mark` is called, or ten seconds later. */
 async function startProcess(database: Kv, volume = newVolume()) {
-  const history = new CatalogHistory({ clock, random, log });
+  const history = new CatalogHistory({ clock, random, log, runner: new JobRunner({ clock, log }) });
   const watched = history.watch(volume);
   const kv = history.track(database);
   await history.start({ kv: database, hasJournals: true }, {});

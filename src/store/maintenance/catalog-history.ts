@@ -16,7 +16,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
 import {
@@ -35,7 +35,12 @@ import type { Volume } from '../volume/volume.ts';
 import { wrapVolume } from '../volume/wrap-volume.ts';
 import { VolumeMark } from './volume-marks.ts';
 
-type HistoryOptions = { readonly clock: Clock; readonly random: Random; readonly log: Log };
+type HistoryOptions = {
+  readonly runner: JobRunner;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+};
 
 /** The pause between marks. With journals it can be longer, because they bring an old database up to date. */
 const pausesMs = { database: 1_000, journals: 10_000 };
@@ -106,14 +111,14 @@ export class CatalogHistory implements HistoryGuard {
     { kv, hasJournals }: { readonly kv: Kv; readonly hasJournals: boolean },
     call: CallOptions,
   ): Promise<void> {
-    const { clock, log } = this.#options;
+    const { clock, runner } = this.#options;
     this.#opened = kv;
     this.#hasJournals = hasJournals;
     await settlesWithin(Promise.all([...this.#volumes].map((each) => each.read())), waitMs, { clock, ...call });
     await this.check(call).catch(throwIfBug); // The job repeats the check, and nothing is deleted without one.
     const pauseMs = hasJournals ? pausesMs.journals : pausesMs.database;
-    const round = (signal: AbortSignal) => this.round({ signal });
-    this.#job = new BackgroundJob({ name: 'catalog marks', clock, log, pauseMs, round });
+    const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true };
+    this.#job = runner.every('catalog marks', rules, (each) => this.round(each));
   }
 
   /** Returns the view of the catalog through which all commits after `start` must go. */

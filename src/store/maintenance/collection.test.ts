@@ -4,8 +4,10 @@ import { listBlocks } from '../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import { bucketKey } from '../catalog/records/bucket.ts';
 import { readSliceCount } from '../object/collect/slices.ts';
 import { Collection, type CollectionOptions, pauseAfterPass } from './collection.ts';
 import { allDuties } from './duties.ts';
@@ -60,4 +62,26 @@ test('the slices double until none has too many blocks, and stay when the blocks
 test('a node collects only its own slices', async () => {
   const { quartersWithGarbage } = await collectFor({ duties: { ownSlices: () => [1, 3] }, minSlices: 4 });
   expect(quartersWithGarbage).toEqual([0, 2]);
+});
+
+test('rounds fail while the passes keep failing, and such passes do not wait for the period', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const history = async () => {
+    const storage = await startMemoryStorage({ volumes: 3, clock });
+    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...parts, collectPeriodMs: 60 * minute, duties: allDuties });
+    const key = bucketKey('damaged');
+    const lastRoundAt = async (endMs: number) => {
+      const { signal } = new AbortController();
+      for (; time.nowMs < endMs; await clock.sleep(collection.checkMs))
+        await collection.round(signal).catch(throwIfBug);
+      return collection.round(signal);
+    };
+    await storage.kv.commit({ put: [{ key, value: Uint8Array.of(1) }] });
+    await expect(lastRoundAt(3 * minute)).rejects.toMatchObject({ code: 'format.damaged' });
+    await storage.kv.commit({ delete: [key] });
+    await expect(lastRoundAt(5 * minute)).resolves.toBeUndefined();
+  };
+  await time.run(history(), 10 * minute, 'collections');
 });

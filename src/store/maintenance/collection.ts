@@ -25,7 +25,7 @@ const pauses = {
   normal: { minMs: Number.POSITIVE_INFINITY, ratio: 9 },
   /** Space is needed, and the last pass found garbage or deleted some. */
   urgent: { minMs: 0, ratio: 1 },
-  /** Space is needed, and the last pass found nothing. A user may delete data soon. */
+  /** The last pass failed, or it found nothing although space is needed. A user may delete data soon. */
   watchful: { minMs: 20_000, ratio: 4 },
 } as const;
 
@@ -57,6 +57,8 @@ type Pass = {
   readonly wasUseful: boolean;
   /** A sentence about what kept the pass from deleting garbage. */
   readonly obstacle?: string | undefined;
+  /** Why the pass has failed, and whether the pass before it failed too. */
+  readonly failure?: { readonly error: CopysetError; readonly isRepeated: boolean } | undefined;
 };
 
 export class Collection {
@@ -94,18 +96,20 @@ export class Collection {
 
   /**
    * Starts a pass if one is due, but does not wait for it to end, because a pass may wait for uploads that take an
-   * hour.
+   * hour. Rejects while the passes over a slice keep failing, so that the runner reports them.
    */
   async round(signal: AbortSignal): Promise<void> {
     const { storage, duties, minSlices = 1 } = this.#options;
     const count = Math.max(minSlices, await this.#recordedSlices(signal));
     this.#own = duties.ownSlices(count).map((index) => sliceOf(index, count));
     this.#isSpaceNeeded = this.#own.length > 0 && (await isAnyVolumeNearlyFull(storage.repair, { signal }));
-    if (storage.history?.isOld === true || this.#isRunning) return;
+    if (storage.history?.isOld === true) return;
     const [next] = this.#own
       .filter((slice) => this.#isDue(slice))
       .toSorted((left, right) => this.#lastPassOf(left).endedMs - this.#lastPassOf(right).endedMs);
-    if (next !== undefined) void this.#collect(next, signal);
+    if (next !== undefined && !this.#isRunning) void this.#collect(next, signal);
+    for (const { failure } of this.#own.map((slice) => this.#lastPassOf(slice)))
+      if (failure?.isRepeated === true) throw failure.error;
   }
 
   /** Doubles the slices if the last pass has found too many blocks. Every node does this, so it reads only rarely. */
@@ -125,6 +129,7 @@ export class Collection {
     const { clock } = storage.repair;
     const beganMs = clock.monotonicMs();
     let wasUseful = false;
+    let failure: Pass['failure'];
     let obstacle: string | undefined;
     const onLeftOut = (volume: VolumeId, error: CopysetError) => {
       log.warn('Garbage collection has left out a volume that did not answer.', { volume, error });
@@ -141,11 +146,12 @@ export class Collection {
     try {
       await jobs.finished(jobs.start({ kind: 'collect', unit: 'blocks' }, work));
     } catch (error) {
-      obstacle = `Garbage collection failed and will be repeated: ${toCopysetError(error).message}`;
+      failure = { error: toCopysetError(error), isRepeated: this.#lastPassOf(slice).failure !== undefined };
+      obstacle = `Garbage collection failed and will be repeated: ${failure.error.message}`;
       if (!stopping.aborted) log.warn('Garbage collection failed and will be repeated.', { error });
     }
     const endedMs = clock.monotonicMs();
-    this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle });
+    this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle, failure });
     this.#isRunning = false;
   }
 
@@ -154,8 +160,8 @@ export class Collection {
   }
 
   #isDue(slice: Slice): boolean {
-    const { endedMs, tookMs, wasUseful } = this.#lastPassOf(slice);
-    const need = this.#isSpaceNeeded ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
+    const { endedMs, tookMs, wasUseful, failure } = this.#lastPassOf(slice);
+    const need = this.#isSpaceNeeded || failure !== undefined ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
     const { storage, collectPeriodMs } = this.#options;
     return storage.repair.clock.monotonicMs() - endedMs >= pauseAfterPass(need, tookMs, collectPeriodMs);
   }

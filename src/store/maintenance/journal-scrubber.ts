@@ -59,14 +59,14 @@ export class JournalScrubber {
     const nowMs = clock.monotonicMs();
     const isDue = nowMs >= this.#dueMs;
     if (!isDue && (this.#toRecheck.length === 0 || nowMs < this.#recheckAtMs)) return;
-    if (isDue) this.#dueMs = nowMs + periodMs;
-    this.#recheckAtMs = nowMs + Math.min(recheckAfterMs, periodMs);
     const only = isDue ? undefined : this.#toRecheck;
     const work = async (job: JobControl) => {
       const scrubs = await this.#scrub({ bytesPerSecond: this.#pace(), only }, job);
       this.#toRecheck = scrubs.filter(({ outcome }) => outcome !== 'whole').map(({ id }) => id);
     };
     await jobs.finished(jobs.start({ kind: 'journal-scrub', unit: 'bytes', inBackground: true }, work), { signal });
+    if (isDue) this.#dueMs = nowMs + periodMs;
+    this.#recheckAtMs = nowMs + Math.min(recheckAfterMs, periodMs);
   }
 
   /** Scrubs all journals now. */

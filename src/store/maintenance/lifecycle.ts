@@ -12,7 +12,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
@@ -32,7 +32,6 @@ import { isReplica, isReplicated } from '../catalog/replicated.ts';
 import { collectRecords, readRecord, type Stored, scanRecords } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Storage } from '../startup/storage.ts';
-import type { Duties } from './duties.ts';
 import type { StoreDate } from './store-date.ts';
 
 export type LifecycleOptions = {
@@ -53,17 +52,16 @@ const settleMs = 15_000;
 
 export type RuleJobOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & {
   readonly storage: Storage;
-  readonly duties: Duties;
+  readonly runner: JobRunner;
   readonly date: StoreDate;
 };
 
-export function startLifecycle({ storage, duties, date, log, metrics }: RuleJobOptions): BackgroundJob {
+export function startLifecycle({ storage, runner, date, log, metrics }: RuleJobOptions): BackgroundJob {
   const context = { ...storage.context, clock: date.steady };
   const passes = new LifecyclePasses({ context, log, metrics });
   // An old copy of the catalog may have rules that were removed since.
-  const round = async (signal: AbortSignal) =>
-    duties.isCoordinator() && storage.history?.isOld !== true ? passes.round({ signal }) : undefined;
-  return new BackgroundJob({ name: 'lifecycle', clock: context.clock, log, pauseMs: roundPauseMs, round });
+  const rules: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: roundPauseMs, stalledAfterMs: dayMs };
+  return runner.every('lifecycle', rules, (call) => passes.round(call));
 }
 
 export function hasActiveRules(bucket: BucketRecord): bucket is BucketRecord & { readonly lifecycle: Lifecycle } {

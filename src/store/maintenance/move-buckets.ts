@@ -17,17 +17,13 @@ const retryMs = 5_000;
  * accepts no writes for a minute after it was full.
  */
 const fullTimeoutMs = 90_000;
-/** The delay before retrying a failed move. By then, a volume may have returned or have space again. */
-const failedRetryMs = 60_000;
 
 export async function moveRound(storage: Storage, jobs: Jobs, signal: AbortSignal): Promise<void> {
   const moves = await collectRecords(storage.context.kv, moveCodec, allMoves, { signal });
   const running = moves.map(({ bucket }) => jobs.finished(startMove(storage, jobs, bucket), { signal }));
   const ended = await Promise.allSettled(running);
   const [error] = ended.flatMap((end) => (end.status === 'rejected' ? toCopysetError(end.reason) : []));
-  if (error === undefined) return;
-  await storage.repair.clock.sleep(failedRetryMs, { signal });
-  throw error;
+  if (error !== undefined) throw error;
 }
 
 /**

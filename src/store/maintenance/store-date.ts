@@ -11,7 +11,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type Clock, maxNodeSkewMs, withWallClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { dayMs } from '../../base/units.ts';
 import type { UnconfirmedDate } from '../../clients/admin/date-service.ts';
@@ -103,11 +103,10 @@ export class StoreDate {
   }
 
   /** Starts the job that calls `round`. */
-  start(): BackgroundJob {
-    const { clock, log } = this.#options;
+  start(runner: JobRunner): BackgroundJob {
     // The counted date runs on while the catalog is away or read-only, and `status` reports both.
-    const round = (signal: AbortSignal) => this.round({ signal }).catch(throwIfBug);
-    return new BackgroundJob({ name: 'date', clock, log, pauseMs, round });
+    const round: Round = ({ signal }) => this.round({ signal }).catch(throwIfBug);
+    return runner.every('date', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
   }
 
   /** Reads the record, and renews it if it is a minute old. */

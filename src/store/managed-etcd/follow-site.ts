@@ -5,9 +5,8 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { systemClock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { Round } from '../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../base/random.ts';
 import { readMemberChanges } from '../catalog/member-changes.ts';
 import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../catalog/records/site.ts';
@@ -19,7 +18,7 @@ const nodesPerSearch = 5;
 
 export function followSite(node: ManagedNode): void {
   node.handle(votersCall.handle(() => ({ cluster: node.file.cluster, voters: node.file.voters })));
-  const round = async (signal: AbortSignal) => {
+  const round: Round = async ({ signal }) => {
     if (node.file.halted !== undefined) return;
     try {
       await refreshSiteFile(node, { signal });
@@ -28,8 +27,9 @@ export function followSite(node: ManagedNode): void {
       await searchVoters(node, { signal });
     }
   };
-  const job = new BackgroundJob({ name: 'site follower', clock: systemClock, log: node.log, pauseMs, round });
-  node.stack.defer(() => job.stop());
+  node.stack.use(
+    node.runner.every('site follower', { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, round),
+  );
 }
 
 /** Reads the record and the voters, and publishes this node's addresses. Halts the node if it was forgotten. */

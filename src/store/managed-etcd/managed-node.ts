@@ -8,6 +8,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { StoreId } from '../../base/ids.ts';
+import { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import type { SiteNode } from '../catalog/records/site.ts';
@@ -92,6 +93,7 @@ export class ManagedNode implements EtcdHost {
   readonly stack: AsyncDisposableStack;
   readonly directory: string;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly siteKey: string;
   readonly program: EtcdProgram;
   readonly tls: NodeCredentials;
@@ -116,6 +118,7 @@ export class ManagedNode implements EtcdHost {
     this.stack = parts.stack;
     this.directory = parts.directory;
     this.log = parts.log;
+    this.runner = this.stack.use(new JobRunner({ clock: systemClock, log: this.log }));
     this.siteKey = parts.siteKey;
     this.program = parts.program;
     this.tls = parts.tls;

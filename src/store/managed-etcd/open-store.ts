@@ -44,7 +44,7 @@ export async function openManagedStore(
     throw error;
   });
   storeSignal.throwIfAborted();
-  if (options.rootKey === undefined) stack.adopt(keepRootKeyCopies(node, opened.directory), (job) => job.stop());
+  if (options.rootKey === undefined) stack.use(keepRootKeyCopies(node, opened.directory));
   const restarted = Promise.withResolvers<CopysetError>();
   const onRestart = () => restarted.resolve(storeSignal.reason);
   storeSignal.addEventListener('abort', onRestart);

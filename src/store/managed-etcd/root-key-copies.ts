@@ -4,7 +4,7 @@
  * is stolen or sent back opens nothing.
  */
 import { systemClock } from '../../base/clock.ts';
-import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { BackgroundJob } from '../../base/jobs/runner.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readRootKey, setRootKeyCopies } from '../startup/directory/root-key.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
@@ -27,5 +27,5 @@ export function keepRootKeyCopies(node: ManagedNode, directory: StoreDirectory):
     if (wanted !== done) await setRootKeyCopies({ volumes: directory.local, log }, key);
     done = wanted;
   };
-  return new BackgroundJob({ name: 'copies of the root key', clock: systemClock, log, pauseMs, round });
+  return node.runner.every('copies of the root key', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
 }

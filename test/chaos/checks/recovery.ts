@@ -68,6 +68,8 @@ function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: numbe
       issue,
     }));
   if (status.safety !== 'safe') return [obstacle('safety', status.summary)];
+  const failingJob = status.issues?.find(({ code }) => code === 'job.failing');
+  if (failingJob !== undefined) return [obstacle('jobs', failingJob.message)];
   const change = unfinishedChange(status);
   if (change !== undefined) return [obstacle('members', change)];
   // After a clock was corrected, the schedule must replace such a backup by itself.

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
+import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
@@ -25,7 +26,7 @@ async function copiesWith(record: CatalogCopyRecord, clock = systemClock): Promi
     periodMs: 60_000,
     workDir: '',
     clock,
-    log: silentLog,
+    runner: new JobRunner({ clock, log: silentLog, facts: { isCoordinator: () => false, isCatalogOld: () => false } }),
   });
   await copies.stop();
   return copies;

@@ -2,6 +2,7 @@
 
 import { raceAbort } from '../../../src/base/async/abort.ts';
 import { systemClock } from '../../../src/base/clock.ts';
+import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import type { NewTarget, TargetService } from '../../../src/clients/admin/target-service.ts';
@@ -97,6 +98,7 @@ export class MemorySource implements AsyncDisposable {
       if (isCoordinator) await this.afterCommit?.(change);
       return result;
     };
+    const facts = { isCoordinator: () => isCoordinator, isCatalogOld: () => this.isCatalogOld };
     const node: Targets = new Targets({
       kv: withCommit(kv, commit),
       store,
@@ -104,8 +106,8 @@ export class MemorySource implements AsyncDisposable {
       random: systemRandom,
       log: silentLog,
       whenCurrent: async () => undefined,
-      isCoordinator: () => isCoordinator,
-      isCatalogOld: () => this.isCatalogOld,
+      ...facts,
+      runner: new JobRunner({ clock: systemClock, log: silentLog, facts }),
       ownLocations: () => [],
     });
     this.#all.push(node);

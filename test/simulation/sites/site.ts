@@ -5,6 +5,7 @@ import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { steadyClock } from '../../../src/base/clock.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
+import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { DifferenceSender } from '../../../src/features/sites/differences/sender.ts';
@@ -111,6 +112,7 @@ export class SimSite {
     const systemClock = { ...steadyClock(clock), wallMs, passedMs: () => wallMs() - this.doubtedMs };
     const stamps = this.reservesStamps ? await continueStamps(storage.kv, systemClock) : new Stamps(systemClock);
     const context: ObjectContext = { ...storage.context, stamps, random: seededRandom(random.integer(2 ** 31)) };
+    const log = createLog({ level: 'info', clock, write: (line) => onLog(this, line) });
     const nodes = Array.from({ length: this.#around.nodes }, () =>
       startReplication({
         context,
@@ -123,7 +125,12 @@ export class SimSite {
         isCoordinator: () => true,
         isSpaceNeeded: () => this.isSpaceNeeded,
         wallMs,
-        log: createLog({ level: 'info', clock, write: (line) => onLog(this, line) }),
+        log,
+        runner: new JobRunner({
+          clock: context.clock,
+          log,
+          facts: { isCoordinator: () => true, isCatalogOld: () => false },
+        }),
       }),
     );
     const store = createObjectStore(context);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { renewedCertificate, testCertificate } from '../../../../test/support/test-certificate.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
+import { JobRunner } from '../../../base/jobs/runner.ts';
 import { createLog } from '../../../base/observe/log.ts';
 import { readCertificate, watchCertificate } from './certificate-files.ts';
 import type { Certificate } from './http-server.ts';
@@ -27,9 +28,8 @@ test('a renewed certificate is used once its key has been replaced, too', async 
   const current = await readCertificate(files);
   const changed = Promise.withResolvers<Certificate>();
   const failed = Promise.withResolvers<void>();
-  const stopping = new AbortController();
   const log = createLog({
-    level: 'error',
+    level: 'warn',
     clock,
     write: (line) => {
       expect(line).toContain('stays in use');
@@ -37,13 +37,12 @@ test('a renewed certificate is used once its key has been replaced, too', async 
       failed.resolve();
     },
   });
-  const watching = watchCertificate({ files, current, onChange: changed.resolve, clock, log }, stopping);
+  await using runner = new JobRunner({ clock, log });
+  watchCertificate('S3', { files, current, onChange: changed.resolve, runner, log });
   await writeFile(files.cert, renewedCertificate.cert);
   await failed.promise;
   await writeFile(files.key, renewedCertificate.key);
   expect(await changed.promise).toMatchObject(renewedCertificate);
-  stopping.abort();
-  await watching;
 });
 
 test('files that are missing or do not match are rejected with the reason', async () => {

@@ -1,8 +1,7 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
 import { readFile } from 'node:fs/promises';
-import type { CallOptions } from '../../../base/async/abort.ts';
-import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type Certificate, checkCertificate } from './http-server.ts';
 
@@ -42,35 +41,26 @@ type WatchOptions = {
   readonly files: CertificateFiles;
   readonly current: Certificate;
   readonly onChange: (certificate: Certificate) => void;
-  readonly clock: Clock;
+  readonly runner: JobRunner;
   readonly log: Log;
 };
 
 /**
- * Polls the files and calls `onChange` for each new certificate, until the signal aborts. If the files are invalid,
- * perhaps because only one of them has been replaced so far, the previous certificate stays in use.
+ * Polls the files and calls `onChange` for each new certificate. If the files are invalid, perhaps because only one of
+ * them has been replaced so far, the previous certificate stays in use.
  */
-export async function watchCertificate(options: WatchOptions, { signal }: Required<CallOptions>): Promise<void> {
-  const { files, onChange, clock, log } = options;
+export function watchCertificate(api: 'S3' | 'admin', options: WatchOptions): BackgroundJob {
+  const { files, onChange, runner, log } = options;
   let current = JSON.stringify(options.current);
-  let lastProblem: string | undefined;
-  for (;;) {
-    try {
-      await clock.sleep(pollEveryMs, { signal });
-      const certificate = await readCertificate(files);
-      lastProblem = undefined;
-      if (JSON.stringify(certificate) === current) continue;
-      current = JSON.stringify(certificate);
-      onChange(certificate);
-      log.info('The TLS certificate changed. New connections use the new one.', { path: files.cert });
-    } catch (error) {
-      if (signal?.aborted) return;
-      const { message } = toCopysetError(error);
-      if (message === lastProblem) continue;
-      lastProblem = message;
-      log.error('The TLS files changed but cannot be used. The previous certificate stays in use.', {
-        error: toCopysetError(error),
-      });
-    }
-  }
+  const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs: pollEveryMs };
+  return runner.every(`certificate of the ${api} API`, rules, async () => {
+    const certificate = await readCertificate(files).catch((cause: unknown) => {
+      const { code, message } = toCopysetError(cause);
+      throw new CopysetError(code, `${message}. The previous certificate stays in use`, { cause });
+    });
+    if (JSON.stringify(certificate) === current) return;
+    onChange(certificate);
+    current = JSON.stringify(certificate);
+    log.info('The TLS certificate changed. New connections use the new one.', { path: files.cert });
+  });
 }

@@ -13,8 +13,8 @@ import type { Clock } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
-import type { Log } from '../../../base/observe/log.ts';
+import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
+import { dayMs } from '../../../base/units.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { readNewestMark } from '../../../store/catalog/history.ts';
@@ -44,7 +44,7 @@ export type CatalogCopiesOptions = {
   readonly periodMs: number;
   readonly workDir: string;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly runner: JobRunner;
 };
 
 const maxPauseMs = 5_000;
@@ -59,18 +59,26 @@ const maxSilenceMs = 10 * 60_000;
 export class CatalogCopies {
   readonly #options: CatalogCopiesOptions;
   /** One job for each copy, so that an engine that hangs delays no other. */
-  readonly #jobs: readonly BackgroundJob[];
+  readonly #jobs: JobRunner;
   readonly #running = new Set<VolumeId>();
   readonly #startedAtMs: number;
 
   constructor(options: CatalogCopiesOptions) {
-    const { clock, log, periodMs, usesDisks } = options;
+    const { clock, runner, periodMs, usesDisks } = options;
     this.#options = options;
     this.#startedAtMs = clock.monotonicMs();
-    const common = { name: 'copy of the catalog', clock, log, pauseMs: Math.min(maxPauseMs, periodMs) };
-    const start = (at: number) => new BackgroundJob({ ...common, round: (signal) => this.#round(at, { signal }) });
-    const length = usesDisks ? 2 * maxCopies : maxCopies;
-    this.#jobs = periodMs === 0 ? [] : Array.from({ length }, (_, at) => start(at));
+    this.#jobs = runner.group();
+    if (periodMs === 0) return;
+    const pauseMs = Math.min(maxPauseMs, periodMs);
+    const rules: JobRules = {
+      on: 'every-node',
+      withOldCatalog: 'pause',
+      pauseMs,
+      hasOwnIssue: true,
+      stalledAfterMs: dayMs,
+    };
+    for (let at = 0; at < (usesDisks ? 2 * maxCopies : maxCopies); at++)
+      this.#jobs.every('copy of the catalog', rules, (call) => this.#round(at, call));
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
@@ -88,7 +96,7 @@ export class CatalogCopies {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#jobs.map((job) => job.stop()));
+    await this.#jobs.stop();
   }
 
   #holders(): VolumeEntry[] {
@@ -108,9 +116,8 @@ export class CatalogCopies {
   }
 
   async #round(at: number, call: CallOptions): Promise<void> {
-    const { history } = this.#options;
     const holder = this.#holders()[at];
-    if (holder === undefined || !this.#isWriterOf(holder) || history.isOld || this.#running.has(holder.id)) return;
+    if (holder === undefined || !this.#isWriterOf(holder) || this.#running.has(holder.id)) return;
     this.#running.add(holder.id);
     try {
       await this.#updateIfDue(holder, call);

@@ -16,7 +16,7 @@ export type CatalogCopySettings = {
 const defaultPeriodMs = 60_000;
 
 export function startCatalogCopies(host: Host<CatalogCopySettings>, history: CatalogHistory): Feature {
-  const { stack, storage, store, duties, account, options, log } = host;
+  const { stack, storage, store, duties, account, options, runner } = host;
   const { kv, blocks, writes, stamps } = storage.context;
   const copies = new CatalogCopies({
     source: { kv, blocks, writes, stamps, storeId: store.id },
@@ -28,7 +28,7 @@ export function startCatalogCopies(host: Host<CatalogCopySettings>, history: Cat
     periodMs: options.catalogCopyPeriodMs ?? defaultPeriodMs,
     workDir: join(options.directory, 'catalog-copy'),
     clock: systemClock,
-    log,
+    runner,
   });
   stack.defer(() => copies.stop());
   return {

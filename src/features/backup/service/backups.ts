@@ -7,7 +7,8 @@
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
+import { dayMs } from '../../../base/units.ts';
 import type { BackupLocation, BackupProgress, BackupService } from '../../../clients/admin/backup-service.ts';
 import type { JobKind } from '../../../clients/admin/contract.ts';
 import { type BackupJob, type StartedJob, startJob } from './backup-job.ts';
@@ -47,8 +48,8 @@ export class Backups {
   readonly #stopping = new AbortController();
   readonly #scheduler: BackgroundJob | undefined;
 
-  constructor(parts: BackupParts) {
-    const { settings, clock, log } = parts;
+  constructor(parts: BackupParts, runner: JobRunner) {
+    const { settings, jobs } = parts;
     this.#parts = parts;
     this.service = {
       createBackup: ({ adopt = false, force = false, ...given }, options) =>
@@ -64,9 +65,14 @@ export class Backups {
       restoreBackup: (request, options) =>
         this.#follow('restore', restore, { ...request, ...this.#locate(request) }, options),
     };
-    const round = (signal: AbortSignal) => this.#runWhatIsDue({ signal, isScheduled: true });
-    if (settings.backupUrl !== undefined)
-      this.#scheduler = new BackgroundJob({ name: 'backup', clock, log, pauseMs: checkScheduleEveryMs, round });
+    if (settings.backupUrl === undefined) return;
+    const advancedAtMs = () => jobs.advancedAtMs('backup', 'drill', 'prune');
+    // An outdated state must not become the newest snapshot. `#readRun` says why every node takes part.
+    this.#scheduler = runner.every(
+      'backup',
+      { on: 'every-node', withOldCatalog: 'pause', pauseMs: checkScheduleEveryMs, advancedAtMs, stalledAfterMs: dayMs },
+      (call) => this.#runWhatIsDue({ ...call, isScheduled: true }),
+    );
   }
 
   report(options: CallOptions): Promise<BackupReport> {
@@ -127,8 +133,8 @@ export class Backups {
     const nowMs = context.stamps.nowMs();
     const isDrillDue = (drillDueMs(settings.drillSchedule, lastDrill, backup) ?? Infinity) <= nowMs;
     if (!isDrillDue && !isBackupDue(settings.backupSchedule, backup, nowMs)) return;
-    // An outdated or incomplete state must not become the newest snapshot by itself.
-    if (parts.isCatalogOld() || (await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
+    // An incomplete state must not become the newest snapshot by itself.
+    if ((await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
     // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.
     if (isDrillDue) {
       await this.#logged(this.service.verifyBackup({ percent: drillPercent }, options));

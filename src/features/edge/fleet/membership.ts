@@ -8,7 +8,7 @@ import { type Address, address as addressType, printAddress } from '../../../bas
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { ipRange } from '../../../base/ip-range.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { FleetAtMember, MemberState } from '../../../clients/admin/edge-service.ts';
 import type { MemberClaim } from '../../../store/catalog/records/edge-member.ts';
@@ -36,6 +36,7 @@ type MembershipOptions = MemberSettings & {
   readonly cache: BlockCache;
   readonly clock: Clock;
   readonly log: Log;
+  readonly runner: JobRunner;
 };
 
 type ListPlace = Pick<MembershipOptions, 'home' | 'token'>;
@@ -69,8 +70,11 @@ export class Membership {
       return connectRpc({ ...transport, address, callee: member.name, name: `member ${member.name}` });
     };
     this.fleet = new Fleet({ name, connect, clock, log });
-    const round = (signal: AbortSignal) => this.fleet.probe({ signal });
-    this.#probes = new BackgroundJob({ name: 'probes of members', clock, log, pauseMs: probeEveryMs, round });
+    this.#probes = options.runner.every(
+      'probes of members',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: probeEveryMs, isUrgent: true },
+      (call) => this.fleet.probe(call),
+    );
   }
 
   /** Rejects with `request.invalid` for a name or address that the site would refuse, and like `listenRpc`. */

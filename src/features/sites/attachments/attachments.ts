@@ -14,7 +14,7 @@ import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, Round } from '../../../base/jobs/runner.ts';
 import type { AttachmentRecord } from '../../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { maxEdges } from '../../../store/catalog/records/edge.ts';
@@ -44,7 +44,10 @@ export type Attachment = {
   readonly formerSite?: string | undefined;
 };
 
-type Parts = Pick<GroupParts, 'kv' | 'clock' | 'random' | 'log' | 'dataKey' | 'account' | 'isCoordinator'> & {
+type Parts = Pick<
+  GroupParts,
+  'kv' | 'clock' | 'random' | 'log' | 'runner' | 'dataKey' | 'account' | 'isCoordinator'
+> & {
   readonly peers: Peers;
 };
 
@@ -86,9 +89,9 @@ export class Attachments {
   }
 
   start(): void {
-    const { clock, log, isCoordinator } = this.#parts;
+    const { clock, runner, isCoordinator } = this.#parts;
     let isFirst = true;
-    const round = async (signal: AbortSignal) => {
+    const round: Round = async ({ signal }) => {
       if (isFirst) {
         // Every node asks once, because it may serve edges before the coordinator has done so.
         isFirst = false;
@@ -96,7 +99,11 @@ export class Attachments {
         await settlesWithin(exchanged, startWaitMs, { clock, signal }).finally(this.#started.resolve);
       } else if (isCoordinator()) void (await this.#round({ signal }));
     };
-    this.#job = new BackgroundJob({ name: 'targets and edges of the group', clock, log, pauseMs, round });
+    this.#job = runner.every(
+      'targets and edges of the group',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true },
+      round,
+    );
   }
 
   async stop(): Promise<void> {

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
@@ -102,7 +102,6 @@ export class Group {
    */
   async start(methods: readonly PeerMethod[], options: CallOptions): Promise<void> {
     const records = this.#records;
-    const { clock, log } = records.parts;
     this.#methods = [
       answering(greeting, (request, peer, call) => this.#greetings.answer(request, peer, call)),
       answering(copying, (request, peer, call) => this.#greetings.answerCopy(request, peer, call)),
@@ -113,7 +112,11 @@ export class Group {
     await finishReplacement(records, options);
     await this.#locked(() => this.#followRecord(options), options);
     await this.#greetAll(options);
-    this.#job = new BackgroundJob({ name: 'group', clock, log, pauseMs, round: (signal) => this.#round({ signal }) });
+    this.#job = records.parts.runner.every(
+      'group',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true },
+      (call) => this.#round(call),
+    );
   }
 
   async stop(): Promise<void> {

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { Address } from '../../../base/config/value.ts';
+import type { JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
@@ -38,6 +39,7 @@ export type GroupParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly runner: JobRunner;
   /** This site's data key, or undefined if the root key cannot decrypt it. */
   readonly dataKey: Uint8Array | undefined;
   readonly account: RunningAccount;

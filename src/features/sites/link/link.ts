@@ -13,7 +13,7 @@
 
 import { LinkedAbort } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
@@ -26,6 +26,7 @@ import { reportProgress } from './messages.ts';
 import { changeReport } from './reports.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates'> & {
+  readonly runner: JobRunner;
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;
@@ -38,7 +39,7 @@ const minReportPauseMs = 50;
 export class Link {
   readonly #options: LinkOptions;
   readonly #candidates: Candidates;
-  readonly #following: BackgroundJob;
+  readonly #jobs: JobRunner;
   readonly #reporting: BackgroundJob;
   #run: { readonly run: LinkRun; readonly abort: LinkedAbort } | undefined;
   /** The number of runs that have failed since the last progress. */
@@ -54,22 +55,24 @@ export class Link {
     this.#options = options;
     const { context, bucket, source, periodMs } = options;
     this.#candidates = new Candidates(context, bucket.id);
-    const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, source }) };
-    const round = (signal: AbortSignal) => this.#report(signal);
-    this.#reporting = new BackgroundJob({
-      ...shared,
-      name: 'link report',
-      round,
-      get pauseMs() {
-        return periodMs();
-      },
-    });
-    const follow = (signal: AbortSignal) => this.#follow(shared.log, signal);
-    this.#following = new BackgroundJob({ ...shared, name: 'link', pauseMs: retryPauseMs, round: follow });
+    const subject = { bucket: bucket.name, source };
+    const log = options.log.with(subject);
+    this.#jobs = options.runner.group({ subject });
+    // Synchronous writes wait for a link. It is also how a restored replica catches up.
+    const rules = { on: 'coordinator', withOldCatalog: 'run', isUrgent: true } as const;
+    this.#reporting = this.#jobs.every('link report', { ...rules, pauseMs: periodMs }, ({ signal }) =>
+      this.#report(signal),
+    );
+    // This round never ends by itself. The reports show whether it fails or falls behind.
+    this.#jobs.every(
+      'link',
+      { ...rules, pauseMs: retryPauseMs, hasOwnIssue: true, stalledAfterMs: Number.POSITIVE_INFINITY },
+      ({ signal }) => this.#follow(log, signal),
+    );
   }
 
   async stop(): Promise<void> {
-    await Promise.all([this.#following.stop(), this.#reporting.stop()]);
+    await this.#jobs.stop();
   }
 
   async #follow(log: Log, signal: AbortSignal): Promise<void> {

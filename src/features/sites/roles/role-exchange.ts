@@ -4,7 +4,7 @@
  * holds back writes until the other sites have had the chance to tell it such news.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
@@ -52,16 +52,16 @@ export class RoleExchange {
 
   /** Starts a job for each other site, and stops the jobs of sites that have left. Calls must not overlap. */
   async run(group: GroupView | undefined): Promise<void> {
-    const { context, log } = this.#parts;
+    const { runner } = this.#parts;
     this.#hasSeenGroup ||= group !== undefined;
     const wanted = group?.sites.map(({ name }) => name).filter((name) => name !== group.self.name) ?? [];
     const unwanted = [...this.#jobs].filter(([site]) => !wanted.includes(site));
     for (const [site] of unwanted) this.#jobs.delete(site);
     await Promise.all(unwanted.map(([, job]) => job.stop()));
     for (const site of wanted.filter((each) => !this.#jobs.has(each))) {
-      const round = (signal: AbortSignal) => this.#round(site, { signal });
-      const job = { name: 'exchange of roles', clock: context.clock, log: log.with({ site }), pauseMs, round };
-      this.#jobs.set(site, new BackgroundJob(job));
+      const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true };
+      const round: Round = (call) => this.#round(site, call);
+      this.#jobs.set(site, runner.group({ subject: { site } }).every('exchange of roles', rules, round));
     }
   }
 

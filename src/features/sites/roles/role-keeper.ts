@@ -5,7 +5,8 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
+import { dayMs } from '../../../base/units.ts';
 import type { Issue } from '../../../clients/admin/issues.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
@@ -21,33 +22,41 @@ import { changeSites, findUnchanged } from './store-roles.ts';
 import { finishTakeOver, raiseEpoch } from './take-over.ts';
 
 const pauseMs = 250;
-const dailyMs = 24 * 60 * 60_000;
 /** Writes begin to wait for a standby only if it is less than this far behind. */
 const maxStandbyLagMs = 2_000;
 
 export class RoleKeeper {
-  readonly #jobs: BackgroundJob[] = [];
+  readonly #jobs: JobRunner;
   readonly #watch: ArbiterWatch | undefined;
 
   constructor(parts: SiteParts, bucket: ReplicatedBucket) {
     const { home, self, standby, replicas, failsOverAutomatically, hold } = bucket.sites;
-    const shared = { clock: parts.context.clock, log: parts.log.with({ bucket: bucket.name }) };
-    const start = (name: string, everyMs: number, work: (options: CallOptions) => Promise<unknown>) => {
-      const round = async (signal: AbortSignal) => void (await work({ signal }).catch(ignorePassing));
-      this.#jobs.push(new BackgroundJob({ ...shared, name, pauseMs: everyMs, round }));
-    };
-    if (hasWork(bucket.sites)) start('roles', pauseMs, (options) => advance(parts, bucket, options));
+    this.#jobs = parts.runner.group({ subject: { bucket: bucket.name } });
+    const start = (
+      name: string,
+      rules: Omit<JobRules, 'withOldCatalog'>,
+      work: (options: CallOptions) => Promise<unknown>,
+    ) =>
+      this.#jobs.every(name, { ...rules, withOldCatalog: 'run', isUrgent: true }, (call) =>
+        work(call).catch(ignorePassing),
+      );
+    if (hasWork(bucket.sites))
+      start('roles', { on: 'coordinator', pauseMs, stalledAfterMs: dayMs }, (options) =>
+        advance(parts, bucket, options),
+      );
     // The other sites would hear of new roles within seconds anyway, but their clients should not wait for that.
     if (home === self && parts.isCoordinator()) {
       const tell = (site: string, options: CallOptions) => askForCopies(parts, { site, buckets: [bucket] }, options);
-      start('news of roles', dailyMs, (options) => Promise.all(replicas.map((site) => tell(site, options))));
+      start('news of roles', { on: 'coordinator', pauseMs: dayMs }, (options) =>
+        Promise.all(replicas.map((site) => tell(site, options))),
+      );
     }
     if (failsOverAutomatically !== true || hold === 'restored' || (home !== self && standby?.site !== self)) return;
     const watch = new ArbiterWatch(parts, bucket, (minSequence, options) =>
       raiseEpoch(parts, bucket, { survivors: [], isLossless: true, minSequence }, options),
     );
     this.#watch = watch;
-    start('arbiter', heartbeatMs, (options) => watch.round(options));
+    start('heartbeat at the arbiter', { on: 'every-node', pauseMs: heartbeatMs }, (options) => watch.round(options));
   }
 
   get problem(): Issue | undefined {
@@ -55,7 +64,7 @@ export class RoleKeeper {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#jobs.map((job) => job.stop()));
+    await this.#jobs.stop();
   }
 }
 
@@ -66,7 +75,6 @@ function hasWork(sites: BucketSites): boolean {
 }
 
 async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallOptions): Promise<void> {
-  if (!parts.isCoordinator()) return;
   const { record: bucket } = await findUnchanged(parts.context.kv, known, options);
   const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
   if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);

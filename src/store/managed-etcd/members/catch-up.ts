@@ -2,8 +2,8 @@
  * A restarted node can serve through the other voters long before its own member has caught up. If it called itself
  * ready then, a rolling upgrade would stop the next voter too early.
  */
-import { systemClock } from '../../../base/clock.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+
+import type { Round } from '../../../base/jobs/runner.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers } from './connection.ts';
 import { answerOf } from './parts.ts';
@@ -16,13 +16,18 @@ export function watchCatchUp(node: ManagedNode): void {
   if (id === undefined) return;
   node.isCatchingUp = true;
   const partsNow = connectMembers(node.stack, node);
-  const round = async (signal: AbortSignal) => {
+  const round: Round = async ({ signal }) => {
     const { etcd, cluster } = partsNow();
     // This call includes a linearizable read, which a member answers only when it has every commit.
     const answer = await answerOf(etcd.members(node.self.client, cluster, { signal }));
     node.isCatchingUp = answer === undefined && node.file.member?.id === id;
     if (!node.isCatchingUp) void job.stop();
   };
-  const job = new BackgroundJob({ name: 'start of the member', clock: systemClock, log: node.log, pauseMs, round });
-  node.stack.defer(() => job.stop());
+  const job = node.stack.use(
+    node.runner.every(
+      'start of the member',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true },
+      round,
+    ),
+  );
 }

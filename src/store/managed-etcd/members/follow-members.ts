@@ -2,9 +2,8 @@
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { systemClock } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { Round } from '../../../base/jobs/runner.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
 import { tendOwnMember } from './own-member.ts';
@@ -17,7 +16,7 @@ export function followMembers(node: ManagedNode): void {
   const report = () => ({ id: node.file.member?.id, isBroken: isBroken(), joinFailure: node.member.joinFailure });
   node.handle(memberReportCall.handle(report));
   const partsNow = connectMembers(node.stack, node);
-  const round = async (signal: AbortSignal) => {
+  const round: Round = async ({ signal }) => {
     try {
       if (node.file.halted === undefined) await tend(node, partsNow(), { signal });
     } catch (error) {
@@ -26,8 +25,9 @@ export function followMembers(node: ManagedNode): void {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout')) throw error;
     }
   };
-  const job = new BackgroundJob({ name: 'member of etcd', clock: systemClock, log: node.log, pauseMs, round });
-  node.stack.defer(() => job.stop());
+  node.stack.use(
+    node.runner.every('member of etcd', { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, round),
+  );
 }
 
 async function tend(node: ManagedNode, parts: Omit<MemberParts, 'kv'>, call: CallOptions): Promise<void> {

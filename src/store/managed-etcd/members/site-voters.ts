@@ -2,7 +2,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { JobRunner, Round } from '../../../base/jobs/runner.ts';
+import { hourMs } from '../../../base/units.ts';
 import { readMemberChanges, updateMemberChanges } from '../../catalog/member-changes.ts';
 import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import { readSiteRecord, type SiteNode } from '../../catalog/records/site.ts';
@@ -16,7 +17,12 @@ import { type ListedNode, MemberCoordinator } from './coordinator.ts';
 import { awaitedNodes, describeVoters, type VoterSurvey, whyVoterStays, whyWeaker } from './describe.ts';
 import { answerOf, type MemberParts } from './parts.ts';
 
-export type SiteVotersOptions = { readonly node: ManagedNode; readonly cluster: Cluster; readonly storage: Storage };
+export type SiteVotersOptions = {
+  readonly runner: JobRunner;
+  readonly node: ManagedNode;
+  readonly cluster: Cluster;
+  readonly storage: Storage;
+};
 
 const pauseMs = 1_000;
 const pauseDuringChangeMs = 300;
@@ -33,7 +39,7 @@ export class SiteVoters {
     const { node, cluster, storage } = options;
     this.#options = options;
     this.#parts = { ...connectMembers(stack, node)(), kv: storage.repair.kv };
-    const { clock, log } = this.#parts;
+    const { clock } = this.#parts;
     const coordinator = new MemberCoordinator({
       ...this.#parts,
       quotaBytes: node.quotaBytes,
@@ -42,12 +48,18 @@ export class SiteVoters {
       askNode: ({ address }, call) => node.ask(address, memberReportCall, undefined, call),
     });
     const isCoordinator = () => cluster.coordinator === cluster.name && cluster.problem === undefined;
-    const round = async (signal: AbortSignal) => {
+    const round: Round = async ({ signal }) => {
       while (isCoordinator() && (await coordinator.round({ signal })))
         await clock.sleep(pauseDuringChangeMs, { signal });
       if (isCoordinator()) await this.#dropOutdatedMarks({ signal });
     };
-    stack.adopt(new BackgroundJob({ name: 'voters of etcd', clock, log, pauseMs, round }), (job) => job.stop());
+    stack.use(
+      options.runner.every(
+        'voters of etcd',
+        { on: 'coordinator', withOldCatalog: 'run', pauseMs, isUrgent: true, stalledAfterMs: hourMs },
+        round,
+      ),
+    );
   }
 
   /** Describes the voters for `status`. A voter that is about to be removed or blocked is not counted on. */

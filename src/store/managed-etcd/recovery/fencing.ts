@@ -14,7 +14,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackgroundJob, Round } from '../../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../../base/random.ts';
 import { readMemberChanges } from '../../catalog/member-changes.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
@@ -51,13 +51,13 @@ export async function startFencing(node: ManagedNode): Promise<BackgroundJob> {
     }),
   );
   await exchange(node, othersOf(node), {});
-  const round = async (signal: AbortSignal) => {
+  const round: Round = async ({ signal }) => {
     const absent = shuffled(systemRandom, await findAbsent(node, { signal }));
     await exchange(node, absent.slice(0, nodesAtOnce), { signal });
   };
-  const job = new BackgroundJob({ name: 'fencing', clock: systemClock, log: node.log, pauseMs, round });
-  node.stack.defer(() => job.stop());
-  return job;
+  return node.stack.use(
+    node.runner.every('fencing', { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, round),
+  );
 }
 
 function othersOf({ file, self }: ManagedNode): SiteNode[] {

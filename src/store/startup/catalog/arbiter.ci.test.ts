@@ -7,6 +7,7 @@ import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { JobRunner } from '../../../base/jobs/runner.ts';
 import { createLog } from '../../../base/observe/log.ts';
 import { Arbiter, openArbiterAt } from './arbiter.ts';
 import { openCatalogAt } from './catalog-url.ts';
@@ -17,7 +18,13 @@ const patiently = { timeout: 20_000 };
 
 function connect(url: string): Arbiter {
   const log = createLog({ level: 'error', clock: systemClock, write: () => undefined });
-  const arbiter = new Arbiter({ url, clock: systemClock, log, checkMs: 50, keepHistoryMs: 100 });
+  const arbiter = new Arbiter({
+    url,
+    clock: systemClock,
+    runner: new JobRunner({ clock: systemClock, log }),
+    checkMs: 50,
+    keepHistoryMs: 100,
+  });
   onTestFinished(() => arbiter.close());
   return arbiter;
 }

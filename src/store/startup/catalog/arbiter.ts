@@ -7,8 +7,7 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
-import type { Log } from '../../../base/observe/log.ts';
+import type { BackgroundJob, JobRunner, Round } from '../../../base/jobs/runner.ts';
 import type { ArbiterStatus } from '../../../clients/admin/replication-status.ts';
 import type { Commit, CommitResult, Entry, Kv, Revision } from '../../kv/kv.ts';
 import { openCatalogAt, withoutSecrets } from './catalog-url.ts';
@@ -16,7 +15,7 @@ import { openCatalogAt, withoutSecrets } from './catalog-url.ts';
 export type ArbiterOptions = {
   readonly url: string;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly runner: JobRunner;
   /** The time between two checks of the connection. */
   readonly checkMs?: number;
   /** The history of heartbeats is kept for this long at least, and for twice as long at most. */
@@ -47,9 +46,13 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
 
   constructor(options: ArbiterOptions) {
     this.#options = options;
-    const { clock, log, checkMs = defaultCheckMs } = options;
-    const round = (signal: AbortSignal) => this.#check({ signal });
-    this.#job = new BackgroundJob({ name: 'arbiter', clock, log, pauseMs: checkMs, round });
+    const { runner, checkMs = defaultCheckMs } = options;
+    const round: Round = (call) => this.#check(call);
+    this.#job = runner.every(
+      'arbiter',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: checkMs, isUrgent: true, hasOwnIssue: true },
+      round,
+    );
   }
 
   /** Returns the result of the last check. */

@@ -5,8 +5,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
-import { BackgroundJob } from '../../../base/jobs/background-job.ts';
-import type { Log } from '../../../base/observe/log.ts';
+import type { BackgroundJob, JobRunner, Round } from '../../../base/jobs/runner.ts';
 import type { Random } from '../../../base/random.ts';
 import type { HistoryMark } from '../../catalog/records/history-mark.ts';
 import { addClaim } from '../../catalog/volume-claims.ts';
@@ -28,7 +27,7 @@ type ClaimWriterOptions = {
   readonly holder?: string;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
+  readonly runner: JobRunner;
 };
 
 const busyPauseMs = 1_000;
@@ -50,12 +49,16 @@ export class ClaimWriter {
   #paidMs = 0;
 
   constructor(options: ClaimWriterOptions) {
-    const { clock, log, volume } = options;
+    const runner = options.runner.group({ subject: { volume: options.volume.id } });
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#options = options;
     this.started = promise;
-    const round = (signal: AbortSignal) => this.#round({ signal }).finally(resolve);
-    this.#job = new BackgroundJob({ name: `claim on volume ${volume.id}`, clock, log, pauseMs: busyPauseMs, round });
+    const round: Round = ({ signal }) => this.#round({ signal }).finally(resolve);
+    this.#job = runner.every(
+      'claim on a volume',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: busyPauseMs, isUrgent: true },
+      round,
+    );
   }
 
   /** Makes the next claim follow soon, because a copy of the catalog from before this write must not get the volume. */

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { systemClock as clock } from '../../../base/clock.ts';
 import { newId, type VolumeId } from '../../../base/ids.ts';
+import { JobRunner } from '../../../base/jobs/runner.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { acceptMissingMarks, addMark } from '../../catalog/history.ts';
@@ -36,7 +37,7 @@ async function usedVolume({ isInEngine = true } = {}) {
   const id = newId<VolumeId>(random);
   const files = { claimFile: newFile(), markFile: newFile() };
   const use = async (kv: Kv, work?: (markFile: MarkFile | undefined) => Promise<void>) => {
-    const claims = new VolumeClaims({ clock, random, log, holder: 'node' });
+    const claims = new VolumeClaims({ clock, random, log, runner: new JobRunner({ clock, log }), holder: 'node' });
     claims.start({ kv, hasJournals: false });
     try {
       await claims.admit(id, files, {});

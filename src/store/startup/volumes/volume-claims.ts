@@ -21,6 +21,7 @@ import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import type { JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { hasOwnMark } from '../../catalog/history.ts';
@@ -41,7 +42,13 @@ import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { ClaimWriter } from './claim-writer.ts';
 
 /** `holder` identifies this data directory on this machine; see directory/holder.ts. */
-type Parts = { readonly clock: Clock; readonly random: Random; readonly log: Log; readonly holder: string };
+type Parts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly runner: JobRunner;
+  readonly holder: string;
+};
 type Catalog = { readonly kv: Kv; readonly hasJournals: boolean };
 type Files = { readonly claimFile: MarkFile; readonly markFile: MarkFile };
 

@@ -9,6 +9,7 @@ import { settlesWithin, steadyClock } from '../../../../src/base/clock.ts';
 import { placesOf } from '../../../../src/base/config/initial-volumes.ts';
 import { CopysetError, toCopysetError } from '../../../../src/base/errors.ts';
 import { Jobs } from '../../../../src/base/jobs/jobs.ts';
+import { JobRunner } from '../../../../src/base/jobs/runner.ts';
 import { createLog, type Log } from '../../../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts';
 import { ReadBufferPool } from '../../../../src/base/read-buffer-pool.ts';
@@ -66,9 +67,10 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const [clock, log, notices] = [steadyClock(process), logOf(world, process), new Notices()];
   const memory = new ReadBufferPool({ maxFreeBytes: 0 });
   const metrics = new MetricRegistry();
-  const server = production && new ServerParts({ stack, process, random, log, metrics });
+  const root = stack.use(new JobRunner({ clock: process, log }));
+  const server = production && new ServerParts({ stack, process, random, log, metrics, runner: root });
   const own = { ...disks, ...(server && { meter: server.meter }), path: disks.home.root, clock, random, log, memory };
-  const options = { ...nodeOptions(process.host, own), rack, ...production };
+  const options = { ...nodeOptions(process.host, own), rack, runner: root, ...production };
   const opened = await openNode(stack, options, {}, environment);
   const { cluster, catalog, directory } = opened;
   // Without the server's parts, nodes compare their clocks, but the record of the date is left out.
@@ -93,17 +95,21 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     onFailure: (volume, error) => notices.failedCall({ volume, error }),
   });
   const duties = await cluster.start(storage);
+  const runner = root.group({
+    facts: { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => storage.history?.isOld === true },
+  });
   const jobs = new Jobs(process);
   const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics, ...schedule, ...production };
   const background = await startBackgroundJobs({
     ...parts,
+    runner,
     minSlices: world.slices,
     places: placesOf(own.initialVolumes),
   });
   cluster.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
-  if (dated !== undefined) await server?.startJobs({ ...opened, ...dated, storage, duties, background });
+  if (dated !== undefined) await server?.startJobs({ ...opened, ...dated, storage, duties, background, runner });
   const serve = acceptRequests(stack, process);
   await cluster.beginServing(`http://${process.host}`, server?.backend);
   const store = createObjectStore(storage.context);
@@ -111,7 +117,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   return { name: cluster.name, cluster, storage, store, directory, jobs, background, metrics, process, failed, serve };
 }
 
-function nodeOptions(name: string, own: DirectoryOptions): NodeOptions {
+function nodeOptions(name: string, own: DirectoryOptions): Omit<NodeOptions, 'runner'> {
   return {
     own,
     url: catalogUrl,

@@ -14,6 +14,7 @@ import { steadyClock } from '../../../../src/base/clock.ts';
 import { repairOptions } from '../../../../src/base/config/repair-options.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { accountIdOf } from '../../../../src/base/ids.ts';
+import type { JobRunner } from '../../../../src/base/jobs/runner.ts';
 import type { Log } from '../../../../src/base/observe/log.ts';
 import type { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts';
 import type { Random } from '../../../../src/base/random.ts';
@@ -31,6 +32,7 @@ import type { Kv } from '../../../../src/store/kv/kv.ts';
 import type { BackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../../../../src/store/maintenance/catalog-history.ts';
 import { DiskErrors } from '../../../../src/store/maintenance/disk-errors.ts';
+import type { Duties } from '../../../../src/store/maintenance/duties.ts';
 import { startEarlyWarnings } from '../../../../src/store/maintenance/early-warnings.ts';
 import { type RuleJobOptions, startLifecycle } from '../../../../src/store/maintenance/lifecycle.ts';
 import type { StoreDate } from '../../../../src/store/maintenance/store-date.ts';
@@ -60,10 +62,15 @@ type Base = {
   readonly process: Process;
   readonly random: Random;
   readonly log: Log;
+  readonly runner: JobRunner;
   readonly metrics: MetricRegistry;
 };
 type Opened = Awaited<ReturnType<typeof openNode>>;
-type Started = Opened & Pick<RuleJobOptions, 'storage' | 'duties' | 'date'> & { readonly background: BackgroundJobs };
+type Started = Opened &
+  Pick<RuleJobOptions, 'storage' | 'runner' | 'date'> & {
+    readonly duties: Duties;
+    readonly background: BackgroundJobs;
+  };
 
 const warnAfterMs = repairOptions.warnAfterMs.default;
 
@@ -87,10 +94,10 @@ export class ServerParts {
 
   /** Starts the marks and the date. The returned `kv` measures its commits. */
   async startCatalog({ catalog, cluster }: Opened): Promise<{ readonly kv: Kv; readonly date: StoreDate }> {
-    const { stack, process: clock, log, metrics } = this.#base;
+    const { stack, process: clock, log, metrics, runner } = this.#base;
     await this.history.start(catalog, {});
     stack.defer(() => this.history.stop());
-    const date = await startDate(stack, { kv: catalog.kv, clock, log, cluster });
+    const date = await startDate(stack, { kv: catalog.kv, clock, log, cluster, runner });
     return { kv: meteredKv(catalog.kv, metrics, clock), date };
   }
 
@@ -110,11 +117,19 @@ export class ServerParts {
   }
 
   /** The features are not in use, but they look in the catalog for work. */
-  async #startFeatures({ storage, duties, cluster, background, dataKey, key, store }: Started): Promise<void> {
+  async #startFeatures({ storage, duties, cluster, background, dataKey, key, store, runner }: Started): Promise<void> {
     const { stack, process: clock, random, log } = this.#base;
     const { context } = storage;
     const accountId = accountIdOf(store.id);
-    const common = { kv: context.kv, clock, random, log, isCoordinator: () => duties.isCoordinator() };
+    const common = {
+      kv: context.kv,
+      clock,
+      random,
+      log,
+      runner,
+      isCatalogOld: () => this.history.isOld,
+      isCoordinator: () => duties.isCoordinator(),
+    };
     const sites = await startSites(
       {
         ...common,
@@ -135,7 +150,6 @@ export class ServerParts {
     const targets = new Targets({
       ...common,
       store: createObjectStore(context),
-      isCatalogOld: () => this.history.isOld,
       whenCurrent: (call) => sites.attachments.whenCurrent(call),
       ownLocations: () => [],
     });

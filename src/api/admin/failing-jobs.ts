@@ -1,0 +1,19 @@
+/** Describes the background jobs that keep failing or make no progress, for the `status` of a site or an edge. */
+
+import type { FailingJob } from '../../base/jobs/runner.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+
+/** One cause can make every job of every node fail. The metric has those that `status` leaves out. */
+export const maxListedJobs = 10;
+
+export function jobIssues(jobs: readonly (FailingJob & { readonly node?: string | undefined })[]): Issue[] {
+  return jobs.slice(0, maxListedJobs).map(({ name, subject, code, reason, node }) => {
+    const place = node === undefined ? '' : ` on node ${node}`;
+    const job = `The background job "${name}"${subject && ` (${subject})`}${place}`;
+    const message =
+      code === 'stalled'
+        ? `${job} has made ${reason}. Look for a disk or a server that hangs. If there is none, restart the process.`
+        : `${job} keeps failing: ${reason.replace(/\.$/, '')}. It continues by itself once the cause is removed.`;
+    return issue('job.failing', { node }, message);
+  });
+}

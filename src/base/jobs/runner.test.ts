@@ -1,0 +1,118 @@
+import { expect, test } from 'vitest';
+import { SimTime } from '../../../test/support/sim-clock.ts';
+import { CopysetError } from '../errors.ts';
+import { createLog } from '../observe/log.ts';
+import { dayMs, hourMs } from '../units.ts';
+import { Jobs } from './jobs.ts';
+import { type JobRules, JobRunner, type Round } from './runner.ts';
+
+const minuteMs = 60_000;
+const fail = () => Promise.reject(new CopysetError('disk.io', 'bad luck'));
+
+function setUp() {
+  const time = new SimTime();
+  const clock = time.clock();
+  const lines: string[] = [];
+  const log = createLog({ level: 'warn', clock, write: (line) => lines.push(line) });
+  const node = { isCoordinator: true, isCatalogOld: false };
+  const root = new JobRunner({ clock, log });
+  const facts = { isCoordinator: () => node.isCoordinator, isCatalogOld: () => node.isCatalogOld };
+  const group = root.group({ facts, subject: { bucket: 'models' } });
+  const start = (rules: Partial<JobRules>, round: Round) => {
+    const beganAtMs: number[] = [];
+    const job = group.every(
+      'test',
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: 1_000, ...rules },
+      (...given) => {
+        beganAtMs.push(time.nowMs);
+        return round(...given);
+      },
+    );
+    return { job, beganAtMs, pauses: () => beganAtMs.slice(1).map((ms, at) => ms - (beganAtMs[at] ?? 0)) };
+  };
+  return { clock, lines, node, root, start, pass: (ms: number) => time.run(clock.sleep(ms), ms, 'the jobs') };
+}
+
+test('a job that fails for a minute is reported until it recovers, and is logged once', async () => {
+  const { root, start, pass, lines } = setUp();
+  let isBroken = true;
+  const { job } = start({}, async () => isBroken && fail());
+  await pass(59_000);
+  expect(root.failing()).toEqual([]);
+  await pass(10_000);
+  expect(root.failing()).toEqual([{ name: 'test', subject: 'bucket models', code: 'disk.io', reason: 'bad luck' }]);
+  expect(lines).toEqual([expect.stringContaining('bad luck')]);
+  isBroken = false;
+  job.wake();
+  await pass(1);
+  expect(root.failing()).toEqual([]);
+});
+
+test('failures lengthen the pauses up to a limit, except for urgent jobs, and a daily job retries soon', async () => {
+  const { start, pass } = setUp();
+  const usual = start({}, fail);
+  const urgent = start({ isUrgent: true }, fail);
+  const daily = start({ pauseMs: dayMs, firstPauseMs: 5 }, fail);
+  await pass(10 * minuteMs);
+  expect(usual.pauses().slice(0, 3)).toEqual([1_000, 1_100, 1_210]);
+  expect(usual.pauses().at(-1)).toBe(31_000);
+  expect(new Set(urgent.pauses())).toEqual(new Set([1_000]));
+  expect(daily.beganAtMs.slice(0, 2)).toEqual([5, minuteMs + 5]);
+});
+
+test.for([
+  [{ on: 'coordinator' }, { isCoordinator: false }],
+  [{ withOldCatalog: 'pause' }, { isCatalogOld: true }],
+] as const)('a job with %j neither runs nor is reported with %j', async ([rules, change]) => {
+  const { root, node, start, pass } = setUp();
+  let skipped = 0;
+  const { beganAtMs } = start({ ...rules, onPause: () => skipped++ }, fail);
+  start({}, fail);
+  await pass(2 * minuteMs);
+  expect(root.failing()).toHaveLength(2);
+  Object.assign(node, change);
+  expect(root.failing()).toHaveLength(1);
+  await pass(minuteMs);
+  expect(beganAtMs.at(-1)).toBeLessThan(2 * minuteMs);
+  expect(skipped).toBeGreaterThan(0);
+});
+
+test('a round that hangs is reported, and the runner stops it', async () => {
+  const { root, clock, start, pass, lines } = setUp();
+  start({}, (call) => clock.sleep(dayMs, call));
+  await pass(hourMs);
+  expect(root.failing()).toMatchObject([{ code: 'stalled', reason: 'no progress for 60 minutes' }]);
+  await root.stop();
+  expect(root.failing()).toEqual([]);
+  expect(lines).toEqual([]);
+});
+
+test('a long round that advances or waits by design is not reported, even after failures', async () => {
+  const { root, clock, start, pass } = setUp();
+  const jobs = new Jobs(clock);
+  const repeat = async (step: () => void) => {
+    if (clock.monotonicMs() < 2 * minuteMs) await fail();
+    for (; ; await clock.sleep(minuteMs)) step();
+  };
+  start({}, (_, { noteProgress }) => repeat(noteProgress));
+  start({ advancedAtMs: () => jobs.advancedAtMs('repair') }, () =>
+    jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, (job) => repeat(() => job.advance(1)))),
+  );
+  const move = jobs.start({ kind: 'move', unit: 'bytes' }, async (job) => {
+    job.waitFor('a volume');
+    await clock.sleep(dayMs);
+  });
+  start({ advancedAtMs: () => jobs.advancedAtMs('move') }, () => jobs.finished(move));
+  await pass(2 * minuteMs);
+  expect(root.failing()).toHaveLength(2);
+  await pass(hourMs);
+  expect(root.failing()).toEqual([]);
+});
+
+test('a reason is one short line without passwords, and a job with its own issue has none', async () => {
+  const { root, start, pass } = setUp();
+  start({}, () => Promise.reject(new Error(`postgres://me:secret@db\n${'x'.repeat(9_000)}`)));
+  start({ hasOwnIssue: true }, fail);
+  await pass(2 * minuteMs);
+  expect(root.failing()).toMatchObject([{ reason: 'postgres://db '.padEnd(500, 'x') }]);
+});

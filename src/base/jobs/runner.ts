@@ -1,0 +1,246 @@
+/**
+ * Runs the background jobs of a process. A job repeats a *round*, with a pause in between, until it is stopped. The
+ * runner skips the rounds that must not run here or now, pauses longer after each failure, and knows which jobs keep
+ * failing or make no progress. So a round throws its errors instead of logging them.
+ */
+import type { Clock } from '../clock.ts';
+import { CopysetError, type ErrorCode, throwIfBug, toCopysetError } from '../errors.ts';
+import type { Log } from '../observe/log.ts';
+import { withoutPasswords } from '../without-passwords.ts';
+
+export type JobRules = {
+  /** The coordinator can change during a round, so its jobs must be safe to run twice. */
+  readonly on: 'coordinator' | 'every-node';
+  /** A job must pause if outdated records could make it destroy data, or tell others something untrue. */
+  readonly withOldCatalog: 'pause' | 'run';
+  readonly pauseMs: number | (() => number);
+  /** The pause before the first round. By default, that round begins at once. */
+  readonly firstPauseMs?: number;
+  /** The pause after a first failure. By default it is the usual pause, but at most a minute. */
+  readonly retryMs?: number;
+  /** Failures do not lengthen the pauses of an urgent job, because safety or a failover depends on its pace. */
+  readonly isUrgent?: boolean;
+  /** `status` has a more specific issue for the failures of this job, so the runner only logs them. */
+  readonly hasOwnIssue?: boolean;
+  /** How long a round may go without progress before it is reported. */
+  readonly stalledAfterMs?: number;
+  /** For a round that waits for other work: returns the monotonic time at which that work last advanced. */
+  readonly advancedAtMs?: () => number;
+  /** The runner calls this function in place of each round that it skips. */
+  readonly onPause?: () => void;
+};
+
+/** What a long round uses between its steps. */
+export type RoundControl = {
+  /** Whether `on` and `withOldCatalog` still let the job run. The runner itself asks only before a round. */
+  readonly mayContinue: () => boolean;
+  readonly noteProgress: () => void;
+};
+
+export type Round = (call: { readonly signal: AbortSignal }, control: RoundControl) => Promise<unknown>;
+
+export type BackgroundJob = AsyncDisposable & {
+  /** Ends the pause, even after a failure. If a round is running, the next one follows it at once. */
+  wake(): void;
+  /** Aborts the round and waits for it. */
+  stop(): Promise<void>;
+};
+
+export type FailingJob = {
+  readonly name: string;
+  /** Tells jobs of the same name apart, as in "bucket models". It may be empty. */
+  readonly subject: string;
+  readonly code: ErrorCode | 'stalled';
+  readonly reason: string;
+};
+
+/** The facts to which `on` and `withOldCatalog` refer. */
+type NodeFacts = { readonly isCoordinator: () => boolean; readonly isCatalogOld: () => boolean };
+type RunnerOptions = { readonly clock: Clock; readonly log: Log; readonly facts?: NodeFacts };
+type Subject = Readonly<Record<string, string>>;
+
+/** Restarts and elections make jobs fail for less than this time, and are not worth a report. */
+const reportAfterMs = 60_000;
+/** A round that still makes progress after this time has overcome the earlier failures. */
+const recoveredAfterMs = 10_000;
+const defaultStalledAfterMs = 15 * 60_000;
+const maxDefaultRetryMs = 60_000;
+/** The pause grows by a share of the time for which the job has failed, so a short outage has a quick recovery. */
+const backoff = { share: 0.1, maxMs: 30_000 };
+const maxReasonLength = 500;
+
+export class JobRunner {
+  readonly #options: RunnerOptions;
+  /** The jobs of this runner and of its groups. */
+  readonly #jobs = new Set<RunningJob>();
+  #ancestors: readonly JobRunner[] = [];
+  #subject: Subject = {};
+
+  /** Without `facts`, as in an edge or before the store is open, the runner accepts only jobs that always run. */
+  constructor(options: RunnerOptions) {
+    this.#options = options;
+  }
+
+  /** Returns a runner for jobs that stop together. This runner reports them too, and stops those that are left. */
+  group({ subject, ...options }: { readonly subject?: Subject; readonly facts?: NodeFacts } = {}): JobRunner {
+    const group = new JobRunner({ ...this.#options, ...options });
+    group.#ancestors = [...this.#ancestors, this];
+    group.#subject = { ...this.#subject, ...subject };
+    return group;
+  }
+
+  /** Starts a job. `name` becomes the label of a metric, so what varies belongs in the `subject` of a group. */
+  every(name: string, rules: JobRules, round: Round): BackgroundJob {
+    const { clock, log } = this.#options;
+    const mayRun = this.#conditionOf(name, rules);
+    const job = new RunningJob({ name, subject: this.#subject, rules, round, mayRun, clock, log });
+    for (const runner of [...this.#ancestors, this]) {
+      runner.#jobs.add(job);
+      void job.ended.then(() => runner.#jobs.delete(job));
+    }
+    return job;
+  }
+
+  failing(): FailingJob[] {
+    return [...this.#jobs].flatMap((job) => job.trouble() ?? []);
+  }
+
+  async stop(): Promise<void> {
+    // A round may start another job while it is being stopped.
+    while (this.#jobs.size > 0) await Promise.all([...this.#jobs].map((job) => job.stop()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  #conditionOf(name: string, { on, withOldCatalog }: JobRules): () => boolean {
+    if (on === 'every-node' && withOldCatalog === 'run') return () => true;
+    const { facts } = this.#options;
+    if (facts === undefined) throw new CopysetError('bug', `the job "${name}" needs the runner of an open store`);
+    return () => (on === 'every-node' || facts.isCoordinator()) && (withOldCatalog === 'run' || !facts.isCatalogOld());
+  }
+}
+
+type JobParts = Pick<RunnerOptions, 'clock' | 'log'> & {
+  readonly name: string;
+  readonly subject: Subject;
+  readonly rules: JobRules;
+  readonly round: Round;
+  readonly mayRun: () => boolean;
+};
+
+/** An unbroken series of failed rounds. `error` and `tookMs` describe the last one. */
+type Failures = {
+  readonly firstAtMs: number;
+  readonly lastAtMs: number;
+  readonly error: CopysetError;
+  readonly tookMs: number;
+};
+
+/** All times in this class are monotonic. */
+class RunningJob implements BackgroundJob {
+  readonly ended: Promise<void>;
+  readonly #parts: JobParts;
+  readonly #stop = new AbortController();
+  #alarm = new AbortController();
+  #round: { readonly beganAtMs: number; advancedAtMs: number } | undefined;
+  #failures: Failures | undefined;
+
+  constructor(parts: JobParts) {
+    this.#parts = parts;
+    this.ended = this.#run();
+  }
+
+  wake(): void {
+    this.#alarm.abort();
+  }
+
+  async stop(): Promise<void> {
+    this.#stop.abort(new CopysetError('closed', `${this.#parts.name} is stopping`));
+    this.wake();
+    await this.ended;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  trouble(): FailingJob | undefined {
+    const { clock, rules, mayRun } = this.#parts;
+    if (!mayRun()) return undefined;
+    const failures = this.#failures;
+    if (this.#round !== undefined) {
+      const advancedAtMs = Math.max(this.#round.advancedAtMs, rules.advancedAtMs?.() ?? Number.NEGATIVE_INFINITY);
+      const idleMs = clock.monotonicMs() - advancedAtMs;
+      if (idleMs > (rules.stalledAfterMs ?? defaultStalledAfterMs))
+        return this.#describe('stalled', `no progress for ${Math.floor(idleMs / 60_000)} minutes`);
+      // A round that has come further than the failed one may need hours to end.
+      if (advancedAtMs - this.#round.beganAtMs > (failures?.tookMs ?? 0) + recoveredAfterMs) return undefined;
+    }
+    if (failures === undefined || rules.hasOwnIssue === true) return undefined;
+    const { firstAtMs, lastAtMs, error } = failures;
+    return lastAtMs - firstAtMs < reportAfterMs ? undefined : this.#describe(error.code, error.message);
+  }
+
+  #describe(code: FailingJob['code'], message: string): FailingJob {
+    const { name, subject } = this.#parts;
+    const reason = withoutPasswords(message)
+      .replaceAll(/[\s\p{Cc}]+/gu, ' ')
+      .slice(0, maxReasonLength);
+    const phrases = Object.entries(subject).map((entry) => entry.join(' '));
+    return { name, subject: phrases.join(', '), code, reason };
+  }
+
+  async #run(): Promise<void> {
+    const { clock, rules, round, mayRun } = this.#parts;
+    const { signal } = this.#stop;
+    const control = { mayContinue: mayRun, noteProgress: () => this.#noteProgress() };
+    if (rules.firstPauseMs !== undefined) await this.#pause(rules.firstPauseMs);
+    while (!signal.aborted) {
+      if (this.#alarm.signal.aborted) this.#alarm = new AbortController();
+      const beganAtMs = clock.monotonicMs();
+      this.#round = { beganAtMs, advancedAtMs: beganAtMs };
+      try {
+        if (mayRun()) await round({ signal }, control);
+        else rules.onPause?.();
+        this.#failures = undefined;
+      } catch (error) {
+        if (!signal.aborted) this.#noteFailure(error, beganAtMs);
+      }
+      this.#round = undefined;
+      await this.#pause(this.#nextPauseMs());
+    }
+  }
+
+  #noteProgress(): void {
+    if (this.#round === undefined) return;
+    this.#round.advancedAtMs = this.#parts.clock.monotonicMs();
+    if (this.#round.advancedAtMs - this.#round.beganAtMs > recoveredAfterMs) this.#failures = undefined;
+  }
+
+  /** A failure that repeats is logged only once. */
+  #noteFailure(thrown: unknown, beganAtMs: number): void {
+    const { name, subject, clock, log } = this.#parts;
+    const error = toCopysetError(thrown);
+    if (error.message !== this.#failures?.error.message)
+      log.warn('Background job failed and will be tried again.', { ...subject, job: name, error: thrown });
+    const lastAtMs = clock.monotonicMs();
+    const firstAtMs = this.#failures?.firstAtMs ?? lastAtMs;
+    this.#failures = { firstAtMs, lastAtMs, error, tookMs: lastAtMs - beganAtMs };
+  }
+
+  #nextPauseMs(): number {
+    const { pauseMs, retryMs, isUrgent } = this.#parts.rules;
+    const usualMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
+    if (this.#failures === undefined) return usualMs;
+    const failedForMs = this.#failures.lastAtMs - this.#failures.firstAtMs;
+    const extraMs = isUrgent === true ? 0 : Math.min(backoff.maxMs, Math.floor(backoff.share * failedForMs));
+    return (retryMs ?? Math.min(usualMs, maxDefaultRetryMs)) + extraMs;
+  }
+
+  /** The sleep rejects when the job is woken or stopped. */
+  #pause(ms: number): Promise<void> {
+    return this.#parts.clock.sleep(ms, { signal: this.#alarm.signal }).catch(throwIfBug);
+  }
+}

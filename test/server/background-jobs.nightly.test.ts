@@ -1,0 +1,59 @@
+/** What the runner of background jobs does in a real server. */
+
+import { rm, writeFile } from 'node:fs/promises';
+import { expect, test } from 'vitest';
+import { newId } from '../../src/base/ids.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { missingMark } from '../../src/store/catalog/history.ts';
+import { notifying, Receiver } from '../features/events/receiver.ts';
+import { testFolder } from '../store/encryption/support.ts';
+import { remedyByHand, untilReported } from '../support/advice.ts';
+import { TestSite } from '../support/joined-sites.ts';
+import { skipTime } from '../support/skip-time.ts';
+import { withCatalog } from '../support/stopped-catalog.ts';
+import { testCertificate } from '../support/test-certificate.ts';
+
+const patiently = { timeout: 30_000 };
+
+test('a job that keeps failing is in the status and the metrics until it recovers', async () => {
+  const path = await testFolder();
+  await writeFile(path('cert'), testCertificate.cert);
+  await writeFile(path('key'), testCertificate.key);
+  await using site = await TestSite.start('a', { tlsCert: path('cert'), tlsKey: path('key') });
+  const url = new URL('/metrics', (await site.admin.status()).metrics);
+  const samples = async () => (await (await fetch(url)).text()).match(/^copyset_jobs_failing.*/gm);
+  await rm(path('key'));
+  await expect.poll(() => site.log.join(), patiently).toContain('certificate of the S3 API');
+  expect(await samples()).toBeNull();
+
+  skipTime(60_000);
+  const sample = 'copyset_jobs_failing{name="certificate of the S3 API",reason="request.invalid"} 1';
+  await expect.poll(samples, patiently).toContain(sample);
+  const { message } = await remedyByHand('job.failing', site.directory, () =>
+    writeFile(path('key'), testCertificate.key),
+  );
+  expect(message).toContain('"certificate of the S3 API" keeps failing: Cannot read the TLS file');
+  expect(message).toContain(path('key'));
+  expect(await samples()).toBeNull();
+});
+
+test('events wait until the operator has accepted an old catalog', async () => {
+  await using receiver = await Receiver.start();
+  await using site = await TestSite.start('a', receiver.settings);
+  await site.client().createBucket({ Bucket: 'models' });
+  await site.client().putBucketNotificationConfiguration(notifying('models'));
+  await site.stop();
+  const mark = { writer: newId<string>(systemRandom), count: 1, atMs: Date.now() };
+  await withCatalog(site.directory, (kv) => kv.commit({ put: [missingMark(mark)] }));
+  await site.start();
+  for (const Key of ['a', 'b', 'c']) await site.client().putObject({ Bucket: 'models', Key, Body: 'x' });
+  // The queue is counted once a second, so the delivery has had several turns by then.
+  await expect
+    .poll(async () => (await site.admin.status()).webhooks?.[0]?.waiting, patiently)
+    .toBeGreaterThanOrEqual(3);
+  skipTime(60_000);
+  expect((await untilReported('webhook.behind', site.directory)).message).toContain('the catalog is old');
+  expect(receiver.lines).toEqual([]);
+  await site.admin.acceptOldCatalog({});
+  await expect.poll(() => receiver.lines, patiently).toHaveLength(3);
+});
