@@ -48,7 +48,7 @@ export const errorCodes = {
   'volume.foreign': { kind: 'request', hint: 'this directory belongs to another store or volume; check the path' },
   'format.unknown_version': {
     kind: 'request',
-    hint: 'written by a newer version of Copyset; use that version or a later one',
+    hint: 'written by another version of Copyset; use the version that wrote it',
   },
   'format.damaged': {
     kind: 'repair',

@@ -12,6 +12,7 @@ import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel } from '../base/format-level.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import { MiB } from '../base/units.ts';
@@ -103,13 +104,20 @@ function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
 /** Combines the options with those of the last start, and stores the result. */
 async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOptions): Promise<Settings> {
   const bytes = await readWholeFile(home, settingsPath);
-  const stored = bytes && (JSON.parse(fromUtf8(bytes) ?? '') as Settings);
+  const stored = bytes && (JSON.parse(fromUtf8(bytes) ?? '') as Settings & { readonly format?: number });
+  if (stored !== undefined) requireFormatLevel(stored.format, `The edge in ${home.root}`, 'edge');
   const others = stored ? [] : (await home.list('')).filter((name) => !/^(lock|lost\+found|edge\.json)/.test(name));
   if (others.length > 0)
     throw new CopysetError('not_empty', `${home.root} holds ${others[0]}; choose an empty directory for an edge`);
   // The addresses belong to the upstream of the old token.
   const kept = token === undefined || token === stored?.token ? stored : { budgetBytes: stored?.budgetBytes };
-  const next = { ...kept, ...(token && { token }), ...(budgetBytes && { budgetBytes }), ...(upstream && { upstream }) };
+  const next = {
+    format: firstFormatLevel,
+    ...kept,
+    ...(token && { token }),
+    ...(budgetBytes && { budgetBytes }),
+    ...(upstream && { upstream }),
+  };
   if (!('token' in next) || next.budgetBytes === undefined) {
     const advice = '`copyset edge add NAME --buckets BUCKET` at the upstream prints the token';
     throw new CopysetError('request.invalid', `The first start of an edge needs --token and --budget. ${advice}`);

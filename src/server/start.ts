@@ -49,7 +49,7 @@ import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cach
 import { cutReporter } from '../store/startup/cut-reports.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
-import { pathsOf } from '../store/startup/directory/open-directory.ts';
+import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
 import { beginRun, endRun } from '../store/startup/directory/run.ts';
 import { openLocalStore } from '../store/startup/local-store.ts';
 import { Notices } from '../store/startup/notices.ts';
@@ -336,6 +336,7 @@ function refuseDevSite({ directory }: ServerOptions): void {
 
 /** Opens the data directory, the volumes and the catalog. Log and metrics start after the directory is locked. */
 async function openStore(stack: AsyncDisposableStack, options: ServerOptions, call: CallOptions): Promise<Opened> {
+  await refuseOtherFormat(options.directory);
   await makeDirectory(options.directory);
   const home = openOsDisk(options.directory);
   const lock = await home.lock('lock');

@@ -1,7 +1,6 @@
 /** Writers on many nodes fill one bucket. They do nothing but commit, which is the worst case for conflicts. */
 import { expect, test } from 'vitest';
 import { removeBucket } from '../../src/store/catalog/buckets.ts';
-import { quotaPagesFormatLevel } from '../../src/store/catalog/format-level.ts';
 import { quotaCheck, quotaUsage } from '../../src/store/catalog/quotas.ts';
 import { quotaShareCodec, quotaSharesOf } from '../../src/store/catalog/records/quota-share.ts';
 import type { Stamps } from '../../src/store/catalog/stamps.ts';
@@ -85,11 +84,8 @@ test('one object can take the space of all pages, and deleting the bucket delete
   expect([await put(10_001), await put(10_000)]).toEqual([false, true]);
 });
 
-test.each([
-  { nodes: 3, formatLevel: quotaPagesFormatLevel },
-  { nodes: 100, formatLevel: quotaPagesFormatLevel - 1 },
-])('$nodes nodes at format level $formatLevel keep all space in the 16 shares that all releases read', async (each) => {
-  const site = await startQuotaSite(each);
+test('a small site keeps all space in one page of 16 shares', async () => {
+  const site = await startQuotaSite({ nodes: 3 });
   await site.run(site.limit(1700));
   await site.run(site.put(site.stamps[2] as Stamps, 'a', 100));
   const shares = await sharesIn(site);

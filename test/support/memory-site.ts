@@ -1,6 +1,7 @@
 /** A site that has only its group: the real code on a catalog in memory, with TLS on the loopback interface. */
 
 import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { firstFormatLevel } from '../../src/base/format-level.ts';
 import { hashAlgorithms } from '../../src/base/hash.ts';
 import { newId, type StoreId } from '../../src/base/ids.ts';
 import { JobRunner } from '../../src/base/jobs/runner.ts';
@@ -58,7 +59,13 @@ export class MemorySite implements AsyncDisposable {
 
   static async start(name: string, { rootKey, hashAlgorithm = hashAlgorithms.blake3 }: MemorySiteOptions = {}) {
     const site = new MemorySite(name, rootKey);
-    const store = { id: newId<StoreId>(random), createdAtMs: 0, hashAlgorithm, copies: 1 };
+    const store = {
+      id: newId<StoreId>(random),
+      createdAtMs: 0,
+      hashAlgorithm,
+      copies: 1,
+      formatLevel: firstFormatLevel,
+    };
     await site.kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
     await site.start();
     return site;

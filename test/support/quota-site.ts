@@ -1,13 +1,11 @@
 /** Nodes that write to one bucket of an in-memory catalog. Each call of the catalog takes simulated time. */
 import { toCopysetError } from '../../src/base/errors.ts';
-import type { BucketId, ProcessId, StoreId } from '../../src/base/ids.ts';
+import type { BucketId, ProcessId } from '../../src/base/ids.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { addBucket, findBucket } from '../../src/store/catalog/buckets.ts';
-import { supportedFormatLevel } from '../../src/store/catalog/format-level.ts';
 import { setQuota } from '../../src/store/catalog/quotas.ts';
 import { epochKey } from '../../src/store/catalog/records/layout-entry.ts';
 import { leaseCodec, nodeKeys } from '../../src/store/catalog/records/lease.ts';
-import { storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
 import { Stamps } from '../../src/store/catalog/stamps.ts';
 import { deleteMarker, type NewVersion, putVersion } from '../../src/store/catalog/versions.ts';
 import { type Commit, type Kv, withCommit } from '../../src/store/kv/kv.ts';
@@ -35,16 +33,13 @@ export async function fits(write: Promise<unknown>): Promise<boolean> {
 type SiteOptions = {
   readonly nodes: number;
   readonly seed?: number;
-  readonly formatLevel?: number;
   /** It runs after each successful commit of a node, before anything else happens. */
   readonly onCommit?: (commit: Commit) => Promise<void>;
 };
 
-async function newCatalog({ nodes, formatLevel = supportedFormatLevel }: SiteOptions): Promise<Kv> {
+async function newCatalog({ nodes }: SiteOptions): Promise<Kv> {
   const kv = new MemoryKv({ random: seededRandom(1) });
   const id = '0123456789abcdef';
-  const store = storeCodec.encode({ id: id as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3, formatLevel });
-  await kv.commit({ put: [{ key: storeKey, value: store }] });
   await kv.commit({ put: [{ key: epochKey(guard.classId), value: guard.epoch }] });
   for (let number = 0; number < nodes; number++) {
     const value = leaseCodec.encode({ token: 1, process: id as ProcessId, endpoint: 'http://node', number });

@@ -5,17 +5,13 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { supportedFormatLevel } from '../../base/format-level.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
 import type { MoveEstimate, NodeService } from '../../clients/admin/node-service.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
-import {
-  raiseFormatLevel,
-  readAvailableLevel,
-  readFormatLevel,
-  supportedFormatLevel,
-} from '../../store/catalog/format-level.ts';
+import { raiseFormatLevel, readAvailableLevel, readFormatLevel } from '../../store/catalog/format-level.ts';
 import { removeNode, setMaintenance } from '../../store/catalog/nodes.ts';
 import { endAdmission } from '../../store/catalog/records/site.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';

@@ -10,7 +10,6 @@ import { adminKeysOf } from '../../store/access/admin-keys.ts';
 import { SecretBox } from '../../store/access/credentials.ts';
 import { beginReplacement, readReplacedKeyIds, readReplacement, rootKeyIdOf } from '../../store/access/data-key.ts';
 import { listAccessKeys } from '../../store/catalog/access-keys.ts';
-import { raiseFormatLevel, safeguardFormatLevel } from '../../store/catalog/format-level.ts';
 import { readSiteState } from '../../store/catalog/nodes.ts';
 import { allEdges, edgeCodec } from '../../store/catalog/records/edge.ts';
 import { collectRecords } from '../../store/catalog/stored.ts';
@@ -38,8 +37,6 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
   await refuseThirdKey(kv, Object.values(secrets), options);
   const wasPending = (await readReplacement(kv, options)) !== undefined;
   await refuseUselessKey(kv, { ...secrets, dataKey, wasPending }, options);
-  // An older program would start with the new root key, but keep the data key and the administrators.
-  await raiseFormatLevel(kv, safeguardFormatLevel, { ...options, ignoresDownNodes: true, ignoresSites: true });
 
   // The catalog is about to forget the key of an earlier call, so no start may find that key any more.
   await saveRootKey?.(undefined);

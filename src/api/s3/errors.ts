@@ -99,10 +99,6 @@ export const s3Codes = {
   },
   SlowDown: { status: 503, text: 'Server overloaded; reduce the request rate and try again' },
   TooManyLocks: { status: 403, text: 'The access key holds too many Copyset locks' },
-  UpgradeIncomplete: {
-    status: 501,
-    text: 'Not all nodes and sites support this feature yet; `copyset format enable` names them',
-  },
   XAmzContentSHA256Mismatch: { status: 400, text: 'The body does not match x-amz-content-sha256' },
 } as const satisfies Record<string, Entry>;
 
@@ -220,7 +216,6 @@ const subjects: Readonly<Record<string, S3Code>> = {
   'request.invalid upload_size': 'InvalidRequest',
   'request.invalid bucket-name': 'InvalidBucketName',
   'request.invalid incomplete-body': 'IncompleteBody',
-  'precondition_failed format_level': 'UpgradeIncomplete',
   'request.too_large key': 'KeyTooLongError',
   'request.too_large quota': 'QuotaExceeded',
 };

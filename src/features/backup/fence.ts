@@ -53,7 +53,7 @@ export async function inspect(
     (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
   const { snapshots, damaged } = await repository.snapshots({ signal });
   if (!adopts) {
-    // Earlier releases write no owner files, so the newest snapshot counts as well.
+    // Owner files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
     const maker = snapshots.at(-1)?.storeId ?? source.storeId;
     const other = maker === source.storeId ? await findOtherOwner(repository, source, { signal }) : maker;
     if (other !== undefined) throw belongsToOther(url, { other, own: source.storeId, snapshots });

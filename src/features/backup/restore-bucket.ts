@@ -10,7 +10,6 @@ import { type BucketId, newId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket } from '../../store/catalog/buckets.ts';
-import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../../store/catalog/format-level.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
@@ -66,8 +65,6 @@ export async function openBucket(
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   if (found === undefined) {
     if (name !== saved.name) refuseReservedName(name);
-    if ((saved.objectLock ?? saved.encryption ?? saved.notifications) !== undefined) await allowFeatures(kv, options);
-    if (saved.checkpointRules !== undefined) await allowFormatLevel(kv, checkpointFormatLevel, options);
     const bucket = { ...newBucket(context, task), ...(await savedCode(context, saved, options)) };
     await addBucket(kv, { ...bucket, restore: { ...restore, isNew: true } }, options);
     return open('created');

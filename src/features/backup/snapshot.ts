@@ -45,7 +45,7 @@ const fields = {
   /** The store's later date, if that is not `orderMs`, and its earlier date, if it doubted its clock. */
   laterMs: optional(13, uintField),
   earlierMs: optional(14, uintField),
-  /** The keys that its encrypted versions need; see needed-keys.ts. Earlier releases did not record them. */
+  /** For the scope `store`: the keys that its encrypted versions need; see needed-keys.ts. */
   neededKeys: optional(15, listField(textField)),
   /** For the scope `catalog`: the database that was copied, and its revision. A recovery ranks copies by them. */
   incarnation: optional(16, textField),
@@ -55,7 +55,7 @@ const fields = {
 export type StoredSnapshot = RecordOf<typeof fields>;
 /** The snapshot has every write that was acknowledged before `atMs`. snapshot-dates.ts determines that time. */
 export type Snapshot = StoredSnapshot & { readonly atMs: number };
-export const snapshotCodec = defineRecord('snapshot', 1, fields);
+export const snapshotCodec = defineRecord('snapshot', 2, fields);
 
 /** The beginning of an id, as commands show it. */
 export function shortId(id: string): string {

@@ -19,7 +19,7 @@ import { checkBucketName } from '../../store/object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles, guaranteesLost, outdatedSites } from './core/change-roles.ts';
 import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
-import { raiseLevels } from './enable-object-lock.ts';
+import { requireSites } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
 import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -84,7 +84,7 @@ async function trySetRoles(
     throw needsForce([...losses, ...risks, ...refusals]);
   }
   await checkOffers();
-  if (removesOnlyAtHome(record)) await raiseLevels(parts, added, options);
+  if (removesOnlyAtHome(record)) await requireSites(parts, added, options);
   const drained = await collectWrites(parts, record, planned, { ...options, force });
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);

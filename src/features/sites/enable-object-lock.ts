@@ -2,7 +2,7 @@
  * Turns object lock on in a replicated bucket. A site that has not heard of the setting could delete a version while
  * the home locks it, or lose the setting in a failover. So all sites must take part:
  *
- * 1. Every site raises its format level, which proves that it is present and that its release enforces locks.
+ * 1. The home checks that every site answers.
  * 2. The home marks the bucket as prepared. A writer that has the mark leaves the removal of versions to the home.
  * 3. Every site confirms the mark. The home then catches up with the writers, and so has all their removals.
  * 4. The home turns object lock on, unless the mark or the roles have changed, and waits until every site has the
@@ -14,17 +14,15 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { ObjectLockSetting } from '../../base/object-lock.ts';
 import { changeBucket } from '../../store/catalog/buckets.ts';
-import { allowFeatures } from '../../store/catalog/format-level.ts';
 import { requireVersioning, withObjectLock } from '../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { type ReplicatedBucket, requireHome } from '../../store/catalog/replicated.ts';
 import { type CatchUp, reachMs } from './catch-up.ts';
 import { hasSameSiteRole } from './core/roles.ts';
-import { raiseLevel } from './link/messages.ts';
+import { presence } from './link/messages.ts';
 import { rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { answering, ask, type PeerMethod } from './peers.ts';
-import { isSiteFailure } from './roles/agree.ts';
 
 type Parts = SiteParts & { readonly catchUp: CatchUp };
 
@@ -47,8 +45,7 @@ export async function enableObjectLock(
   const waitForAll = () => Promise.all(replicas.map((site) => parts.catchUp.waitFor(bucket, site, options)));
   requireHome(bucket);
   requireVersioning(bucket);
-  await allowFeatures(parts.context.kv, options);
-  await raiseLevels(parts, replicas, options);
+  await requireSites(parts, replicas, options);
   const { lockPreparedAt } = await change(prepared, options);
   try {
     await waitForAll();
@@ -71,20 +68,20 @@ function prepared(bucket: BucketRecord): BucketRecord {
 }
 
 /** Performs step 1. It also runs before a site is added to a bucket that has object lock. */
-export async function raiseLevels({ peers }: SiteParts, sites: readonly string[], options: CallOptions): Promise<void> {
-  const raise = (site: string) =>
-    ask({ peers, site }, raiseLevel, {}, { ...options, reachMs }).catch((cause: unknown) => {
+export async function requireSites(
+  { peers }: SiteParts,
+  sites: readonly string[],
+  options: CallOptions,
+): Promise<void> {
+  const call = (site: string) =>
+    ask({ peers, site }, presence, {}, { ...options, reachMs }).catch((cause: unknown) => {
       throwIfBug(cause);
-      const problem = isSiteFailure(cause) ? 'does not answer, or must be upgraded' : 'must be upgraded on all nodes';
-      const message = `Object lock needs all sites of the bucket, but site ${site} ${problem}`;
+      const message = `Object lock needs all sites of the bucket, but site ${site} does not answer`;
       throw new CopysetError('site.unreachable', message, { cause, details: { s3: 'ServiceUnavailable' } });
     });
-  await Promise.all(sites.map(raise));
+  await Promise.all(sites.map(call));
 }
 
-export function serveLevels({ context }: SiteParts): PeerMethod {
-  return answering(raiseLevel, async (_request, _peer, options) => {
-    await allowFeatures(context.kv, { ...options, ignoresSites: true });
-    return {};
-  });
+export function servePresence(): PeerMethod {
+  return answering(presence, async () => ({}));
 }

@@ -13,7 +13,7 @@ import { readRecord, type Stored, unchanged } from '../../store/catalog/stored.t
 import { acceptOffer, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { dropTombstones } from './drop-tombstones.ts';
-import { serveLevels } from './enable-object-lock.ts';
+import { servePresence } from './enable-object-lock.ts';
 import { followGroup, lossesWithout } from './follow-group.ts';
 import { type GuardParts, guardStore } from './guard.ts';
 import { deleteLeftovers, hasLog } from './housekeeping.ts';
@@ -140,7 +140,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
   });
-  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, serveLevels];
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, servePresence];
   return [
     ...serveLinks(parts),
     serveBlocks(parts.context.blocks, parts.differences),

@@ -20,7 +20,7 @@ export type User = {
   readonly limits?: TeamLimits | undefined;
 };
 
-/** `trust` is missing if an earlier version has restored the role from a backup. Nobody may assume such a role. */
+/** Nobody may assume a role without `trust`. */
 export type Role = User & { readonly trust: TrustRecord | undefined };
 
 /** The facts about temporary credentials (see temporary-credentials.ts). */
@@ -189,7 +189,7 @@ type SecretBoxKeys = {
 
 /** Encrypts the secrets of access keys with the data key of the store (see access/data-key.ts). */
 export class SecretBox {
-  /** A key derived from the root secret. Earlier versions of Copyset encrypted all secrets with this key. */
+  /** A key derived from the root secret. It encrypts new secrets while the data key cannot be decrypted. */
   readonly #rootKey: Uint8Array;
   readonly #key: Uint8Array;
 
@@ -218,7 +218,7 @@ export class SecretBox {
   }
 
   /**
-   * Re-encrypts a secret with the data key if an earlier version encrypted it with the root key. Returns undefined if
+   * Re-encrypts a secret with the data key if it was encrypted with the root key. Returns undefined if
    * that is unnecessary or impossible.
    */
   update(accessKeyId: string, encrypted: Uint8Array, random: Random): Uint8Array | undefined {

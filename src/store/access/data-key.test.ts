@@ -40,7 +40,7 @@ test('the root key can be replaced; the old one works until the first start with
   expect(await secretAt(kv, 'second')).toBe('the secret');
 });
 
-test('secrets of earlier versions are encrypted again at the first start', async () => {
+test('secrets that were created without the data key are encrypted again at the next start', async () => {
   const kv = new MemoryKv({ random });
   await addKey(kv, new SecretBox({ dataKey: undefined, rootSecret: 'first' }));
   expect(await secretAt(kv, 'first')).toBe('the secret');

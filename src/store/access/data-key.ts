@@ -205,7 +205,7 @@ function commitOf(stored: Stored<DataKeyRecord> | undefined, record: DataKeyReco
   return { expect: [asRead(dataKeyKey, stored)], put: [{ key: dataKeyKey, value: dataKeyCodec.encode(record) }] };
 }
 
-/** Re-encrypts with the data key all secrets that earlier versions encrypted directly with the root key. */
+/** Re-encrypts with the data key all secrets that were created while that key could not be decrypted. */
 async function updateSecrets({ kv, random }: DataKeyParts, box: SecretBox, options: CallOptions): Promise<void> {
   for (const { accessKeyId, encryptedSecret } of await listAccessKeys(kv, options)) {
     const updated = box.update(accessKeyId, encryptedSecret, random);

@@ -106,11 +106,10 @@ describe('a name that appears twice in an object', () => {
     ['Bool', `"Condition": {${secure}, ${secure}}`],
     ['s3:prefix', '"Condition": {"StringLike": {"s3:prefix": "a", "s3:prefix": "b"}}'],
     ['Effect', '"Effect": "Deny"'],
-  ])('is refused, unless the policy is stored already: %s in %s', (name, members) => {
+  ])('is refused: %s in %s', (name, members) => {
     const text = withMembers(members);
     expect(() => parsePolicy(text, 'bucket')).toThrow(`${name} appears twice`);
     expect(() => parseKeyPolicy(text.replace('"Principal":"*",', ''))).toThrow(`${name} appears twice`);
-    expect(parsePolicy(text, 'bucket', { isStored: true }).statements).toHaveLength(1);
   });
 
   test('is not confused with the same name in another object or in a value', () => {

@@ -50,9 +50,8 @@ const principalArn = /^arn:aws:iam::\d{12}:(root|(user|role)\/[\w+=,.@-]{1,64})$
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * Set `isStored` for a policy that is already in use. Duplicate JSON keys are then tolerated, because earlier versions
- * of Copyset accepted them. So are unknown actions of the admin API, because a newer node may have written them, and
- * actions that do not fit their statement.
+ * Set `isStored` for a policy that is already in use. Unknown actions of the admin API, and actions that do not fit
+ * their statement, are then tolerated, because a newer node may have written them.
  */
 type ParseOptions = { readonly isStored?: boolean };
 
@@ -103,7 +102,7 @@ type Scope = {
 function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (statement: Fields) => Scope): Policy {
   if (utf8(text).byteLength > maxPolicyBytes) throw malformed(`it is larger than ${maxPolicyBytes} bytes`);
   const document = fields(parseJson(text), 'the policy');
-  if (!isStored) rejectRepeatedNames(text);
+  rejectRepeatedNames(text);
   rejectOthers(document, ['Version', 'Id', 'Statement']);
   const { Version: version = defaultVersion } = document;
   if (!versions.includes(version as string)) throw malformed(`Version must be ${versions.join(' or ')}`);

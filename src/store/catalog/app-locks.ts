@@ -15,9 +15,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { type Fence, isInForce, type LockState, readLock, requireHeld } from './fences.ts';
-import { groupFormatLevel } from './format-level.ts';
 import { grantorOf, nextTerm, termAfter, tokenAt } from './lock-tokens.ts';
-import { readSiteState } from './nodes.ts';
 import {
   type AppLockRecord,
   appLockCodec,
@@ -58,11 +56,7 @@ export async function acquireLock(catalog: LockCatalog, request: LockRequest, op
       if (!isOwn || !isInForce(held, bucket.record, state.store)) throw heldBy(held);
       return renewal(held, expect);
     }
-    const [ledger] = await Promise.all([
-      readLedger(kv, options),
-      refuseIfClosed(kv, bucket.record, options),
-      refuseOlderNodes(kv, options),
-    ]);
+    const [ledger] = await Promise.all([readLedger(kv, options), refuseIfClosed(kv, bucket.record, options)]);
     refuseAtLimit(ledger.record, request);
     const wallMs = Math.floor(catalog.wallMs());
     const token = 1 + Math.max(ledger.record.lastToken, state.store?.tokenBase ?? 0, term.reached, tokenAt(wallMs));
@@ -227,13 +221,6 @@ async function refuseIfClosed(kv: Kv, { id, name }: BucketRecord, options: CallO
   const problem = `Bucket ${name} has a new home or was restored, so its earlier locks must expire first`;
   const message = `${problem}; that takes up to ${closing.record.ttlMs / 1000} s`;
   throw new CopysetError('conflict', message, { details: { what: 'lock' } });
-}
-
-/** A node of an older version would ignore fences. All versions that support this format level know them. */
-async function refuseOlderNodes(kv: Kv, options: CallOptions): Promise<void> {
-  const { nodes } = await readSiteState(kv, options);
-  if (nodes.every(({ heartbeat }) => (heartbeat.formatLevel ?? 1) >= groupFormatLevel)) return;
-  throw new CopysetError('unsupported', 'Locks can be used when all nodes of the site have been upgraded');
 }
 
 function refuseAtLimit(ledger: LockLedger, { owner, maxLocks }: LockRequest): void {

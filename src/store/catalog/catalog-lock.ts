@@ -1,7 +1,6 @@
 /**
  * The lock of a shared catalog is a lease that one process holds at a time. A node holds it for a moment while it
- * joins, and a migration holds it throughout, so that no node can join. Before sites had several active nodes, the one
- * active server held it, so a new node also waits for such a server to stop.
+ * joins, and a migration holds it throughout, so that no node can join.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -19,7 +18,7 @@ export type LockOptions = Omit<LeaseOptions, 'keys'> & {
   readonly onRenewal?: (holder: LeaseRecord) => void;
 };
 
-/** Waits for the lock and takes it. Rejects if the catalog was moved elsewhere. */
+/** Waits for the lock and takes it. Rejects if the catalog was moved elsewhere, or has another format. */
 export async function lockCatalog(options: LockOptions, { signal }: CallOptions = {}): Promise<Lease> {
   const lease = { ...options, keys: lockKeys };
   const onRenewal = (holder: LeaseRecord) => {

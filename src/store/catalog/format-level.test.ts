@@ -1,9 +1,12 @@
 import { expect, test } from 'vitest';
+import { systemClock } from '../../base/clock.ts';
+import { firstFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId, StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { checkStore } from '../startup/prepare-store.ts';
-import { raiseFormatLevel, readFormatLevel, supportedFormatLevel } from './format-level.ts';
+import { lockCatalog } from './catalog-lock.ts';
+import { raiseFormatLevel, readFormatLevel, readStore } from './format-level.ts';
 import { heartbeatCodec, leaseCodec, lockKeys, nodeKeys } from './records/lease.ts';
 import { storeCodec, storeKey } from './records/store-entry.ts';
 
@@ -13,11 +16,11 @@ const lease = { token: 1, process: '0123456789abcdef' as ProcessId, endpoint: 'h
 async function newStore(): Promise<MemoryKv> {
   const kv = new MemoryKv({ random: seededRandom(1) });
   const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
+  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...store, formatLevel: firstFormatLevel }) }] });
   return kv;
 }
 
-async function recordStoppedNode(kv: MemoryKv, name: string, formatLevel: number | undefined): Promise<void> {
+async function recordStoppedNode(kv: MemoryKv, name: string, formatLevel: number): Promise<void> {
   const put = [
     { key: nodeKeys(name).lease, value: leaseCodec.encode({ ...lease, isReleased: true }) },
     { key: nodeKeys(name).heartbeat, value: heartbeatCodec.encode({ count: 1, formatLevel }) },
@@ -28,33 +31,33 @@ async function recordStoppedNode(kv: MemoryKv, name: string, formatLevel: number
 test('the level rises only when all nodes support it, and then this program refuses the store', async () => {
   const kv = await newStore();
   await recordStoppedNode(kv, 'new', next);
-  await recordStoppedNode(kv, 'old', undefined);
+  await recordStoppedNode(kv, 'old', firstFormatLevel);
   await expect(raiseFormatLevel(kv, next)).rejects.toMatchObject({
     message: expect.stringContaining(`do not support format level ${next}: old.`),
-    details: { what: 'format_level' },
+    code: 'precondition_failed',
   });
-  expect(await readFormatLevel(kv)).toBe(1);
+  expect(await readFormatLevel(kv)).toBe(firstFormatLevel);
 
   await recordStoppedNode(kv, 'old', next);
   await raiseFormatLevel(kv, next);
   expect(await readFormatLevel(kv)).toBe(next);
   const settings = { copies: undefined, nameHash: undefined };
   await expect(checkStore(kv, settings)).rejects.toMatchObject({ code: 'format.unknown_version' });
-  expect((await kv.get(storeKey))?.value[0], 'the record version, which version 0.1 refuses').toBe(3);
-});
-
-test('a call that ignores nodes that are down still waits for an older node that runs', async () => {
-  const kv = await newStore();
-  await kv.commit({ put: [{ key: nodeKeys('old').lease, value: leaseCodec.encode(lease) }] });
-  await expect(raiseFormatLevel(kv, next, { ignoresDownNodes: true })).rejects.toThrow('old. Upgrade them, or stop');
-  await recordStoppedNode(kv, 'old', undefined);
-  await raiseFormatLevel(kv, next, { ignoresDownNodes: true });
-  expect(await readFormatLevel(kv)).toBe(next);
 });
 
 test('the level does not rise while a node is joining', async () => {
   const kv = await newStore();
   await kv.commit({ put: [{ key: lockKeys.lease, value: leaseCodec.encode(lease) }] });
   await expect(raiseFormatLevel(kv, next)).rejects.toMatchObject({ code: 'conflict' });
-  expect(await readFormatLevel(kv)).toBe(1);
+  expect(await readFormatLevel(kv)).toBe(firstFormatLevel);
+});
+
+test.each([undefined, firstFormatLevel - 1, next])('a catalog of level %s is not even locked', async (formatLevel) => {
+  const kv = await newStore();
+  const { record } = await readStore(kv, {});
+  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, formatLevel }) }] });
+  const before = await kv.status();
+  const locking = lockCatalog({ ...lease, kv, clock: systemClock, durationMs: 1_000 });
+  await expect(locking).rejects.toMatchObject({ code: 'format.unknown_version' });
+  expect(await kv.status()).toEqual(before);
 });

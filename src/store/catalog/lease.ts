@@ -13,6 +13,7 @@ import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { requireFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId } from '../../base/ids.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
 import { type Heartbeat, heartbeatCodec, type LeaseKeys, type LeaseRecord, leaseCodec } from './records/lease.ts';
@@ -119,9 +120,14 @@ export async function takeLease(
   return result?.committed === true ? new Lease(options, { record, report, started }) : undefined;
 }
 
-/** A restored store has none of the original's leases, but its tokens must be higher than theirs. */
+/**
+ * A restored store has none of the original's leases, but its tokens must be higher than theirs. A lease is the first
+ * thing that a process writes to a shared catalog, so this function also refuses a catalog of another format.
+ */
 async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
-  return (await readRecord(kv, storeCodec, storeKey, call))?.record.tokenBase ?? 0;
+  const store = (await readRecord(kv, storeCodec, storeKey, call))?.record;
+  if (store !== undefined) requireFormatLevel(store.formatLevel, 'The catalog', 'store');
+  return store?.tokenBase ?? 0;
 }
 
 /** The commit that ends the lease of another process. It fails if that process has renewed the lease meanwhile. */

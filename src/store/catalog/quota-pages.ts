@@ -17,7 +17,6 @@ import { CopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
-import { quotaPagesFormatLevel, readFormatLevel } from './format-level.ts';
 import { maxNodes, readSiteState } from './nodes.ts';
 import {
   type QuotaShare,
@@ -62,7 +61,7 @@ async function readShares(kv: Kv, range: KeyRange, pages: number, options: CallO
   return entries.map(({ key, value }) => ({ key, value, record: quotaShareCodec.decode(value) }));
 }
 
-export function readPage(kv: Kv, bucket: BucketId, page: number, options: CallOptions): Promise<Shares> {
+function readPage(kv: Kv, bucket: BucketId, page: number, options: CallOptions): Promise<Shares> {
   return readShares(kv, quotaPageOf(bucket, page), 1, options);
 }
 
@@ -144,10 +143,10 @@ function gathering(shares: Shares): Commit {
   };
 }
 
-/** Returns the number of pages that a quota gets if it is set now. Earlier releases know only the first page. */
+/** Returns the number of pages that a quota gets if it is set now. */
 export async function wantedPages(kv: Kv, options: CallOptions): Promise<number> {
   const { nodes } = await readSiteState(kv, options);
-  if (nodes.length < minNodesForPages || (await readFormatLevel(kv, options)) < quotaPagesFormatLevel) return 1;
+  if (nodes.length < minNodesForPages) return 1;
   return 1 + Math.max(...nodes.map(({ lease }) => lease.number ?? 0));
 }
 

@@ -11,7 +11,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
 import {
@@ -22,12 +22,11 @@ import {
   freeBytesOf,
   mergePages,
   readAllShares,
-  readPage,
   type Shares,
   sharePut,
   wantedPages,
 } from './quota-pages.ts';
-import { type BucketRecord, bucketCodec, bucketRange } from './records/bucket.ts';
+import { type BucketRecord, bucketCodec } from './records/bucket.ts';
 import { type QuotaShare, quotaShareCount, quotaShareKeys } from './records/quota-share.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
 import { type CountedVersion, countedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
@@ -245,8 +244,8 @@ export async function setQuota(
   };
   const before = bucket.record.quotaBytes === undefined ? [] : await mergePages(kv, id, { commit, signal });
   let usage = usageIn(before, bucket.record);
-  if (quotaBytes !== undefined && !countsParts(before)) {
-    usage ??= await countVersions(kv, bucket.record, { onPage, commit }, { signal });
+  if (quotaBytes !== undefined && usage === undefined) {
+    usage = await countVersions(kv, bucket.record, { onPage, commit }, { signal });
     usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
   }
   const keys = quotaShareKeys(id);
@@ -267,27 +266,6 @@ export async function setQuota(
 
 async function commitWhileUnchanged(kv: Kv, bucket: Stored<BucketRecord>, change: Commit, options: CallOptions) {
   return (await kv.commit({ ...change, expect: [unchanged(bucket), ...(change.expect ?? [])] }, options)).committed;
-}
-
-/**
- * Adds the parts of unfinished uploads to the quotas that version 0.1.0 set. Call it before writes are accepted. A
- * bucket whose records cannot be read is skipped, so that the other buckets are still served.
- */
-export async function countPartsInQuotas(kv: Kv, options: CallOptions & { readonly clock: Clock }): Promise<void> {
-  for await (const { value } of scanRecords(kv, { decode: () => undefined }, bucketRange, options)) {
-    try {
-      const bucket = bucketCodec.decode(value);
-      const isOutdated = bucket.quotaBytes !== undefined && !countsParts(await readPage(kv, bucket.id, 0, options));
-      if (isOutdated) await setQuota(kv, bucket.name, bucket.quotaBytes, options);
-    } catch (error) {
-      // Requests for the bucket get the same error, and log it.
-      if (!isCopysetError(error, 'format.unknown_version', 'format.damaged', 'catalog.damaged')) throw error;
-    }
-  }
-}
-
-function countsParts([first]: Shares): boolean {
-  return first?.record.countsParts === true;
 }
 
 async function countPartBytes(
@@ -363,6 +341,5 @@ function divide(quotaBytes: number, { bytes, objects }: Usage): QuotaShare[] {
     ...(at === 0 && bytes > quotaBytes ? { excessBytes: bytes - quotaBytes } : {}),
     added: at === 0 ? objects : 0,
     removed: 0,
-    countsParts: true,
   }));
 }

@@ -2,9 +2,6 @@
  * Charges versions that share their content once against a quota. A bucket with a quota has a count for each content
  * id, which changes in the same commit as the versions. The first version is charged, and the last one gives the bytes
  * back, whichever versions those are. So nobody keeps free copies by deleting their original.
- *
- * A version that an earlier release has added to the quota is missing from the count, and was charged in full. Each
- * removal that finds no count therefore gives its bytes back, too.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';

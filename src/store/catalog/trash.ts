@@ -45,7 +45,7 @@ export async function trashBlocks(
   const present = new Set<string>();
   for await (const { key } of scanRecords(kv, trashCodec, { from: first, to: successor(last) }, options))
     present.add(hex(key));
-  const value = trashCodec.encode({ state: 'trash', sinceMs: Math.floor(nowMs) });
+  const value = trashCodec.encode({ sinceMs: Math.floor(nowMs) });
   const changes = keys
     .filter((key) => !present.has(hex(key)))
     .map((key) => ({ expect: [absent(key)], put: [{ key, value }], isEssential }));

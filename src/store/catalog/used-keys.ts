@@ -4,7 +4,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';
-import { allowFeatures, type RaiseOptions } from './format-level.ts';
 import { type EncryptionRecord, usedKeysCodec, usedKeysKey } from './records/encryption.ts';
 import { asRead, readRecord, transact } from './stored.ts';
 
@@ -33,15 +32,12 @@ export function changeUsedKeys(
   return transact(kv, attempt, options);
 }
 
-type Use = RaiseOptions & {
+type Use = CallOptions & {
   /** Called with the recorded ids before one is added. It may throw to refuse that. */
   readonly check?: (recorded: readonly string[]) => Promise<void>;
 };
 
-/**
- * Call this before encrypted versions or uploads are committed. The first call raises the format level, and can fail
- * like `raiseFormatLevel`. Without encrypted records, the call does nothing.
- */
+/** Call this before encrypted versions or uploads are committed. Without encrypted records, it does nothing. */
 export async function recordKeyUse(
   kv: Kv,
   records: readonly { readonly encryption?: EncryptionRecord | undefined }[],
@@ -52,7 +48,6 @@ export async function recordKeyUse(
   const read = () => readRecord(kv, usedKeysCodec, usedKeysKey, options);
   const known = (await read())?.record.masterKeyIds;
   if (known !== undefined && needed.every((id) => known.includes(id))) return;
-  await allowFeatures(kv, options);
   const attempt = async () => {
     const stored = await read();
     const recorded = stored?.record.masterKeyIds ?? [];

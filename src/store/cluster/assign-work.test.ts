@@ -2,23 +2,10 @@ import { expect, test } from 'vitest';
 import type { NodeState } from '../catalog/nodes.ts';
 import { collectorsOf, coordinatorOf, reportsSite } from './assign-work.ts';
 
-const heartbeats = { old: {}, right: { wallMs: 1 }, wrong: { wallMs: 1, hasWrongClock: true } };
-type Kind = keyof typeof heartbeats;
-
-test('in every mix of releases and clocks, exactly one node takes itself for the coordinator', () => {
-  const kinds = Object.keys(heartbeats) as Kind[];
-  const mixes = kinds.flatMap((a) => kinds.flatMap((b) => kinds.map((c) => [a, b, c])));
-  for (const mix of mixes.filter((each) => each.includes('right'))) {
-    const nodes = mix.map(
-      (kind, number) => ({ name: kind, isLive: true, lease: { number }, heartbeat: heartbeats[kind] }) as NodeState,
-    );
-    // An earlier release chooses the lowest number, whatever that node's clock says.
-    const acting = nodes.filter((node) => node === (node.name === 'old' ? nodes[0] : coordinatorOf(nodes)));
-    expect(
-      acting.map(({ name }) => name),
-      mix.join(),
-    ).toEqual([mix[0] === 'old' ? 'old' : 'right']);
-  }
+test('a node with a wrong clock is the coordinator only if all clocks are wrong', () => {
+  const wrong = { hasWrongClock: true };
+  expect(coordinatorOf(siteOf([wrong, {}, {}]))?.name).toBe('node1');
+  expect(coordinatorOf(siteOf([wrong, wrong]))?.name).toBe('node0');
 });
 
 function siteOf(beats: readonly object[]): NodeState[] {
@@ -35,7 +22,7 @@ test('the coordinator collects the first slice, and no node gets a second one wh
   expect(collectorsOf(nodes, 8).toSorted().join()).toBe('node0,node0,node1,node1,node2,node2,node3,node3');
 });
 
-test('no slice goes to a node that is down, cut off, of an earlier release, or has a wrong clock', () => {
+test('no slice goes to a node that is down, cut off, starting, or has a wrong clock', () => {
   const unfit = [
     { collectsSlices: undefined },
     { hasWrongClock: true },

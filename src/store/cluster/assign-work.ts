@@ -15,14 +15,11 @@ export function areCutOff(left: NodeState, right: NodeState): boolean {
 
 /**
  * The live node that is cut off from the fewest others, and among those the one with the lowest number. If that node
- * has a wrong clock, the next one that compares clocks takes its place. A node of an earlier release cannot, because it
- * still takes the first choice for the coordinator.
+ * has a wrong clock, the next one takes its place.
  */
 export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefined {
   const ranked = bestConnectedFirst(nodes);
-  const [first] = ranked;
-  if (first?.heartbeat.hasWrongClock !== true) return first;
-  return ranked.find(({ heartbeat }) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true) ?? first;
+  return ranked.find(({ heartbeat }) => heartbeat.hasWrongClock !== true) ?? ranked[0];
 }
 
 /** Three nodes report the site's status, so that two can outvote one that is cut off. */

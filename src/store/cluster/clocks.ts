@@ -65,7 +65,7 @@ export class NodeClocks {
     this.#clock = clock;
   }
 
-  /** Call this with the nodes as they were just read. Nodes of releases that report no time have no vote. */
+  /** Call this with the nodes as they were just read. A node that has reported no time has no vote. */
   observe(nodes: readonly NodeState[]): void {
     const nowMs = this.#clock.monotonicMs();
     const hasGap = nowMs - this.#observedMs > maxGapMs;

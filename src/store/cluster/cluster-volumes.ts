@@ -99,13 +99,9 @@ export class ClusterVolumes implements Duties {
     return directory.hasOpened(id) || (!wasElsewhere && (wasHere || directory.local.some((known) => known.id === id)));
   }
 
-  /**
-   * Whether this node restores the missing copies on a volume. That is its owner's job, but owners of the first release
-   * with sites leave all repairs to the coordinator.
-   */
+  /** Whether this node restores the missing copies on a volume, which is the job of the volume's owner. */
   fills(id: VolumeId): boolean {
-    const owner = this.#parts.membership.ownerOf(id);
-    return owner === undefined || (owner.heartbeat.sharesRepair !== true && this.isCoordinator());
+    return this.#parts.membership.ownerOf(id) === undefined;
   }
 
   mayOpen(entry: VolumeEntry): boolean {

@@ -194,7 +194,7 @@ export class Cluster {
     const volumes = new ClusterVolumes({ ...this.#options, membership, connections: this.#connections, storage });
     this.#started = { storage, volumes };
     membership.writes = storage.context.writes;
-    void membership.lease.report({ sharesRepair: true, collectsSlices: true });
+    void membership.lease.report({ collectsSlices: true });
     await volumes.start(call);
     return volumes;
   }

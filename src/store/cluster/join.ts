@@ -96,10 +96,7 @@ async function takeNodeLease(
   const onRenewal = (other: { readonly endpoint: string }) => {
     // Nodes that start together wait for each other briefly, which is not worth a warning.
     if (clock.monotonicMs() - sinceMs < durationMs) return;
-    options.onWaiting?.(
-      `The catalog is locked by ${other.endpoint}. This node joins when that process has finished. ` +
-        'If it is a server of a version without nodes, stop it and upgrade it.',
-    );
+    options.onWaiting?.(`The catalog is locked by ${other.endpoint}. This node joins when that process has finished.`);
   };
   const lock = await lockCatalog({ ...holder, endpoint, onRenewal }, call);
   try {

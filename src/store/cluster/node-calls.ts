@@ -51,17 +51,17 @@ export type NodeReport = {
   readonly repairedBlocks?: number;
   /** The blocks that the node's repair could not read, as in `Storage.unreadable`. */
   readonly unreadable?: readonly string[] | undefined;
-  /** Slow disks and nodes, and the errors of the node's own disks. Older releases omit this. */
+  /** Slow disks and nodes, and the errors of the node's own disks. */
   readonly observed?: Observations | undefined;
-  /** The volumes in storage engines that the node is opening. Older releases omit this and the next field. */
+  /** The volumes in storage engines that the node is opening. */
   readonly opening?: readonly VolumeId[];
   readonly unlisted?: readonly UnlistedVolume[];
-  /** The usage of the last minute. Older releases omit this. */
+  /** The usage of the last minute. */
   readonly teams?: readonly TeamUsage[];
   readonly keys?: KeyReport | undefined;
   /** The IP addresses of the node's machine. */
   readonly addresses?: readonly string[];
-  /** The servers in the node's option `catalog`, each as `host:port`. Older releases omit this. */
+  /** The servers in the node's option `catalog`, each as `host:port`. */
   readonly catalogAddresses?: readonly string[] | undefined;
   /** The volumes that other nodes have open, and of which this node has a copy. */
   readonly copiedVolumes?: readonly VolumeId[] | undefined;

@@ -10,12 +10,12 @@ import { type Clock, systemClock } from '../../base/clock.ts';
 import { type Address, address as addressType, managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { supportedFormatLevel } from '../../base/format-level.ts';
 import { newId, type ProcessId } from '../../base/ids.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { rootKeyIdOf } from '../access/data-key.ts';
-import { supportedFormatLevel } from '../catalog/format-level.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -27,8 +27,8 @@ import { type Database, openDatabase, withoutJournals } from '../startup/catalog
 import { type DirectoryOptions, readOwnFile } from '../startup/directory/open-directory.ts';
 import { loadRootKey } from '../startup/directory/root-key.ts';
 import type { NodeLabels } from '../startup/failure-domain.ts';
-import { addFirstVolumes, openOrCreateStore, prepareDirectory, updateCatalog } from '../startup/prepare-node.ts';
-import type { OpenStore, StoreSettings } from '../startup/prepare-store.ts';
+import { addFirstVolumes, openOrCreateStore, prepareDirectory } from '../startup/prepare-node.ts';
+import { type OpenStore, recordMoves, type StoreSettings } from '../startup/prepare-store.ts';
 import { withSiteKey } from '../startup/site/site-key.ts';
 import { openDirectReader } from '../startup/volumes/volume-drivers.ts';
 import { Cluster } from './cluster.ts';
@@ -145,7 +145,7 @@ export async function openNode(
   const failed = joined.membership.lease.lost;
   // An expelled node closes its volumes at once, so that other nodes can take over those on shared storage.
   void failed.then(() => directory.close());
-  await updateCatalog(joined.kv, directory, clock);
+  await recordMoves(joined.kv, directory.local);
   return {
     cluster,
     directory,

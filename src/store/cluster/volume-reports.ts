@@ -5,8 +5,7 @@
  * 1. The heartbeat says that the owner is checking its volumes, and lists those that have failed.
  * 2. Another node checks a volume itself while it has any doubt (maintenance/volume-monitor.ts): the volume is listed,
  *    the owner has missed a ping, or the volume has not answered since it was opened or since a call to it failed.
- * 3. An owner of an earlier release says nothing, and neither does one whose checks are stuck. All nodes then check its
- *    volumes.
+ * 3. An owner whose checks are stuck says nothing. All nodes then check its volumes.
  *
  * In the same way, the heartbeat says that the owner's volumes have enough free space (replica/nearly-full.ts).
  */

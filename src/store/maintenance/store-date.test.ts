@@ -3,7 +3,6 @@ import { systemClock } from '../../base/clock.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { dayMs } from '../../base/units.ts';
-import { addMark } from '../catalog/history.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { type ClockVote, StoreDate } from './store-date.ts';
 
@@ -12,7 +11,8 @@ const alone: ClockVote = { isWrong: false, agreeing: 1, isMajority: false };
 const three: ClockVote = { isWrong: false, agreeing: 3, isMajority: true };
 
 /** All times are days since the first start. */
-function newStore(kv = new MemoryKv({ random: seededRandom(1) })) {
+function newStore() {
+  const kv = new MemoryKv({ random: seededRandom(1) });
   const log = createLog({ level: 'error', clock: systemClock, write: () => undefined });
   return async (day: number, vote?: ClockVote) => {
     const machine = { day, runningDays: 0, vote };
@@ -47,22 +47,6 @@ test('a stop of two weeks counts; after a longer one, only running time does, al
   await expect(again.date.confirm('2030-01-01')).rejects.toMatchObject({ code: 'precondition_failed' });
   await again.date.confirm('2030-02-20');
   expect([again.days(), again.steadyDay()]).toEqual([{ new: 50, passed: 50 }, 50]);
-});
-
-test.for([
-  ['a single server that is a year ahead', 365, undefined, { new: 365, passed: 0 }],
-  ['a single server that is a year behind', -365, undefined, { new: 0, passed: -365 }],
-  ['a single server after ten idle days', 10, undefined, { new: 10, passed: 10 }],
-  ['the first node, which is ten days ahead', 10, alone, { new: 10, passed: 0 }],
-] as const)("after an upgrade, the store's last change is the record for %s", async ([, day, vote, expected]) => {
-  const kv = new MemoryKv({ random: seededRandom(1) });
-  const markAt = (atMs: number, writer: string) =>
-    addMark(kv, { mark: { writer: writer.repeat(32), count: 1, atMs }, previous: undefined });
-  const start = newStore(kv);
-  await markAt(firstMs, 'a');
-  expect((await start(day, vote)).days()).toEqual(expected);
-  await markAt(firstMs + day * dayMs, 'b');
-  expect((await start(day, vote)).days()).toEqual(expected);
 });
 
 test('while the clock is behind, new things get the counted date, and a correction ends that', async () => {

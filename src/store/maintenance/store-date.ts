@@ -15,7 +15,6 @@ import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts'
 import type { Log } from '../../base/observe/log.ts';
 import { dayMs } from '../../base/units.ts';
 import type { UnconfirmedDate } from '../../clients/admin/date-service.ts';
-import { readNewestMark } from '../catalog/history.ts';
 import { type DateRecord, dateCodec, dateKey } from '../catalog/records/date.ts';
 import { asRead, maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -64,10 +63,7 @@ export class StoreDate {
   /** Reads the record. Rejects if the catalog does not answer, because no date can be judged without it. */
   static async open(options: StoreDateOptions, call: CallOptions = {}): Promise<StoreDate> {
     const date = new StoreDate(options);
-    if ((await date.#read(call)) !== undefined) return date;
-    // Earlier releases kept no record, but they dated the store's last change. Only a new store has no date at all.
-    const mark = await readNewestMark(options.kv, call);
-    if (mark !== undefined) date.#follow({ atMs: mark.atMs, witnesses: 1, confirmations: 0 });
+    await date.#read(call);
     return date;
   }
 

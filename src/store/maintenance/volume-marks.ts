@@ -9,7 +9,7 @@ import { decodeMark, encodeMark, type MarkFile, markFileName } from '../volume/m
 import type { Volume } from '../volume/volume.ts';
 
 export class VolumeMark {
-  /** Whether `mark` is known. A volume that is new, or that only earlier releases have used, has no mark. */
+  /** Whether `mark` is known. A new volume has no mark. */
   isRead = false;
   mark: HistoryMark | undefined;
   /** Whether the catalog was found to have the volume's mark. Only then may the mark be replaced. */

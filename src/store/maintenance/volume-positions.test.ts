@@ -216,7 +216,7 @@ describe('among many volumes', () => {
     expect(listed.size).toBeLessThan(partitionsOf(site.blocksOn(0)).size);
   });
 
-  test('it compares all its partitions if an earlier release did not record the moves', async () => {
+  test('it compares all its partitions if its position has no record of the moves', async () => {
     await site.drain(1);
     await startPositions().record();
     await changeRecord(0, { moving: undefined });

@@ -3,13 +3,12 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
-import { newId, type ProcessId, type StoreId } from '../../base/ids.ts';
+import { newId, type StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { countLocks } from '../catalog/app-locks.ts';
 import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { missingMark } from '../catalog/history.ts';
 import { appLockKey } from '../catalog/records/app-lock.ts';
-import { heartbeatCodec, leaseCodec, nodeKeys } from '../catalog/records/lease.ts';
 import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
@@ -98,14 +97,9 @@ test('a key that reaches its limit does not affect others, and the locks of a de
   expect([await countLocks(kv, {}), await kv.get(appLockKey(id, 'job'))]).toEqual([0, undefined]);
 });
 
-test('no lock is granted by an old catalog, or while a node would ignore tokens', async () => {
+test('no lock is granted by an old catalog', async () => {
   const { kv, store, put } = await start();
   const lock = await store.acquireLock(job, ann);
-  const keys = nodeKeys('older');
-  const lease = leaseCodec.encode({ token: 1, process: newId<ProcessId>(seededRandom(1)), endpoint: '' });
-  const heartbeat = { key: keys.heartbeat, value: heartbeatCodec.encode({ count: 1 }) };
-  await kv.commit({ put: [{ key: keys.lease, value: lease }, heartbeat] });
-  await expect(store.acquireLock({ ...job, name: 'other' }, ann)).rejects.toMatchObject({ code: 'unsupported' });
   await kv.commit({ put: [missingMark({ writer: '00'.repeat(8), count: 1, atMs: 0 })] });
   for (const call of [() => store.acquireLock(job, ann), () => put(lock)])
     await expect(call()).rejects.toMatchObject({ code: 'read_only' });

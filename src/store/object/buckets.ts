@@ -14,7 +14,6 @@ import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { changedRules } from '../catalog/checkpoints.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
-import { allowFeatures, allowFormatLevel, checkpointFormatLevel } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
 import { refuseIfPaused } from '../catalog/quotas.ts';
@@ -29,7 +28,7 @@ import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
 import { checkBucketName, refuseReservedName } from './names.ts';
-import { prepareNotifications, queueTestEvents } from './notifications.ts';
+import { queueTestEvents, requireWebhooks } from './notifications.ts';
 import type {
   BucketChange,
   BucketInfo,
@@ -67,7 +66,6 @@ export async function createBucket(
     ownership,
     ...options,
   };
-  if (request.hasObjectLock === true) await allowFeatures(context.kv, request);
   const record =
     request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;
   await addBucket(context.kv, record, request);
@@ -85,9 +83,8 @@ export async function changeBucket(
   const { options: set, hubOwners, checkpointRules, ...rest } = request.change;
   checkDocuments(rest);
   checkLifecycleSize(rest);
-  if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
   if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
-  if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
+  if (rest.notifications !== undefined) requireWebhooks(context, rest.notifications);
   const change = (bucket: BucketRecord) => {
     // Setting a quota fails if the bucket changes meanwhile, so a client could otherwise prevent it.
     refuseIfPaused(bucket, context.stamps.nowMs());
@@ -108,11 +105,6 @@ export async function changeBucket(
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
-  if (checkpointRules !== undefined && 'put' in checkpointRules) {
-    // The level cannot be lowered again, so a rule that will be refused must not raise it.
-    change((await findBucket(context.kv, name, request)).record);
-    await allowFormatLevel(context.kv, checkpointFormatLevel, request);
-  }
   const changed = await changeBucketRecord(context.kv, name, change, request);
   if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
   return bucketInfo(changed);
@@ -138,7 +130,6 @@ async function prepareEncryption(
 ): Promise<void> {
   requireHome((await findBucket(context.kv, name, { signal })).record);
   if (kind !== undefined) await wrapContentKey(context, { kind, kmsKeyId }, { signal });
-  await allowFeatures(context.kv, { signal });
 }
 
 const maxDocumentBytes = 64 * 1024;
@@ -156,7 +147,7 @@ export function defaultQuorum(copies: number): number {
   return copies === 1 ? 1 : Math.max(2, Math.floor(copies / 2) + 1);
 }
 
-/** Returns the fields of a coded bucket's record. Edges of older releases need valid copies and a valid quorum. */
+/** Returns the fields of a coded bucket's record. Every bucket has valid copies and a valid quorum. */
 export function codedPlacement(classId: number): BucketPlacement {
   const copies = present(codeOfClass(classId), 'the code of the class').parity + 1;
   return { classId, copies, writeQuorum: defaultQuorum(copies) };

@@ -1,19 +1,13 @@
 /** Sets the rules that select the events of a bucket. */
 
-import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
 import { testEventPuts } from '../catalog/events.ts';
-import { allowFeatures } from '../catalog/format-level.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { ObjectContext } from './context.ts';
 
-/** Rejects rules for webhooks that the operator has not configured, and keeps older programs out of the store. */
-export async function prepareNotifications(
-  { kv, webhooks = [] }: ObjectContext,
-  rules: readonly NotificationRule[],
-  options: CallOptions,
-): Promise<void> {
+/** Rejects rules for webhooks that the operator has not configured. */
+export function requireWebhooks({ webhooks = [] }: ObjectContext, rules: readonly NotificationRule[]): void {
   const unknown = rules.find(({ webhook }) => !webhooks.includes(webhook));
   if (unknown !== undefined) {
     const problem = `Unable to validate the destination ${unknown.arn}: the server has no webhook ${unknown.webhook}`;
@@ -21,7 +15,6 @@ export async function prepareNotifications(
       details: { s3: 'InvalidArgument' },
     });
   }
-  await allowFeatures(kv, options);
 }
 
 export async function queueTestEvents(

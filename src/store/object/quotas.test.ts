@@ -7,8 +7,7 @@ import { systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { countPartsInQuotas, quotaUsage, setQuota } from '../catalog/quotas.ts';
-import { quotaShareCodec, quotaShareKeys } from '../catalog/records/quota-share.ts';
+import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { withCommit } from '../kv/kv.ts';
 import type { UploadPath } from './store.ts';
 
@@ -91,20 +90,6 @@ test('a body of unknown size is refused as soon as it exceeds the quota', async 
   expect(sentBytes).toBe(50_000);
   await expect(store.putPart(await begin('a'), 1, body())).rejects.toMatchObject(exceeded);
   expect(sentBytes).toBe(50_000);
-});
-
-test('a quota from a version that did not count parts gets them added once', async () => {
-  const { kv, store, record, limit, used, begin, putPart } = await startBucket();
-  const path = await begin('a');
-  await putPart(path, 1, 30);
-  await limit(160);
-  const value = quotaShareCodec.encode({ freeBytes: 10, added: 0, removed: 0 });
-  await kv.commit({ put: quotaShareKeys((await record()).id).map((key) => ({ key, value })) });
-  await countPartsInQuotas(kv, { clock: systemClock });
-  await countPartsInQuotas(kv, { clock: systemClock });
-  expect(await used()).toBe(30);
-  await store.abortUpload(path);
-  expect(await used()).toBe(0);
 });
 
 test.each([1, 2, 3, 4, 5, 6])(

@@ -97,7 +97,7 @@ type ClassRule = Pick<ClassLayout, 'copies'> & { readonly rule: PlacementRule };
  */
 export function classWithRule(kv: Kv, { copies, rule }: ClassRule, options: CallOptions = {}): Promise<number> {
   if (rule.length === 0) return Promise.resolve(copies);
-  const choose: ClassChoice = async (_volumes, layouts) => {
+  const choose: ClassChoice = (_volumes, layouts) => {
     const ruled = layouts.filter((layout) => layout.rule !== undefined);
     const same = ruled.find((layout) => layout.copies === copies && printRule(layout.rule) === printRule(rule));
     if (same !== undefined) return same;
@@ -126,7 +126,7 @@ function isAddedClass({ classId }: ClassLayout): boolean {
   return !replicaClasses.includes(classId);
 }
 
-type ClassChoice = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]) => Promise<PlacementClass>;
+type ClassChoice = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]) => PlacementClass;
 
 /**
  * Returns the id of the class that `choose` returns, and gives it a layout if it has none. All other layouts then get a
@@ -137,7 +137,7 @@ export function ensureClass(kv: Kv, choose: ClassChoice, options: CallOptions): 
   return retryOnConflict(async () => {
     const before = await readPlacement(kv, options);
     const known = before.layouts.map(({ record }) => record);
-    const chosen = await choose(
+    const chosen = choose(
       before.volumes.map(({ record }) => record),
       known,
     );

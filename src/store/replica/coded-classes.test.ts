@@ -1,10 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { parseCode } from '../../base/erasure-code.ts';
-import type { StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
-import { erasureFormatLevel, readFormatLevel } from '../catalog/format-level.ts';
 import { readLayout } from '../catalog/placement.ts';
-import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
@@ -21,17 +18,14 @@ function disks(perNode: readonly number[]): VolumeEntry[] {
 
 async function storeWith(volumes: readonly VolumeEntry[]): Promise<Kv> {
   const kv = new MemoryKv({ random: seededRandom(1) });
-  const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
   await changeVolumes(kv, () => volumes);
   return kv;
 }
 
 describe('a coded class', () => {
-  test('is created once, raises the format level, and follows changes of the volumes', async () => {
+  test('is created once, and follows changes of the volumes', async () => {
     const kv = await storeWith(disks([6]));
     expect(await Promise.all([classWithCode(kv, { code }), classWithCode(kv, { code })])).toEqual([0x8420, 0x8420]);
-    expect(await readFormatLevel(kv)).toBe(erasureFormatLevel);
     const lost = volumeId(1);
     const planned = await setVolumeState(kv, lost, { state: 'lost', reason: 'a test' });
     const stored = (await readLayout(kv, 0x8420))?.record;
@@ -40,10 +34,9 @@ describe('a coded class', () => {
     expect(stored?.coded?.slots[0]).toContainEqual({ volume: undefined, earlier: [lost], vacatedBy: lost });
   });
 
-  test('is refused with a code that fits, and the format level stays', async () => {
+  test('is refused with a code that fits', async () => {
     const kv = await storeWith(disks([3, 3, 3]));
     await expect(classWithCode(kv, { code })).rejects.toThrow('9 disks on 3 nodes. Use --erasure 5+4, which fits.');
-    expect(await readFormatLevel(kv)).toBe(1);
   });
 
   test('uses neither storage engines nor disks of another kind', async () => {

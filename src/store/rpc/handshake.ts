@@ -7,13 +7,17 @@ import { constants, hkdfSync } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { CopysetError } from '../../base/errors.ts';
+import { firstFormatLevel } from '../../base/format-level.ts';
 import { closeOnError } from '../../base/tls-errors.ts';
 import { violation } from './frames.ts';
 
 export type VersionRange = { readonly min: number; readonly max: number };
 
-/** The protocol versions of this release. The range must include the highest version of the previous release. */
-export const protocolVersions: VersionRange = { min: 1, max: 1 };
+/**
+ * The protocol versions of this release. The range must include the highest version of the previous release. They count
+ * from the first format level, so that a machine with an older format cannot apply to a site.
+ */
+export const protocolVersions: VersionRange = { min: firstFormatLevel, max: firstFormatLevel };
 
 export const maxBlockConnections = 8;
 export const ticketBytes = 16;

@@ -12,13 +12,13 @@ import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { maxCallsPerQueue } from './call-budget.ts';
 import { encodeCallFields, encodeFrame, errorFrame, type Frame, frameKinds } from './frames.ts';
-import { type Hello, tlsClient, tlsServer, type Welcome } from './handshake.ts';
+import { type Hello, protocolVersions, tlsClient, tlsServer, type Welcome } from './handshake.ts';
 import { encodeJson, jsonOperation, type RpcHandlers } from './rpc.ts';
 
 const unreachable = (text = '') => ({ code: 'node.unreachable', message: expect.stringContaining(text) });
 const ping = jsonOperation<unknown, unknown>('ping');
 const hello: Hello = {
-  versions: { min: 1, max: 1 },
+  versions: protocolVersions,
   caller: 'a',
   callee: 'b',
   blockConnections: 1,
@@ -168,8 +168,8 @@ describe('random frames', () => {
     { ...hello, blockConnections: 2 ** 40 },
     { ...hello, blockConnections: -1 },
     { versions: null },
-    { version: 1, tickets: [] },
-    { version: 1, tickets: ['x'.repeat(32)] },
+    { version: protocolVersions.max, tickets: [] },
+    { version: protocolVersions.max, tickets: ['x'.repeat(32)] },
     { code: 'bug', message: '' },
     { code: {}, details: 1 },
     null,
@@ -231,7 +231,7 @@ describe('random frames', () => {
     const answer = (secure: Socket) => {
       const random = seededRandom(seed);
       if (seed % 4 === 0) return void secure.resume().end(randomFrames(random, [welcome, error]));
-      secure.write(bytesOf({ kind: welcome, body: [encodeJson({ version: 1, tickets: [] })] }));
+      secure.write(bytesOf({ kind: welcome, body: [encodeJson({ version: protocolVersions.max, tickets: [] })] }));
       secure.resume().end(randomFrames(random, [invite, response, error, closing, heartbeat]));
     };
     const address = await listening(createServer((socket) => startTls(socket, answer)));

@@ -12,6 +12,7 @@ import { countDevNodes, countDevSites, devSiteDirectory, devSiteNames } from '..
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';
+import { refuseOtherFormat } from './directory/open-directory.ts';
 
 const fileName = 'addresses.json';
 
@@ -21,6 +22,7 @@ export type Addresses = Readonly<Record<(typeof listenerNames)[number], Address>
 /** Locks the group's directory until `stack` is disposed, and creates the directories of its sites. */
 export async function openDevGroup(stack: AsyncDisposableStack, directory: string, siteCount: number): Promise<void> {
   refuseOtherContent(directory, siteCount);
+  for (const name of devSiteNames) await refuseOtherFormat(devSiteDirectory(directory, name));
   await makeDirectory(directory);
   const lock = await openOsDisk(directory).lock('lock');
   stack.defer(() => lock.release());

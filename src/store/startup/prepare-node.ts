@@ -9,13 +9,11 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
-import type { Clock } from '../../base/clock.ts';
 import { type InitialVolumes, placesOf } from '../../base/config/initial-volumes.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { readClasses } from '../catalog/placement.ts';
-import { countPartsInQuotas } from '../catalog/quotas.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../catalog/stored.ts';
@@ -35,7 +33,6 @@ import {
   copiesFor,
   defaultCopies,
   firstEntries,
-  recordMoves,
   type StoreSettings,
   writeFirstVolumes,
   writeStoreEntry,
@@ -138,12 +135,6 @@ async function findConfigured(
     if (found !== undefined && entries.some(({ id, path }) => id === found.id && path === found.path))
       await directory.remember({ id: found.id, path: found.path });
   }
-}
-
-/** Brings the catalog up to date with what the node has found on its disks. Call this after it has joined. */
-export async function updateCatalog(kv: Kv, directory: StoreDirectory, clock: Clock): Promise<void> {
-  await recordMoves(kv, directory.local);
-  await countPartsInQuotas(kv, { clock });
 }
 
 /** Step 4. The registry must have all volumes of the catalog. */

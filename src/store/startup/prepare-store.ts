@@ -7,10 +7,9 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel } from '../../base/format-level.ts';
 import { hashAlgorithms, type NameHash, nameHashOf } from '../../base/hash.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { refuseNewerLevel } from '../catalog/format-level.ts';
-import { countPartsInQuotas } from '../catalog/quotas.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord, scanRecords } from '../catalog/stored.ts';
@@ -75,7 +74,6 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
     checkSettings(stored.record, preparation);
     await directory.markInitialised();
     await recordMoves(kv, directory.known);
-    await countPartsInQuotas(kv, { clock });
     return stored.record;
   }
   if (directory.initialised)
@@ -116,7 +114,8 @@ type NewStore = Pick<StoreEntry, 'id' | 'copies'> & Pick<StoreSettings, 'nameHas
 
 export async function writeStoreEntry(kv: Kv, { id, copies, nameHash }: NewStore, clock: Clock): Promise<StoreEntry> {
   const hashAlgorithm = hashAlgorithms[nameHash ?? defaultNameHash];
-  const entry: StoreEntry = { id, createdAtMs: Math.floor(clock.wallMs()), hashAlgorithm, copies };
+  const createdAtMs = Math.floor(clock.wallMs());
+  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm, copies, formatLevel: firstFormatLevel };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   return entry;
 }
@@ -148,7 +147,7 @@ function putVolume(entry: VolumeEntry): Put {
 }
 
 function checkSettings(stored: StoreEntry, { copies, nameHash }: StoreSettings): void {
-  refuseNewerLevel(stored);
+  requireFormatLevel(stored.formatLevel, 'The catalog', 'store');
   const hash = nameHashOfStore(stored);
   if (copies !== undefined && copies !== stored.copies)
     throw new CopysetError(

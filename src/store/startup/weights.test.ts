@@ -59,7 +59,7 @@ describe('new volumes', () => {
     }
   });
 
-  test('get 1 in a store whose weights are from an earlier version', () => {
+  test('get 1 in a store whose volumes were never measured', () => {
     const added = weighNewVolumes([disk(1), disk(16)], [disk(4).entry]);
     expect(added.map(({ weight, capacityBytes }) => [weight, capacityBytes])).toEqual([
       [1, undefined],

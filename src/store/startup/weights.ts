@@ -53,7 +53,7 @@ export function weighNewVolumes(
 ): VolumeEntry[] {
   const active = existing.filter(({ state }) => state === 'active');
   const models = [active, existing].map((entries) => entries.flatMap(weighed)).find(({ length }) => length > 0);
-  // The weights of a store from an earlier version say nothing about capacities, so there is no scale to follow.
+  // The weights of volumes that could not be measured say nothing about capacities, so there is no scale to follow.
   if (models === undefined && active.some((entry) => !entry.isWeightChosen && hasCapacity(entry)))
     return added.map(({ entry }) => entry);
   const sized = added.map((volume) => ({ volume, capacityBytes: capacityOf(volume, added) }));

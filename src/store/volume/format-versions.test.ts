@@ -21,13 +21,11 @@ const payload = seededRandom(5).bytes(2 * chunkBytes + 300);
 const payloadBytes = payload.byteLength;
 const chunkBounds = [0, chunkBytes, 2 * chunkBytes, payloadBytes];
 
-type Version = { readonly version: number; readonly hash: NameHash; readonly kind: string; readonly crc: Crc };
+type Version = { readonly version: number; readonly hash: NameHash; readonly crc: Crc };
 
 const versions: readonly Version[] = [
-  { version: 1, hash: 'sha256', kind: 'crc32c', crc: crc32c },
-  { version: 2, hash: 'blake3', kind: 'crc32c', crc: crc32c },
-  { version: 3, hash: 'sha256', kind: 'crc32', crc: crc32 },
-  { version: 4, hash: 'blake3', kind: 'crc32', crc: crc32 },
+  { version: 3, hash: 'sha256', crc: crc32 },
+  { version: 4, hash: 'blake3', crc: crc32 },
 ];
 
 /** Class 3, a whole copy. */
@@ -36,7 +34,7 @@ function addressBy(hash: NameHash) {
 }
 
 /** Everything in it is right, but for a table by another checksum than the version's if `crc` is another. */
-function formOf({ version, hash, crc }: Omit<Version, 'kind'>): Uint8Array {
+function formOf({ version, hash, crc }: Version): Uint8Array {
   const header = Buffer.alloc(128);
   header.write('CSB1', 'latin1');
   header.writeUInt16LE(version, 4);
@@ -58,14 +56,14 @@ async function volumeWith(stored: Uint8Array, hash: NameHash): Promise<MemoryVol
   return volume;
 }
 
-describe.each(versions)('a block of version $version, named by $hash, chunks by $kind,', ({ kind, ...form }) => {
+describe.each(versions)('a block of version $version, named by $hash,', (form) => {
   const { hash } = form;
   const address = addressBy(hash);
   const expected = { address, volumeId };
   const stored = formOf(form);
 
-  test('is intact, and its header names its checksum', () => {
-    expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes, checksum: kind });
+  test('is intact', () => {
+    expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes });
     expect(findChunkDamage(stored, expected)).toBeUndefined();
     expect(findDamage(stored, expected)).toBeUndefined();
   });
@@ -104,8 +102,8 @@ describe.each(versions)('a block of version $version, named by $hash, chunks by 
     );
   });
 
-  test('is damaged if its table uses the other checksum, even with a correct digest', async () => {
-    const mixed = formOf({ ...form, crc: kind === 'crc32' ? crc32c : crc32 });
+  test('is damaged if its table uses another checksum, even with a correct digest', async () => {
+    const mixed = formOf({ ...form, crc: crc32c });
     expect(findDamage(mixed, expected)).toContain('its chunks and their checksums');
     const volume = await volumeWith(mixed, hash);
     const readers = [readWholeBlock, readBlockChunks];
@@ -115,7 +113,7 @@ describe.each(versions)('a block of version $version, named by $hash, chunks by 
   });
 });
 
-test.each(versions.slice(2))('new blocks named by $hash are of version $version, byte for byte', (form) => {
+test.each(versions)('new blocks named by $hash are of version $version, byte for byte', (form) => {
   const written = concatBytes(...toStoredForm(sealBlock([payload], 3, form.hash), volumeId));
   expect(equalBytes(written, formOf(form))).toBe(true);
 });

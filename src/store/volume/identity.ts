@@ -5,6 +5,7 @@
 import { asBuffer, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
 import { crc32c } from '../../base/hash.ts';
 import { type Branded, newId, type StoreId, type VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -20,8 +21,10 @@ export type VolumeIdentity = {
    */
   readonly incarnation: Incarnation;
   readonly createdAtMs: number;
-  /** Version of the volume's format. */
+  /** The format level with which the volume was created. */
   readonly version: number;
+  /** Whether a volume in S3 has packs, which need conditional writes. Otherwise each block is an object. */
+  readonly hasPacks?: boolean;
 };
 
 export type NewIdentity = {
@@ -32,13 +35,13 @@ export type NewIdentity = {
   readonly random: Random;
 };
 
-export function newIdentity({ storeId, volumeId, clock, random }: NewIdentity, version = 1): VolumeIdentity {
+export function newIdentity({ storeId, volumeId, clock, random }: NewIdentity): VolumeIdentity {
   return {
     storeId,
     volumeId: volumeId ?? newId(random),
     incarnation: newId(random),
     createdAtMs: Math.floor(clock.wallMs()),
-    version,
+    version: firstFormatLevel,
   };
 }
 
@@ -56,25 +59,26 @@ export function assertIdentity(
   }
 }
 
-/**
- * The newest format version of each kind of volume. The names are stored in identity files, so they must not change.
- */
-const newest = { 'copyset-volume': 1, 'copyset-volume-s3': 2, 'copyset-volume-hdfs': 1 } as const;
-export type IdentityFormat = keyof typeof newest;
+/** The kinds of volumes. The names are stored in identity files, so they must not change. */
+export type IdentityFormat = 'copyset-volume' | 'copyset-volume-s3' | 'copyset-volume-hdfs';
 
 export function encodeIdentity(identity: VolumeIdentity, format: IdentityFormat): Uint8Array {
-  const { storeId, volumeId, incarnation, createdAtMs, version } = identity;
-  return encodeLine({ format, version }, { storeId, volumeId, incarnation, createdAtMs });
+  const { storeId, volumeId, incarnation, createdAtMs, version, hasPacks } = identity;
+  return encodeLine(
+    { format, version },
+    { storeId, volumeId, incarnation, createdAtMs, ...(hasPacks && { hasPacks }) },
+  );
 }
 
 /** Decodes an identity, or throws `format.damaged` or `format.unknown_version`. `where` is used in error messages. */
 export function decodeIdentity(bytes: Uint8Array, format: IdentityFormat, where: string): VolumeIdentity {
-  const fields = decodeLine(bytes, { format, version: newest[format] }, `${where}: the identity of the volume`);
-  const { storeId, volumeId, incarnation, createdAtMs, version } = fields as unknown as VolumeIdentity;
-  return { storeId, volumeId, incarnation, createdAtMs, version };
+  const fields = decodeLine(bytes, { format, version: supportedFormatLevel }, `${where}: the identity of the volume`);
+  const { storeId, volumeId, incarnation, createdAtMs, version, hasPacks } = fields as unknown as VolumeIdentity;
+  requireFormatLevel(version, `The volume ${where}`, 'store');
+  return { storeId, volumeId, incarnation, createdAtMs, version, ...(hasPacks && { hasPacks }) };
 }
 
-export type Fields = Readonly<Record<string, string | number>>;
+export type Fields = Readonly<Record<string, string | number | boolean>>;
 export type LineKind = { readonly format: string; readonly version: number };
 
 /**

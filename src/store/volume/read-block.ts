@@ -168,25 +168,24 @@ type ExpectedRange = {
 /** Returns the range within `data`. Throws `block.damaged` unless everything matches, or `format.unknown_version`. */
 function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRange): Uint8Array {
   const { volume, address, range, span } = expected;
-  const header = verifiedHeader(head, expected);
-  if (data.byteLength !== span.data.to - span.data.from || !chunksMatch(data, table, header.checksum)) {
+  verifyHeader(head, expected);
+  if (data.byteLength !== span.data.to - span.data.from || !chunksMatch(data, table)) {
     throw damaged(volume, address, `chunks from ${span.firstChunk} do not match their checksums`);
   }
   const start = range.from - span.firstChunk * chunkBytes;
   return data.subarray(start, start + range.to - range.from);
 }
 
-function verifiedHeader(
+function verifyHeader(
   head: Uint8Array,
   { volume, address, payloadBytes }: Pick<ExpectedRange, 'volume' | 'address' | 'payloadBytes'>,
-): StoredHeader {
+): void {
   const header = decodeHeader(head);
   if (header === undefined) throw damaged(volume, address, 'its header is damaged');
   const misplaced = findMisplacement(header, { address, volumeId: volume.id });
   if (misplaced !== undefined) throw damaged(volume, address, misplaced);
   if (header.payloadBytes !== payloadBytes)
     throw damaged(volume, address, `it holds ${header.payloadBytes} bytes, not ${payloadBytes}`);
-  return header;
 }
 
 /** Bytes [from, to) of a block of `of` bytes. */
@@ -244,7 +243,7 @@ export class ResidentReader {
     // The range's last byte is checked first, so that nothing is verified in vain while the range is still arriving.
     if (!pageCache?.readNow(address, storedHeaderBytes + range.to - 1, this.#step.subarray(0, 1))) return false;
     if (!pageCache.readNow(address, 0, this.#head)) return false;
-    const { checksum } = verifiedHeader(this.#head, { volume, address, payloadBytes: range.of });
+    verifyHeader(this.#head, { volume, address, payloadBytes: range.of });
     const span = chunkSpan(range.of, range.from, range.to);
     const table = Buffer.allocUnsafeSlow(span.table.to - span.table.from);
     if (!pageCache.readNow(address, span.table.from, table)) return false;
@@ -252,7 +251,7 @@ export class ResidentReader {
       const data = this.#step.subarray(0, span.data.to - from);
       if (!pageCache.readNow(address, from, data)) return false;
       const first = (from - span.data.from) / chunkBytes;
-      if (!chunksMatch(data, table.subarray(4 * first, 4 * (first + stepBytes / chunkBytes)), checksum))
+      if (!chunksMatch(data, table.subarray(4 * first, 4 * (first + stepBytes / chunkBytes))))
         throw damaged(volume, address, `chunks from ${span.firstChunk + first} do not match their checksums`);
     }
     return true;

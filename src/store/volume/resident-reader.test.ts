@@ -105,15 +105,13 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     ['another volume’s copy', { volumeId: 'fedcba9876543210' as VolumeId }],
     ['a block of another length', { payloadBytes: of - 1 }],
   ])('is not read where %s lies', async (_, other) => {
-    const header = { address: block.address, volumeId: id, payloadBytes: of, checksum: 'crc32', ...other } as const;
+    const header = { address: block.address, volumeId: id, payloadBytes: of, ...other } as const;
     await overwrite(encodeHeader(header), 0);
     expect(() => read(0, of)).toThrow(damaged);
   });
 
   test('of a newer format is not reported as damaged', async () => {
-    const header = Buffer.from(
-      encodeHeader({ address: block.address, volumeId: id, payloadBytes: of, checksum: 'crc32' }),
-    );
+    const header = Buffer.from(encodeHeader({ address: block.address, volumeId: id, payloadBytes: of }));
     header.writeUInt16LE(99, 4);
     header.writeUInt32LE(crc32c(header.subarray(0, -4)), storedHeaderBytes - 4);
     await overwrite(header, 0);

@@ -115,21 +115,21 @@ describe('the header of the stored form', () => {
   /** A header with `bytes` at `at`, its checksum set right. */
   function headerWith(at: number, bytes: readonly number[]): Uint8Array {
     const header = Buffer.from(
-      encodeHeader({ address: sealBlock([], 3, 'blake3').address, volumeId, payloadBytes: 0, checksum: 'crc32' }),
+      encodeHeader({ address: sealBlock([], 3, 'blake3').address, volumeId, payloadBytes: 0 }),
     );
     header.set(bytes, at);
     header.writeUInt32LE(crc32c(header.subarray(0, 124)), 124);
     return header;
   }
 
-  test.each(['crc32c', 'crc32'] as const)('can be decoded, with %s for chunks', (checksum) => {
-    const header = { address: sealBlock([], 3, 'blake3').address, volumeId, payloadBytes: 2 ** 40, checksum };
+  test('can be decoded', () => {
+    const header = { address: sealBlock([], 3, 'blake3').address, volumeId, payloadBytes: 2 ** 40 };
     expect(decodeHeader(encodeHeader(header))).toEqual(header);
   });
 
   test.each(['sha256', 'blake3'] as const)('of a fragment that is named by %s has the size of its block', (hash) => {
     const address = { ...sealBlock([], 0x8420, hash).address, fragment: 6 };
-    const header = { address, volumeId, payloadBytes: 2 ** 38, blockBytes: 2 ** 40, checksum: 'crc32' } as const;
+    const header = { address, volumeId, payloadBytes: 2 ** 38, blockBytes: 2 ** 40 } as const;
     expect(decodeHeader(encodeHeader(header))).toEqual(header);
   });
 
@@ -137,7 +137,6 @@ describe('the header of the stored form', () => {
     ['a format', 4, [7, 0]],
     ['the format of a fragment', 4, [6, 0]],
     ['the format of another hash', 4, [3, 0]],
-    ['the format of another hash and checksum', 4, [1, 0]],
     ['another hash', 40, [0x80]],
     ['no format', 4, [0, 0]],
     ['an encoding', 6, [1]],
@@ -167,7 +166,7 @@ describe('the chunks of a range', () => {
         const [from, to] = [Math.min(one, other), Math.max(one, other)];
         const span = chunkSpan(payload.byteLength, from, to);
         const data = stored.subarray(span.data.from, span.data.to);
-        expect(chunksMatch(data, stored.subarray(span.table.from, span.table.to), 'crc32')).toBe(true);
+        expect(chunksMatch(data, stored.subarray(span.table.from, span.table.to))).toBe(true);
         expect(data.byteLength).toBeLessThan(to - from + 2 * chunkBytes);
         const start = from - span.firstChunk * chunkBytes;
         expect(equalBytes(data.subarray(start, start + to - from), payload.subarray(from, to))).toBe(true);
@@ -175,14 +174,13 @@ describe('the chunks of a range', () => {
     );
   });
 
-  test('do not match by another checksum, when one byte differs, or when one checksum is missing', () => {
+  test('do not match when one byte differs, or when one checksum is missing', () => {
     const span = chunkSpan(payload.byteLength, 0, payload.byteLength);
     const data = stored.slice(span.data.from, span.data.to);
     const table = stored.subarray(span.table.from, span.table.to);
-    expect(chunksMatch(data, table, 'crc32c')).toBe(false);
-    expect(chunksMatch(data, table.subarray(4), 'crc32')).toBe(false);
+    expect(chunksMatch(data, table.subarray(4))).toBe(false);
     data[chunkBytes] = (data[chunkBytes] as number) ^ 1;
-    expect(chunksMatch(data, table, 'crc32')).toBe(false);
+    expect(chunksMatch(data, table)).toBe(false);
   });
 
   test.each([

@@ -4,17 +4,14 @@
  *
  *   128 bytes  header
  *     n bytes  payload
- *     4 bytes  for each 64 KiB chunk of the payload: its checksum, little endian (together called the table)
+ *     4 bytes  for each 64 KiB chunk of the payload: its CRC-32, little endian (together called the table)
  *    32 bytes  SHA-256 of the header, the payload's digest and the table
  *
  * The payload's digest is already part of the block's name, so the payload is not hashed a second time. The header
  * contains the volume id, so that a misdirected or swapped copy is detected.
  *
- * Versions 1 and 2 use CRC32C for chunks. Versions 3 and 4 (since 2026-11) use CRC-32. Blocks are named by SHA-256 in
- * versions 1 and 3, and by BLAKE3 in versions 2 and 4.
- *
- * Versions 5 (SHA-256) and 6 (BLAKE3) hold one fragment of a coded block, and use CRC-32. A fragment has the name of
- * its block, so its payload does not hash to that name. Its last field still uses the digest from the name.
+ * A fragment of a coded block has the name of that block, so its payload does not hash to its name. Its last field
+ * still uses the digest from the name.
  */
 import { assert } from '../../base/assert.ts';
 import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
@@ -27,22 +24,8 @@ import type { VolumeId } from '../../base/ids.ts';
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
 const magic = 0x43534231; // "CSB1"
-/** Functions for the checksums of chunks. */
-const chunkCrcs = { crc32c, crc32 } as const;
-export type ChunkChecksum = keyof typeof chunkCrcs;
-/**
- * The checksum for the chunks of new blocks. Native CRC-32 is twice as fast as CRC32C, which older blocks use and which
- * therefore stays readable forever. See docs/decisions/block-names.md.
- */
-const newChecksum: ChunkChecksum = 'crc32';
-/**
- * The format version for each chunk checksum and name hash. Every combination has its own version, so that a program
- * that does not know a combination reports a newer format instead of damage.
- */
-const formatVersions = {
-  crc32c: { sha256: 1, blake3: 2 },
-  crc32: { sha256: 3, blake3: 4 },
-} as const satisfies Record<ChunkChecksum, Record<NameHash, number>>;
+/** Each name hash has its own format versions, for whole copies and for fragments. */
+const copyVersions = { sha256: 3, blake3: 4 } as const satisfies Record<NameHash, number>;
 const fragmentVersions = { sha256: 5, blake3: 6 } as const satisfies Record<NameHash, number>;
 const addressAt = 8;
 const volumeIdAt = 44;
@@ -79,8 +62,6 @@ export type StoredHeader = {
   readonly payloadBytes: number;
   /** The size of the whole block. Only a fragment has this. */
   readonly blockBytes?: number;
-  /** The algorithm of the chunk checksums. */
-  readonly checksum: ChunkChecksum;
 };
 
 /** Size of the stored form of a payload. */
@@ -111,7 +92,7 @@ export function sealAt(
 ): SealedBlock {
   const payloadBytes = totalBytes(payload);
   const blockBytes = known?.blockBytes ?? payloadBytes;
-  const header = startHeader({ address, payloadBytes, blockBytes, checksum: newChecksum });
+  const header = startHeader({ address, payloadBytes, blockBytes });
   return {
     address,
     encodedAddress: header.subarray(addressAt, addressAt + blockAddressBytes),
@@ -120,7 +101,7 @@ export function sealAt(
     blockBytes,
     storedBytes: storedBytesOf(payloadBytes),
     header,
-    table: known?.table ?? checksumTable(payload, payloadBytes, newChecksum),
+    table: known?.table ?? checksumTable(payload, payloadBytes),
   };
 }
 
@@ -143,14 +124,13 @@ export function sealStored(
 }
 
 /** Computes the checksum of every chunk in a single pass over the pieces, which may have any size. */
-function checksumTable(payload: readonly Uint8Array[], payloadBytes: number, checksum: ChunkChecksum): Uint8Array {
-  const crcOf = chunkCrcs[checksum];
+function checksumTable(payload: readonly Uint8Array[], payloadBytes: number): Uint8Array {
   const table = shortLivedBuffer(tableBytesOf(payloadBytes));
   let [at, crc] = [0, 0];
   for (const piece of payload) {
     for (let from = 0; from < piece.byteLength; ) {
       const part = piece.subarray(from, from + chunkBytes - (at % chunkBytes));
-      crc = crcOf(part, at % chunkBytes === 0 ? 0 : crc);
+      crc = crc32(part, at % chunkBytes === 0 ? 0 : crc);
       table.writeUInt32LE(crc, Math.floor(at / chunkBytes) * 4);
       from += part.byteLength;
       at += part.byteLength;
@@ -188,16 +168,10 @@ export function encodeHeader({ volumeId, ...header }: StoredHeader): Uint8Array 
 }
 
 /** Encodes the header fields that are the same on all volumes. */
-function startHeader({
-  address,
-  payloadBytes,
-  blockBytes = payloadBytes,
-  checksum,
-}: Omit<StoredHeader, 'volumeId'>): Buffer {
+function startHeader({ address, payloadBytes, blockBytes = payloadBytes }: Omit<StoredHeader, 'volumeId'>): Buffer {
   const bytes = shortLivedBuffer(storedHeaderBytes);
   bytes.writeUInt32BE(magic, 0);
-  const versions = isFragment(address) ? fragmentVersions : formatVersions[checksum];
-  bytes.writeUInt16LE(versions[knownNameHash(address.name)], 4);
+  bytes.writeUInt16LE(versionFor(address), 4);
   bytes.writeUInt8(encodings.plain, 6);
   bytes.set(encodeAddress(address), addressAt);
   bytes.writeUIntLE(payloadBytes, payloadBytesAt, 6);
@@ -216,15 +190,8 @@ function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
   return bytes;
 }
 
-/**
- * Returns the chunk checksum that this format version uses, or undefined if the version is unknown or does not go with
- * the address.
- */
-function checksumBy(format: number, address: BlockAddress): ChunkChecksum | undefined {
-  const hash = knownNameHash(address.name);
-  if (isFragment(address)) return format === fragmentVersions[hash] ? 'crc32' : undefined;
-  if (format === formatVersions.crc32[hash]) return 'crc32';
-  return format === formatVersions.crc32c[hash] ? 'crc32c' : undefined;
+function versionFor(address: BlockAddress): number {
+  return (isFragment(address) ? fragmentVersions : copyVersions)[knownNameHash(address.name)];
 }
 
 /** Decodes a header, or returns undefined if it is invalid. Throws `format.unknown_version` for a newer format. */
@@ -235,15 +202,13 @@ export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
     return undefined;
   const [format, encoding, keyIdBytes, chunk] = [view.readUInt16LE(4), view[6], view[7], view.readUInt32LE(68)];
   const address = decodeAddress(bytes.subarray(addressAt, volumeIdAt));
-  const checksum = checksumBy(format, address);
-  if (checksum === undefined || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
+  if (format !== versionFor(address) || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
     throw new CopysetError('format.unknown_version', `stored block of format ${format}, encoding ${encoding}`);
   }
   const header = {
     address,
     volumeId: hex(bytes.subarray(volumeIdAt, payloadBytesAt)) as VolumeId,
     payloadBytes: Number(view.readBigUInt64LE(payloadBytesAt)),
-    checksum,
   };
   return isFragment(address) ? { ...header, blockBytes: Number(view.readBigUInt64LE(blockBytesAt)) } : header;
 }
@@ -278,7 +243,7 @@ export function findChunkDamage(stored: Uint8Array, expected: Expected): string 
   if (stored.byteLength !== storedBytesOf(header.payloadBytes)) return 'it is shorter or longer than its header says';
   const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
   const table = tableOf(stored, header.payloadBytes);
-  return chunksMatch(payload, table, header.checksum) ? undefined : 'its chunks and their checksums do not match';
+  return chunksMatch(payload, table) ? undefined : 'its chunks and their checksums do not match';
 }
 
 /** The data that is needed to verify parts of a payload. */
@@ -351,8 +316,8 @@ export function payloadSpan({ from, to }: Span): Span {
 type Span = { readonly from: number; readonly to: number };
 
 /** Whether each chunk of `data`, which must start at a chunk, matches its checksum in `table`. */
-export function chunksMatch(data: Uint8Array, table: Uint8Array, checksum: ChunkChecksum): boolean {
-  return equalBytes(checksumTable([data], data.byteLength, checksum), table);
+export function chunksMatch(data: Uint8Array, table: Uint8Array): boolean {
+  return equalBytes(checksumTable([data], data.byteLength), table);
 }
 
 /** Bytes [from, to) of the stored form. */

@@ -73,7 +73,7 @@ test('no other user can read a file of the store, its backups or their cache', a
   expect(await backUp()).toMatchObject({ state: 'done' });
   expect(await openFiles()).toEqual([]);
 
-  // An earlier version has left its cache readable.
+  // The cache was left readable, as after a copy of the directory.
   await site.stop();
   const cache = join(site.directory, 'backup-cache');
   const files = (await readdir(cache)).filter((name) => name.endsWith('.db'));

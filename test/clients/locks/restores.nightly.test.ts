@@ -5,6 +5,7 @@
 
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
+import { firstFormatLevel } from '../../../src/base/format-level.ts';
 import type { BucketId, StoreId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { startServer } from '../../../src/server/library/start-server.ts';
@@ -51,7 +52,13 @@ const missing = whyNoEtcd();
 test.skipIf(missing)(`a restored catalog outranks the lost one${missing ? `, skipped: ${missing}` : ''}`, async () => {
   await using stack = new AsyncDisposableStack();
   const lost = new MemoryKv({ random: seededRandom(1) });
-  const store = { id: '01'.repeat(8) as StoreId, createdAtMs: 0, hashAlgorithm: 0x12, copies: 1 };
+  const store = {
+    id: '01'.repeat(8) as StoreId,
+    createdAtMs: 0,
+    hashAlgorithm: 0x12,
+    copies: 1,
+    formatLevel: firstFormatLevel,
+  };
   await lost.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
   const settings = { createdAtMs: 0, copies: 1, writeQuorum: 1, blockBytes: 2 ** 20, md5Etags: true };
   await addBucket(lost, { id: '02'.repeat(8) as BucketId, name: 'models', ...settings });

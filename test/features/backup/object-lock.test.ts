@@ -2,7 +2,6 @@
 
 import { expect, test } from 'vitest';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
-import { allVersions } from '../../../src/store/catalog/records/version.ts';
 import { Backups, stateOf } from './in-memory.ts';
 
 const locked = { code: 'object.locked' };
@@ -21,12 +20,6 @@ test('a restored bucket has its object lock, and its versions have their locks',
   const { store } = (await backups.restore(snapshot)).storage;
   expect((await store.headBucket('runs')).objectLock).toEqual(objectLock);
   await expect(store.delete('runs', 'key', { versionId: saved.versionId })).rejects.toMatchObject(locked);
-});
-
-test('a locked version has a record that older programs refuse to restore', async () => {
-  const { backups } = await lockedBackup();
-  const { entries } = await backups.storage.kv.range({ ...allVersions, limit: 10 });
-  expect(entries.map(({ value }) => value[0])).toEqual([2]);
 });
 
 test('a restore that overwrites adds a version, and locks it only in a bucket with object lock', async () => {

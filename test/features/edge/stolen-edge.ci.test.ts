@@ -119,7 +119,7 @@ test("the edge's key is unknown at the upstream's S3 API and admin API", async (
 });
 
 test('the methods of sites are refused', async () => {
-  for (const method of ['blocks', 'versions', 'log', 'forward', 'offer', 'copies', 'failover', 'raise-level'])
+  for (const method of ['blocks', 'versions', 'log', 'forward', 'offer', 'copies', 'failover', 'presence'])
     await expect(Array.fromAsync(peers.call('a', method, new Uint8Array()))).rejects.toThrow('not a member');
 });
 

@@ -29,7 +29,6 @@ test('replicas and edges answer, multi-primary is refused, and wait ends after a
   await a.admin.replicateBucket({ bucket, sites: ['a', 'b'] });
   await a.admin.replicateBucket({ bucket: 'both', sites: ['a', 'b'], isMultiPrimary: true });
   expect((await run(a, 'checkpoint rule s3://both/{step} --yes')).err).toContain('is multi-primary');
-  // The sites learn each other's format levels soon after they have joined.
   await vi.waitFor(async () => expect(await run(b, rule)).toMatchObject({ code: 0 }), 30_000);
   await expect(a.admin.replicateBucket({ bucket, isMultiPrimary: true })).rejects.toThrow('checkpoint rules');
 

@@ -49,7 +49,6 @@ test('with object lock, a writer lets the home decide locks and the deletes of v
   const enabled = '<ObjectLockEnabled>Enabled</ObjectLockEnabled>';
   const body = `<ObjectLockConfiguration>${enabled}${rule}</ObjectLockConfiguration>`;
   expect((await ask(b, 'PUT /runs?object-lock', { body })).status).toBe(200);
-  for (const { admin } of [a, b]) expect((await admin.formatLevel({})).enabled).toBe(3);
 
   const id = (await ask(b, 'PUT /runs/key', { body: 'data' })).headers.get('x-amz-version-id');
   const hold = (status: string) =>

@@ -9,9 +9,7 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { findRoute } from '../../../src/features/sites/group/pair-keys.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { readDataKey } from '../../../src/store/access/data-key.ts';
-import { groupFormatLevel } from '../../../src/store/catalog/format-level.ts';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
-import { heartbeatCodec, nodeKeys } from '../../../src/store/catalog/records/lease.ts';
 import { nodeSecretOf } from '../../../src/store/cluster/cluster-secret.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { tlsClient } from '../../../src/store/rpc/handshake.ts';
@@ -83,9 +81,6 @@ test.skipIf(missing !== undefined)(
     const toWest = stolen.group && findRoute(stolen.group, 'west');
     const opensNode = (node: ServedNode) => opensNodePort(kv, node.name, nodeSecretOf(stolen.dataKey));
     await lost.stop();
-    // The stolen node last ran an older version, and is forgotten only after the command.
-    const older = heartbeatCodec.encode({ count: 1, formatLevel: groupFormatLevel });
-    await kv.commit({ put: [{ key: nodeKeys('stolen').heartbeat, value: older }] });
 
     const file = join(site.folder, 'new-secret');
     await writeFile(file, secret);

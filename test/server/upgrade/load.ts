@@ -36,7 +36,7 @@ const longestWaitMs = 120_000;
 /** Each client pauses this long after a turn, so that a small machine can keep up. */
 const pauseMs = 2_000;
 /** Every phase has at least this many requests after its last restart. */
-const finalRequests = 60;
+const finalRequests = 20;
 
 type Send = <Result>(request: (client: S3Client) => Promise<Result>) => Promise<Result>;
 

@@ -1,11 +1,11 @@
 /**
  * Creates the store that later versions are tested with. For each release, run `node test/server/upgrade/make-store.ts`
- * once. It writes test/server/upgrade/stores/VERSION.tar.zst and never replaces one.
+ * once. It writes test/server/upgrade/stores/VERSION.tar.zst and never replaces one. An argument names another file.
  */
 import { existsSync } from 'node:fs';
-import { mkdtemp, rename, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { version } from '../../../src/server/version.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
@@ -23,7 +23,7 @@ import {
 } from './small-store.ts';
 import { beginUpload } from './unfinished-upload.ts';
 
-const archive = archiveOf(version);
+const archive = process.argv[2] ?? archiveOf(version);
 if (existsSync(archive)) throw new Error(`${archive} is there already; a released store never changes`);
 const folder = await mkdtemp(join(tmpdir(), 'copyset-upgrade-'));
 try {
@@ -32,6 +32,7 @@ try {
   await withStore(leaveUnderReplicated, '--lost-after', '1h');
   await rename(`${away()}.away`, away());
   await corruptCopies();
+  await mkdir(dirname(archive), { recursive: true });
   pack(folder, archive);
 } finally {
   await rm(folder, { recursive: true });

@@ -15,7 +15,7 @@ export type Marker = (store: string) => void;
 
 /** Changes that must prevent an older version from starting. */
 export const startMarkers: Readonly<Record<string, Marker>> = {
-  'store.json': (store) => edit(join(store, 'store.json'), (text) => text.replace('"format": 1', '"format": 2')),
+  'store.json': (store) => edit(join(store, 'store.json'), (text) => text.replace(/"format": \d+/, '"format": 99')),
   'the identity of a volume': (store) => edit(join(volumeOf(store), 'identity.json'), newerIdentity),
   'the header of a segment': (store) => {
     const segments = join(volumeOf(store), 'segments');
@@ -65,7 +65,7 @@ function journalOf(store: string): string {
   return join(volumeOf(store), 'journal');
 }
 
-function edit(path: string, change: (text: string) => string): void {
+export function edit(path: string, change: (text: string) => string): void {
   const before = readFileSync(path, 'utf8');
   const after = change(before);
   if (after === before) throw new Error(`${path} holds no version to raise`);
@@ -74,7 +74,7 @@ function edit(path: string, change: (text: string) => string): void {
 
 function newerIdentity(text: string): string {
   const { crc32c: _, ...identity } = JSON.parse(text) as Record<string, unknown>;
-  const newer = { ...identity, version: 2 };
+  const newer = { ...identity, version: newerVersion };
   const checksum = crc32c(Buffer.from(JSON.stringify(newer)))
     .toString(16)
     .padStart(8, '0');

@@ -40,7 +40,7 @@ describe('a store with a newer format', () => {
     raise(store);
     const before = await contentOf(store);
     const { code, err } = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', store);
-    expect([code, err]).toEqual([2, expect.stringContaining('written by a newer version of Copyset')]);
+    expect([code, err]).toEqual([2, expect.stringContaining('written by another version of Copyset')]);
     expect(await contentOf(store)).toEqual(before);
   });
 

@@ -1,5 +1,5 @@
 /**
- * The content of the stores in stores/, which earlier versions wrote and which are kept forever: packed and large
+ * The content of the stores in stores/, which releases have written and which are kept forever: packed and large
  * objects, objects with several parts and a manifest, a copy, an overwritten and a deleted object, an unfinished
  * upload, missing copies, and corrupt copies. Do not change the description of a released store.
  */
@@ -90,7 +90,7 @@ export function pack(directory: string, archive: string): void {
   const order = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner'];
   const tar = runTar(['-cf', '-', ...order, ...reserves.map((name) => `--exclude=${name}`), '-C', directory, '.']);
   const params = {
-    [constants.ZSTD_c_compressionLevel]: 19,
+    [constants.ZSTD_c_compressionLevel]: 3,
     [constants.ZSTD_c_windowLog]: windowLog,
     [constants.ZSTD_c_enableLongDistanceMatching]: 1,
   };

@@ -1,26 +1,22 @@
 /**
- * The promise of docs/operating/upgrade.md, with the real code of the previous release: two sites and an edge upgrade
- * one process at a time while clients read and write, go back, and upgrade again in the opposite order. Each version
- * continues and restores the backups of the other. After `format enable`, the previous release refuses to start.
+ * The promise of docs/operating/upgrade.md: two sites and an edge upgrade one process at a time while clients read and
+ * write, and one node goes back in between. Each version continues and restores the backups of the other. After
+ * `format enable`, the previous release refuses to start.
  */
 import { createHash } from 'node:crypto';
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { hex } from '../../../src/base/bytes.ts';
-import { version } from '../../../src/server/version.ts';
-import { supportedFormatLevel } from '../../../src/store/catalog/format-level.ts';
-import { lockKeys } from '../../../src/store/catalog/records/lease.ts';
 import { scanRecords } from '../../../src/store/catalog/stored.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
-import { root } from '../../../tools/process.ts';
 import { withEtcd } from '../../store/cluster/operated-site.ts';
 import { Installation, type Member, members, nodes, runWith } from './installation.ts';
 import { expectObjects, Load, type Objects } from './load.ts';
-import { unpackPrevious, whyNoUpgrade } from './previous-release.ts';
+import { buildNext, nextFormatLevel, nextVersion, unpackPrevious, whyNoUpgrade } from './programs.ts';
 
 const missing = whyNoUpgrade();
-const waiting = { timeout: 180_000, interval: 2_000 };
+const waiting = { timeout: 180_000, interval: 500 };
 
 type Backup = { readonly id: string; readonly objects: Objects };
 
@@ -36,7 +32,6 @@ async function restart(all: Installation, order: readonly Member[], program: str
     await all.start(member, program);
     if (member === 'edge') continue;
     await untilHealthy(all, member === 'west' ? 'node0' : member);
-    expect((await all.admin(member).status()).version === version).toBe(program === root);
   }
 }
 
@@ -52,16 +47,6 @@ async function runPhase(all: Installation, load: Load, name: string, work: () =>
       await expectObjects(client, load.objects);
     }),
   );
-}
-
-/** Uses features that write new fields, but leave the format level as it is. */
-async function useNewFields(all: Installation): Promise<void> {
-  const policy = { Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] };
-  await writeFile(all.path('policy.json'), JSON.stringify(policy));
-  await all.run('node0', 'key', 'create', 'team', '--policy', all.path('policy.json'), '--max-requests', '100');
-  await all.run('node0', 'volume', 'reweight');
-  await all.run('node0', 'warmup', 's3://models/0-0/', '--edge', 'paris');
-  await untilHealthy(all);
 }
 
 async function backUp(all: Installation, { objects }: Load): Promise<Backup> {
@@ -102,8 +87,6 @@ async function contentOf(all: Installation, catalog: string): Promise<Record<str
   try {
     const everything = { from: Uint8Array.of(0), to: Uint8Array.of(255) };
     for await (const { key, record } of scanRecords(kv, { decode: hex }, everything, {})) content[hex(key)] = record;
-    // A node takes this lock before it reads the format level.
-    for (const key of [lockKeys.lease, lockKeys.heartbeat]) delete content[hex(key)];
     return content;
   } finally {
     await kv.close();
@@ -116,33 +99,30 @@ describe.skipIf(missing !== undefined)(`two sites and an edge${missing ? `, skip
   test('upgrade and roll back under load, until a new format is enabled', async () => {
     await using all = await Installation.create(catalog('east'));
     const previous = await unpackPrevious(all.servers.folder);
+    const next = await buildNext(all.servers.folder);
     await all.setUp(previous);
     const load = new Load(all);
     const phase = (name: string, work: () => Promise<void>) => runPhase(all, load, name, work);
     await phase('previous release', () => untilHealthy(all));
     const oldBackup = await backUp(all, load);
 
-    await phase('upgrade', () => restart(all, members, root));
-    await useNewFields(all);
+    await phase('upgrade', () => restart(all, members, next));
+    for (const member of [...nodes, 'west'] as const)
+      expect((await all.admin(member).status()).version).toBe(nextVersion);
     const newBackup = await backUp(all, load);
 
-    await phase('rollback', async () => {
-      await restart(all, nodes, previous);
-      await expect(all.run('west', 'format', 'enable')).rejects.toThrow('do not support format level');
-      await restart(all, ['west', 'edge'], previous);
-    });
-    await Promise.all([expectIntact(all), expectRestore(all, newBackup, previous)]);
+    await phase('rollback', () => restart(all, ['node0'], previous));
+    await expect(all.run('west', 'format', 'enable')).rejects.toThrow('do not support format level');
     await backUp(all, load);
     await all.run('node0', 'backup', 'verify');
 
-    await phase('second upgrade', () => restart(all, members.toReversed(), root));
     await phase('format enable', async () => {
+      await restart(all, ['node0'], next);
       const enable = () => all.admin('node0').formatLevel({ enable: true });
-      await expect.poll(enable, waiting).toMatchObject({ enabled: supportedFormatLevel });
-      await expect
-        .poll(() => all.admin('west').formatLevel({}), waiting)
-        .toMatchObject({ enabled: supportedFormatLevel });
+      await expect.poll(enable, waiting).toMatchObject({ enabled: nextFormatLevel });
+      await expect.poll(() => all.admin('west').formatLevel({}), waiting).toMatchObject({ enabled: nextFormatLevel });
     });
+    await expectIntact(all);
 
     for (const member of members.toReversed()) await all.stop(member);
     const before = await contentOf(all, catalog('east'));
@@ -150,10 +130,7 @@ describe.skipIf(missing !== undefined)(`two sites and an edge${missing ? `, skip
       await expect(all.start(member, previous)).rejects.toThrow(/ended with 2.*format level/s);
     expect(await contentOf(all, catalog('east'))).toEqual(before);
 
-    await Promise.all(members.map((member) => all.start(member, root)));
-    await untilHealthy(all);
-    const lastBackup = await backUp(all, load);
-    await expectIntact(all);
-    await Promise.all([oldBackup, lastBackup].map((backup) => expectRestore(all, backup, root)));
+    await all.start('west', next);
+    await Promise.all([expectRestore(all, oldBackup, next), expectRestore(all, newBackup, previous)]);
   }, 1_200_000);
 });

@@ -1,11 +1,14 @@
 /**
- * Every version must open, verify, repair and serve the stores of all earlier versions. The stores in stores/ were
- * created by make-store.ts and ended with kill -9, with corrupt and missing copies.
+ * Every version must open, verify, repair and serve the stores of all releases, which stores/ keeps, and its own.
+ * make-store.ts creates them, and ends them with kill -9, with corrupt and missing copies.
  */
+import { execFile } from 'node:child_process';
+import { globSync } from 'node:fs';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { basename, join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, type DevProcess, startDev } from '../../support/dev-process.ts';
@@ -13,11 +16,23 @@ import { copiesOn, isIntact } from '../../support/segment-frames.ts';
 import { archiveOf, bucket, differences, keptObjects, patternOf, unfinished, unpack } from './small-store.ts';
 import { completeUpload } from './unfinished-upload.ts';
 
-const stores = await readdir(new URL('stores', import.meta.url));
-const versions = stores.map((name) => name.replace('.tar.zst', ''));
+const released = globSync(archiveOf('*')).map((path) => basename(path, '.tar.zst'));
+const versions = [...released, 'current'];
 const copies = 3;
 
 let folder: string;
+let currentArchive: string;
+
+beforeAll(async () => {
+  const scratch = await mkdtemp(join(tmpdir(), 'copyset-upgrade-'));
+  currentArchive = join(scratch, 'current.tar.zst');
+  await promisify(execFile)(process.execPath, [join(import.meta.dirname, 'make-store.ts'), currentArchive]);
+  return () => rm(scratch, { recursive: true });
+}, 120_000);
+
+function unpackStore(version: string): void {
+  unpack(version === 'current' ? currentArchive : archiveOf(version), folder);
+}
 
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-upgrade-'));
@@ -26,7 +41,7 @@ beforeEach(async () => {
 afterEach(() => rm(folder, { recursive: true, force: true }));
 
 test.each(versions)('a store of version %s can be opened, verified, repaired and served', async (version) => {
-  unpack(archiveOf(version), folder);
+  unpackStore(version);
   expect(await countDamaged(folder)).toBeGreaterThan(3);
   await using dev = await startDev(folder);
   using client = new S3Client(dev.ready);
@@ -41,7 +56,7 @@ test.each(versions)('a store of version %s can be opened, verified, repaired and
 });
 
 test.each(versions)('the lost database of a store of version %s is rebuilt', async (version) => {
-  unpack(archiveOf(version), folder);
+  unpackStore(version);
   await rm(join(folder, 'catalog'), { recursive: true });
   await using dev = await startDev(folder);
   using client = new S3Client(dev.ready);

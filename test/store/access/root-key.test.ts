@@ -31,7 +31,6 @@ async function restart(site: TestSite, rootSecretKey?: string): Promise<void> {
 test('only a new secret replaces the root key, and only a finished replacement is confirmed', async () => {
   await using site = await TestSite.start('a');
   const stolen = site.server.credentials.secretAccessKey;
-  // The catalog looks the same after an earlier version has replaced the root key.
   expect(await replace(site, stolen)).toContain('the secret between nodes has never been replaced');
   await replace(site, 'the-second-secret');
   expect(await replace(site, stolen)).toContain('The old root key stays valid');

@@ -160,7 +160,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await expectObjects(trial, ['early']);
   });
 
-  test('takes no volume that an earlier release has used since, which left only a mark', async () => {
+  test('takes no volume whose last user has left only a mark', async () => {
     await using stack = new AsyncDisposableStack();
     const { engine, start, real, copy } = await startRealSite(stack);
     const copied = await copy();
@@ -170,7 +170,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await followAdvice('volume.withheld', (await start('trial', copied)).directory);
   });
 
-  test('takes no volume that an earlier release has used since, which left the claim as it was', async () => {
+  test('takes no volume whose last user has left the claim as it was', async () => {
     await using stack = new AsyncDisposableStack();
     const { engine, start, real, copy } = await startRealSite(stack);
     const stale = await engine.client.get('volumes', 'v1/catalog-claim.json');

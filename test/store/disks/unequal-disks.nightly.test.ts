@@ -136,7 +136,7 @@ describe.skipIf(!canMount)('nodes', () => {
     expectEven(await Promise.all(fills));
   });
 
-  test('of an earlier version with a full disk promise nothing, until they adopt the rule', async () => {
+  test('with equal weights and a full disk promise nothing, until they adopt the rule', async () => {
     await using site = await ServedSite.create(catalogOf('adopt'));
     const nodes = await startNodes(site, [400, 400, 400, 60]);
     const [node] = nodes;

@@ -10,7 +10,7 @@ import { type CopyPlace, openCopy } from './location.ts';
 type FoundCopy = {
   readonly storeId: string;
   readonly atMs: number;
-  /** The database that was copied, and its revision. Earlier releases did not record them. */
+  /** The database that was copied, and its revision. */
   readonly incarnation: string | undefined;
   readonly revision: number | undefined;
   readonly skipped: number;

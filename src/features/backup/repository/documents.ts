@@ -3,7 +3,7 @@
  * is stored twice, as `NAME.1` and `NAME.2`. A file has these fields:
  *
  *     magic     3 bytes, "CSB"
- *     version   1 byte
+ *     level     1 byte, the format level
  *     key id    8 bytes
  *     content   compressed with DEFLATE, and then sealed
  */
@@ -12,11 +12,11 @@ import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../../base/format-level.ts';
 import type { RepositoryFiles } from '../repository-files.ts';
 import type { Keys } from './seal.ts';
 
 const magic = utf8('CSB');
-const version = 1;
 const headerBytes = 12;
 const suffixes = ['.1', '.2'];
 
@@ -33,7 +33,7 @@ export class Documents {
   constructor(files: RepositoryFiles, keys: Keys) {
     this.#files = files;
     this.#keys = keys;
-    this.#header = concatBytes(magic, Uint8Array.of(version), keys.id);
+    this.#header = concatBytes(magic, Uint8Array.of(firstFormatLevel), keys.id);
   }
 
   /** `name` includes the folder, and must be new. Resolves with the number of bytes that were written. */
@@ -75,15 +75,18 @@ export class Documents {
     });
   }
 
+  /** The header is authenticated, so damage cannot pass for another format level. */
   #open(name: string, file: Uint8Array): Uint8Array | undefined {
-    return this.#keys.of(name).open(file.subarray(headerBytes), 0, file.subarray(0, headerBytes));
+    const opened = this.#keys.of(name).open(file.subarray(headerBytes), 0, file.subarray(0, headerBytes));
+    if (opened !== undefined) requireFormatLevel(file[magic.byteLength], `The backup in ${this.#files.url}`, 'backup');
+    return opened;
   }
 
   #isForeign(name: string, headers: readonly Uint8Array[]): boolean {
     const [first] = headers;
     if (first?.byteLength !== headerBytes || !headers.every((header) => equalBytes(header, first))) return false;
     if (!equalBytes(first.subarray(0, magic.byteLength), magic)) return false;
-    if ((first[magic.byteLength] ?? 0) <= version) return !equalBytes(first, this.#header);
+    if ((first[magic.byteLength] ?? 0) <= supportedFormatLevel) return !equalBytes(first, this.#header);
     throw new CopysetError('format.unknown_version', `The file ${name} in ${this.#files.url} has a newer format`);
   }
 

@@ -41,13 +41,9 @@ function requireCurrentCatalog({ isCatalogOld }: BackupParts): void {
   throw new CopysetError('precondition_failed', problem, { details: { hint } });
 }
 
-/**
- * Returns the keys that the snapshots need. Those of earlier releases do not list theirs, so `recorded` stands in for
- * them. It is undefined until a pruning has read them, and so is the result.
- */
-function keysOf(snapshots: readonly Snapshot[], recorded: readonly string[] | undefined): string[] | undefined {
-  const lists = snapshots.map(({ neededKeys }) => neededKeys ?? recorded);
-  return lists.every((list) => list !== undefined) ? new NeededKeys(lists.flat()).list : undefined;
+/** Returns the keys that the snapshots need. */
+function keysOf(snapshots: readonly Snapshot[]): string[] {
+  return new NeededKeys(snapshots.flatMap(({ neededKeys = [] }) => neededKeys)).list;
 }
 
 type Creation = Location & { readonly adopt: boolean; readonly force: boolean };
@@ -68,7 +64,7 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
     createSnapshot(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
   const { snapshot, earlier, unreadable } = await create().catch((error) => run.fail(error));
   const examples = examplesOf(unreadable, snapshot.unreadable);
-  const neededKeys = keysOf([...earlier, snapshot], (await readRun(parts, 'backup', job))?.neededKeys);
+  const neededKeys = keysOf([...earlier, snapshot]);
   await run.succeed({ unreadable: snapshot.unreadable, examples, neededKeys });
   reportDamage(job, unreadable);
   const needs = snapshot.neededKeys?.length ? ` Its encrypted objects need ${describeKeys(snapshot.neededKeys)}.` : '';
@@ -114,7 +110,7 @@ export async function removeBackups(parts: BackupParts, request: Removal, job: B
   const newestMs = left.at(-1)?.atMs;
   const change = (run: BackupRun): BackupRun => ({
     ...run,
-    neededKeys: keysOf(left, run.neededKeys),
+    neededKeys: keysOf(left),
     // If the last good backup is gone, the one before it takes its place, and the next one is due at once.
     ...((newestMs ?? 0) < (run.goodAtMs ?? 0) && {
       goodAtMs: newestMs,

@@ -17,7 +17,7 @@ import { SecretBox } from '../../../store/access/credentials.ts';
 import { acceptRootSecret, readDataKey } from '../../../store/access/data-key.ts';
 import { isRefused, listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
-import { groupFormatLevel, raiseFormatLevel, readStore } from '../../../store/catalog/format-level.ts';
+import { readStore } from '../../../store/catalog/format-level.ts';
 import { raiseTokens } from '../../../store/catalog/lock-tokens.ts';
 import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
 import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from '../../../store/catalog/records/backup-run.ts';
@@ -74,7 +74,6 @@ export async function checkDestination(
 export async function beginRestore(parts: BackupParts, source: Source, options: CallOptions): Promise<void> {
   const { kv } = parts.context;
   const { repository, snapshot } = source;
-  await raiseFormatLevel(kv, groupFormatLevel, options);
   await raiseTokens(kv, { jump: 'backup', wallMs: parts.clock.wallMs(), saved: snapshot.account?.tokenBase }, options);
   const attempt = async () => {
     const store = await readStore(kv, options);

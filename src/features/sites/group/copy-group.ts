@@ -30,7 +30,7 @@ import { assertGroupChange } from './invariants.ts';
 import { afterMove, afterRestore, type Choice, type MergeReport } from './merge-keys.ts';
 import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { asReported, homeOf, isHome, mergeSites } from './site-list.ts';
+import { homeOf, isHome, mergeSites } from './site-list.ts';
 
 /** A page, and a commit, ends when its keys have this size. */
 const pageBytes = MiB / 4;
@@ -69,7 +69,6 @@ export async function answerCopy(
     const page = {
       position: position.record,
       sites: group.sites,
-      knowsLevels: true,
       ...(await readKeys(records, after, options)),
     };
     // The commit changes nothing. It only checks that the page belongs to this position.
@@ -114,14 +113,14 @@ export async function copyFromHome(records: GroupRecords, home: Source, options:
 async function storeSites(
   records: GroupRecords,
   position: Stored<GroupPosition>,
-  { sites, knowsLevels, position: { latest } }: Page,
+  { sites, position: { latest } }: Page,
   options: CallOptions,
 ): Promise<Stored<GroupPosition>> {
   const { group, stored } = await records.require(options);
   if (!isOfTerm(group, latest)) throw conflict();
   if (![group.self, group.home].every((id) => sites.some((site) => site.id === id)))
     throw new CopysetError('site.refused', "The group's home sent a list of sites that lacks this site or the home");
-  const changed = { ...group, sites: sites.map((site) => asReported(site, { knowsLevels })) };
+  const changed = { ...group, sites };
   const next = withChange(position, { latest });
   const put = [
     { key: groupKey, value: groupCodec.encode(changed) },

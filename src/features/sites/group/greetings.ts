@@ -9,12 +9,8 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import {
-  raiseFormatLevel,
-  readFormatLevel,
-  readSiteSupport,
-  supportedFormatLevel,
-} from '../../../store/catalog/format-level.ts';
+import { supportedFormatLevel } from '../../../base/format-level.ts';
+import { raiseFormatLevel, readFormatLevel, readSiteSupport } from '../../../store/catalog/format-level.ts';
 import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
@@ -23,7 +19,7 @@ import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { asReported, isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
+import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';
 
 /** The outcome of this node's latest greetings to one site. */
@@ -138,7 +134,7 @@ export class Greetings {
     const isMember = peer.number !== 0;
     if (isMember && isLater(request.term, termOf(before.group)) && (await adoptTerm(records, request.term, options)))
       wake();
-    const reported = { addresses: request.addresses, formatLevel: asReported(request.site, request).formatLevel };
+    const reported = { addresses: request.addresses, formatLevel: request.site.formatLevel };
     const own = { formatLevel: await readSiteSupport(records.parts.kv, options) };
     await records.change(({ group }) => {
       if (!isHome(group)) return isMember ? withSite(group, id, reported) : group;
@@ -240,7 +236,6 @@ export class Greetings {
       site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.parts.kv, options) },
       addresses,
       nonce: position.record.latest.nonce,
-      knowsLevels: true,
       ...leaving,
       term: termOf(group),
     };
@@ -281,7 +276,7 @@ export class Greetings {
   /**
    * Raises this site's format level to the other site's. If a node is too old or is joining, the next greeting retries.
    */
-  async #followLevel({ formatLevel = 1 }: GreetingAnswer, options: CallOptions): Promise<void> {
+  async #followLevel({ formatLevel = 0 }: GreetingAnswer, options: CallOptions): Promise<void> {
     if (formatLevel > supportedFormatLevel) return;
     await raiseFormatLevel(this.#parts.records.parts.kv, formatLevel, { ...options, ignoresSites: true }).catch(
       (error: unknown) => {

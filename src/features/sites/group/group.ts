@@ -30,7 +30,7 @@ import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
-import { forcedOutOf, homeOf, isHome, isOutdated, membersOf, peersOf, removedError } from './site-list.ts';
+import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
 
 const pauseMs = 1_000;
 /** Nodes other than the coordinator greet less often, because they need the answers only for `status`. */
@@ -152,12 +152,10 @@ export class Group {
     const group = (await this.#records.read(options))?.record;
     const peerOf = ({ name, number }: GroupRecord['sites'][number]) => ({ name, number });
     if (group === undefined || selfOf(group).isRemoved === true) return undefined;
-    const outdated = peersOf(group).flatMap((site) => (isOutdated(site) ? [site.name] : []));
     return {
       self: peerOf(selfOf(group)),
       sites: membersOf(group).map(peerOf),
       forcedOut: forcedOutOf(group),
-      outdated,
     };
   }
 

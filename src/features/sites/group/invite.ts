@@ -10,13 +10,7 @@ import type { Random } from '../../../base/random.ts';
 import type { GroupService, SiteInvitation } from '../../../clients/admin/group-service.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
-import {
-  groupFormatLevel,
-  raiseFormatLevel,
-  readFormatLevel,
-  readSiteSupport,
-  readStore,
-} from '../../../store/catalog/format-level.ts';
+import { readFormatLevel, readSiteSupport, readStore } from '../../../store/catalog/format-level.ts';
 import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../../store/catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey, selfOf } from '../../../store/catalog/records/group.ts';
 import { sitesOf } from '../../../store/catalog/replicated.ts';
@@ -112,7 +106,6 @@ function newGroup(records: GroupRecords, name: string): GroupRecord {
 }
 
 async function found({ parts }: GroupRecords, group: GroupRecord, options: CallOptions): Promise<void> {
-  await raiseFormatLevel(parts.kv, groupFormatLevel, options);
   const commit = { expect: [absent(groupKey)], put: [{ key: groupKey, value: groupCodec.encode(group) }] };
   const counted = countChange(parts, commit, { group, position: undefined });
   if ((await parts.kv.commit(counted, options)).committed) return;
@@ -132,10 +125,8 @@ export async function answerJoin(
     withNewSite(withSite(group, group.self, support), { peer, request, random, nowMs: Math.round(clock.wallMs()) });
   const { group: before, secrets: own } = await records.require(options);
   const name = admit(before).sites.find(({ id }) => id === request.siteId)?.name ?? '';
-  if (own.isBoundToRootKey === true && request.canBindToRootKey !== true)
-    throw new CopysetError('site.refused', "The group's root key was replaced. Upgrade the joining site first");
   const level = await readFormatLevel(kv, options);
-  if ((request.formatLevel ?? groupFormatLevel) < level)
+  if ((request.formatLevel ?? 0) < level)
     throw new CopysetError('site.refused', `The group has format level ${level}. Upgrade the joining site first`);
   agreeOnKey(own.siteSecret, request.publicKey); // An invalid key must not reach the other sites.
   const keys = await findNewKeys(records, { groupId: before.id, offered: request.keys }, options);

@@ -4,7 +4,6 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { hashAlgorithms } from '../../../base/hash.ts';
 import { readDataKey } from '../../../store/access/data-key.ts';
 import { removeAccessKey } from '../../../store/catalog/access-keys.ts';
-import { readFormatLevel } from '../../../store/catalog/format-level.ts';
 import { groupKey } from '../../../store/catalog/records/group.ts';
 
 const revisionsOf = (...sites: readonly MemorySite[]) =>
@@ -25,7 +24,6 @@ test("a site takes over the group's account, and both sides get each other's key
   expect(joined).toMatchObject({ self: 'b', home: 'a', tookRootKey: true, problems: [] });
   expect(joined.sites).toMatchObject([{ number: 1, state: 'connected' }, { number: 2 }]);
   expect([b.account, b.storedKey]).toEqual([a.account, a.account.key]);
-  expect([await readFormatLevel(a.kv), await readFormatLevel(b.kv)]).toEqual([2, 2]);
 
   await b.stop();
   await b.start();

@@ -22,14 +22,7 @@ import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
-import {
-  groupFormatLevel,
-  raiseFormatLevel,
-  readSiteSupport,
-  readStore,
-  requireSiteSupport,
-  safeguardFormatLevel,
-} from '../../../store/catalog/format-level.ts';
+import { readSiteSupport, readStore, requireSiteSupport } from '../../../store/catalog/format-level.ts';
 import {
   groupCodec,
   groupKey,
@@ -71,11 +64,10 @@ export async function join(
   const keys = await readOwnKeys(records, options);
   const siteSecret = hex(deriveKey(hex(records.dataKey), `copyset site secret v1 ${invitation.id}`));
   const formatLevel = await readSiteSupport(records.parts.kv, options);
-  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), canBindToRootKey: true, formatLevel };
+  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), formatLevel };
   const terms = await callHome(records, invitation, { ...request, addresses: [], onlyChecks: true }, options);
   await checkCompatible(records, { terms, keys, home: invitation.home }, options);
   await listener.open(options);
-  await raiseFormatLevel(records.parts.kv, terms.isBoundToRootKey ? safeguardFormatLevel : groupFormatLevel, options);
   const addresses = await listener.readAddresses(options);
   const welcome = await callHome(records, invitation, { ...request, addresses }, options);
   await storeGroup(records, { groupId: invitation.groupId, siteId, siteSecret, welcome }, options);
@@ -134,7 +126,7 @@ type Offer = { readonly terms: Welcome; readonly keys: readonly SharedKey[]; rea
 async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: Offer, options: CallOptions) {
   const { kv, account } = parts;
   const refuse = (message: string) => new CopysetError('site.refused', message);
-  const { hashAlgorithm, formatLevel = 1 } = (await readStore(kv, options)).record;
+  const { hashAlgorithm, formatLevel = 0 } = (await readStore(kv, options)).record;
   requireSiteSupport(terms.sites, formatLevel);
   if (hashAlgorithm !== terms.hashAlgorithm) {
     const own = nameOfHash(hashAlgorithm);

@@ -54,8 +54,6 @@ const greetingFields = {
   term: required(5, recordField(termCodec)),
   /** The caller is leaving with `--force`. */
   isForced: optional(6, flagField),
-  /** Without this flag, the format level in `site` may date from before a rollback. */
-  knowsLevels: optional(20, flagField),
 };
 
 const greetingAnswerFields = {
@@ -93,8 +91,6 @@ const pageFields = {
   keys: required(4, sharedKeysField),
   /** The last access key id that the page covers. It is absent in the last page. */
   last: optional(5, textField),
-  /** Without this flag, the format levels in `sites` may date from before a rollback. */
-  knowsLevels: optional(20, flagField),
 };
 
 export type PageRequest = RecordOf<typeof pageRequestFields>;
@@ -129,8 +125,6 @@ const joinFields = {
   /** If this flag is set, the home checks the request and answers it, but changes nothing. */
   onlyChecks: optional(4, flagField),
   publicKey: required(5, bytesField),
-  /** Earlier releases lack this flag, and could not talk to a group whose root key has been replaced. */
-  canBindToRootKey: optional(6, flagField),
   /** The highest format level that all nodes of the joining site support. */
   formatLevel: optional(20, uintField),
 };

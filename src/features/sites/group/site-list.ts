@@ -2,7 +2,6 @@
 import { present } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { pick, type Random } from '../../../base/random.ts';
-import { featureFormatLevel } from '../../../store/catalog/format-level.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 
 const maxSiteNumber = 255;
@@ -73,22 +72,6 @@ export function nextNumber({ sites, epoch }: GroupRecord, random: Random): numbe
   if (lowest !== undefined) return epoch === 0 || upper.length === 0 ? lowest : pick(random, upper);
   const problem = `${maxSiteNumber} sites have joined this group, and their numbers are never used again`;
   throw new CopysetError('precondition_failed', `${problem}. Found a new group`);
-}
-
-/** Whether a node of the site runs version 0.2, which supports `featureFormatLevel` at most and reports no level. */
-export function isOutdated({ formatLevel = featureFormatLevel }: SiteEntry): boolean {
-  return formatLevel <= featureFormatLevel;
-}
-
-/**
- * Returns an entry from a message as far as it can be believed. Version 0.2 keeps fields that it does not know, so
- * after a rollback it goes on sending the format levels that a newer version has stored.
- */
-export function asReported(
-  site: SiteEntry,
-  { knowsLevels }: { readonly knowsLevels?: boolean | undefined },
-): SiteEntry {
-  return knowsLevels === true || isOutdated(site) ? site : { ...site, formatLevel: featureFormatLevel };
 }
 
 export function withSite(group: GroupRecord, id: string, change: Partial<SiteEntry>): GroupRecord {

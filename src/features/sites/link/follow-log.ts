@@ -4,7 +4,6 @@ import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
-import { endOfPartialBatch } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
@@ -63,7 +62,7 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
   let skipped = run.link.appliedOfNext;
   // The first call does not wait for new changes, so that a link which has recovered soon clears its problem.
   for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
-    const seen = scan?.seen ?? (skipped > 0 ? endOfPartialBatch(run.link) : undefined);
+    const seen = scan?.seen ?? (skipped > 0 ? run.link.endOfNext : undefined);
     const { isTrimmed, batches } = await run.ask(readLog, { after, seen, waitMs }, call);
     outcome.isTrimmed = isTrimmed;
     if (isTrimmed) return;

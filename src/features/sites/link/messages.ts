@@ -107,8 +107,8 @@ export const offerBucket = question(
   {},
 );
 
-/** Makes the site raise its format level as far as object lock needs. Older releases do not know the call. */
-export const raiseLevel = question('raise-level', {}, {});
+/** Proves that the site answers. */
+export const presence = question('presence', {}, {});
 
 /**
  * Returns a position that covers everything that was committed before the call, the bucket's record at that position,

@@ -24,7 +24,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { VersionLock } from '../../../base/object-lock.ts';
 import { breaksCompliance, weakens } from '../../../store/catalog/object-lock.ts';
-import { endOfPartialBatch, type ScanState } from '../../../store/catalog/records/link.ts';
+import type { ScanState } from '../../../store/catalog/records/link.ts';
 import { tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
 import {
   type VersionName,
@@ -52,8 +52,7 @@ const deletesPerCommit = 64;
 /** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
   const { context, bucket, source } = run.parts;
-  const { scan: earlier, applied } = run.link;
-  const endOfNext = endOfPartialBatch(run.link);
+  const { scan: earlier, applied, endOfNext } = run.link;
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
   const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? endOfNext ?? applied, floor });
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the

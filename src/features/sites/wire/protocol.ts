@@ -8,8 +8,10 @@
  */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { CopysetError, fromWire, toWire, type WireError } from '../../../base/errors.ts';
+import { firstFormatLevel } from '../../../base/format-level.ts';
 
-export const protocolVersion = 1;
+/** Sites and edges exchange stored records, so those with an older format must not connect. */
+export const protocolVersion = firstFormatLevel;
 
 export const fields = {
   /** The caller's protocol version. */

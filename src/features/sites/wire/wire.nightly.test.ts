@@ -13,7 +13,7 @@ import type { Caller } from './answer.ts';
 import { connectToPeers } from './connect.ts';
 import { Gate } from './gate.ts';
 import { listenForPeers, maxConnections } from './listen.ts';
-import { decodeError, newSecureContext } from './protocol.ts';
+import { decodeError, newSecureContext, protocolVersion } from './protocol.ts';
 
 const clock = hurriedClock();
 const key = new Uint8Array(32).fill(7);
@@ -266,16 +266,21 @@ describe('hostile callers', () => {
   test('get a clear error for another version and for a message that is too large', async () => {
     const { port } = await start();
     const other = await rawError(port, head('copyset-protocol: 2\r\ncontent-length: 0'));
-    expect(other).toMatchObject({ code: 'site.refused', message: expect.stringMatching(/version 2, but .* uses 1/) });
+    expect(other).toMatchObject({
+      code: 'site.refused',
+      message: expect.stringMatching(`version 2, but .* uses ${protocolVersion}`),
+    });
     for (const length of ['content-length: 4194305', 'transfer-encoding: chunked'])
-      expect((await rawError(port, head(`copyset-protocol: 1\r\n${length}`))).code).toBe('request.too_large');
+      expect((await rawError(port, head(`copyset-protocol: ${protocolVersion}\r\n${length}`))).code).toBe(
+        'request.too_large',
+      );
   });
 
   test('are disconnected for garbage and for pipelining', async () => {
     const { port, call } = await start();
     const [plain, secure, eager] = [watch(connect(port, '127.0.0.1')), await rawTls(port), await rawTls(port)];
     for (const { socket } of [plain, secure]) socket.write('\x00\x01 garbage\r\n\r\n');
-    eager.socket.write(head('copyset-protocol: 1\r\ncontent-length: 0').repeat(2));
+    eager.socket.write(head(`copyset-protocol: ${protocolVersion}\r\ncontent-length: 0`).repeat(2));
     await Promise.all([plain.closed, secure.closed, eager.closed]);
     await call('echo');
   });
@@ -286,7 +291,7 @@ describe('hostile callers', () => {
     dripping.socket.write('POST /echo HTTP/1.1\r\nx: ');
     const drip = setInterval(() => dripping.socket.write('x'), 20);
     onTestFinished(() => clearInterval(drip));
-    const unfinished = rawError(port, head('copyset-protocol: 1\r\ncontent-length: 5'));
+    const unfinished = rawError(port, head(`copyset-protocol: ${protocolVersion}\r\ncontent-length: 5`));
     expect((await clock.expiring(30_000, unfinished)).code).toBe('timeout');
     await clock.expiring(10_000, plain.closed);
     await clock.expiring(120_000, dripping.closed);

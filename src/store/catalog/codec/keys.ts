@@ -9,7 +9,6 @@ export const keyPrefixes = {
   lease: 'A',
   bucket: 'B',
   backupRun: 'd',
-  // The prefix C is reserved, because earlier releases used it.
   repair: 'D',
   epoch: 'E',
   finished: 'F',
@@ -31,7 +30,6 @@ export const keyPrefixes = {
   volume: 'V',
   volumePosition: 'W',
   dataKey: 'Y',
-  // The prefix X is reserved, because earlier releases used it.
   staged: 'Z',
   catalogCopy: 'c',
   usedKeys: 'm',

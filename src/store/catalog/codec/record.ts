@@ -50,21 +50,17 @@ export type RecordDefinition<R> = RecordCodec<R> & {
   only<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Pick<R, K>>;
 };
 
-/**
- * A codec for records with these fields; `name` appears in error messages. `versionOf` can choose an older version for
- * records that older programs read correctly.
- */
+/** A codec for records with these fields; `name` appears in error messages. */
 export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>(
   name: string,
   version: number,
   fields: F,
-  versionOf: (record: RecordOf<F>) => number = () => version,
 ): RecordDefinition<RecordOf<F>> {
   const table = fields as unknown as Fields;
   const known = Object.entries(table).map(([key, field]) => ({ key, ...field }) as KnownField);
   const all = definitionOf(name, version, known, { keepsUnknown: true });
   return {
-    encode: (record) => encodeRecord(versionOf(record), known, record as Readonly<Record<string, unknown>>),
+    encode: (record) => encodeRecord(version, known, record as Readonly<Record<string, unknown>>),
     decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
     only: (...names) => {
       const selected = known.filter(({ key }) => (names as readonly string[]).includes(key));

@@ -89,7 +89,7 @@ const droppedFields = {
   epochSite: roleFields.epochSite,
 };
 
-/** The fields that describe this site's own copy. Earlier releases have used tag 25, so it must not be used again. */
+/** The fields that describe this site's own copy. */
 const ownFields = {
   /** The name and the number of this site. */
   self: required(1, textField),

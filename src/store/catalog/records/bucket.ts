@@ -5,7 +5,6 @@ import { codeOfClass, fragmentCount } from '../../../base/erasure-code.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import {
   enumField,
-  type FieldCodec,
   flagField,
   idField,
   listField,
@@ -21,16 +20,6 @@ import { bucketSitesField } from './bucket-sites.ts';
 import { bucketEncryptionField } from './encryption.ts';
 import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
-
-/**
- * The stored value that turns MD5 ETags off. Version 0.1.0 stored 0 in every bucket and had no way to change it, so 0
- * means "on".
- */
-const md5Off = 2;
-const md5EtagsField: FieldCodec<boolean> = {
-  write: (writer, isOn) => writer.byte(isOn ? 0 : md5Off),
-  decode: (bytes) => bytes[0] !== md5Off,
-};
 
 const restoreFields = {
   snapshot: required(1, textField),
@@ -96,7 +85,7 @@ const fields = {
   writeQuorum: required(5, uintField),
   /** The size of the blocks into which objects are split. */
   blockBytes: required(6, uintField),
-  md5Etags: required(7, md5EtagsField),
+  md5Etags: required(7, flagField),
   /** The versioning state. The default is `never`. */
   versioning: optional(8, enumField(['never', 'enabled', 'suspended'])),
   tags: optional(9, textMapField),
@@ -149,8 +138,7 @@ const fields = {
 };
 
 export type BucketRecord = RecordOf<typeof fields>;
-/** Older programs reject version 2. They would store objects unencrypted. */
-export const bucketCodec = decodeOnce(defineRecord('bucket', 2, fields, ({ encryption }) => (encryption ? 2 : 1)));
+export const bucketCodec = decodeOnce(defineRecord('bucket', 1, fields));
 
 /** Returns the placement class of new objects. Without a placement rule, the class id equals the number of copies. */
 export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'copies'>): number {

@@ -1,4 +1,4 @@
-/** The layout of a coded class. It is version 2 of the layout record, which older programs refuse to read. */
+/** The layout of a coded class. It is version 2 of the layout record. */
 import { partitionCount } from '../../../base/block-name.ts';
 import { ByteReader } from '../../../base/byte-stream.ts';
 import { codeOfClass, fragmentCount } from '../../../base/erasure-code.ts';

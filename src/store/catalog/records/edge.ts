@@ -48,7 +48,6 @@ const reportFields = {
   fromDiskBytes: optional(9, uintField),
   /** What differences have kept off the link since the process started. */
   savedBytes: optional(11, uintField),
-  /** Older edges omit this field. */
   pins: optional(10, pinsReportField),
   /** The last write of a block or of the view has failed. */
   isDiskFailing: optional(12, flagField),

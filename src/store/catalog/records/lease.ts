@@ -53,12 +53,10 @@ const heartbeatFields = {
   rootKeyId: optional(8, textField),
   /** The URL of the node's S3 API, once it listens. */
   endpoint: optional(9, textField),
-  /** Whether the node restores the missing copies on its own volumes. */
-  sharesRepair: optional(10, flagField),
   /** The zone and the rack in the node's configuration. */
   zone: optional(11, textField),
   rack: optional(12, textField),
-  /** The highest format level that the node supports. The default is 1. */
+  /** The highest format level that the node supports. */
   formatLevel: optional(13, uintField),
   /** The URLs at which a load balancer reaches the node's S3 API and its health checks, and the node's weight. */
   backendEndpoint: optional(14, textField),
@@ -66,7 +64,7 @@ const heartbeatFields = {
   backendWeight: optional(16, uintField),
   /** The name under which schedulers know the node's machine. */
   machine: optional(17, textField),
-  /** Whether the node collects the garbage of the slices that are assigned to it. */
+  /** Whether the node collects the garbage of the slices that are assigned to it. A starting node does not. */
   collectsSlices: optional(24, flagField),
   /** Whether the node is checking its volumes, and those that have failed; see cluster/volume-reports.ts. */
   checksVolumes: optional(27, flagField),

@@ -72,15 +72,6 @@ const linkFields = {
 export type LinkRecord = RecordOf<typeof linkFields>;
 export const linkCodec = defineRecord('link', 1, linkFields);
 
-/**
- * Returns `endOfNext` if it belongs to the batch that is partly applied. Version 0.2 keeps the field as it is while it
- * follows the log, so after a rollback it may be the end of a much earlier batch, or of one in another log.
- */
-export function endOfPartialBatch({ applied, appliedOfNext, endOfNext }: LinkRecord): LinkRecord['endOfNext'] {
-  const isNext = applied !== undefined && endOfNext?.sequence === applied.sequence + 1;
-  return appliedOfNext > 0 && isNext ? endOfNext : undefined;
-}
-
 export function linkKey(bucket: BucketId, source: string): Uint8Array {
   return keyOf('link', idKey(bucket), textKey(source));
 }

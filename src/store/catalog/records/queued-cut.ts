@@ -1,6 +1,6 @@
 /**
  * Marks a version that may be a safetensors file, and that is still to be cut at the boundaries of its tensors. The
- * commit of the version adds the record. Older programs ignore it, so it needs no format level.
+ * commit of the version adds the record.
  */
 import type { BucketId } from '../../../base/ids.ts';
 import type { Put } from '../../kv/kv.ts';

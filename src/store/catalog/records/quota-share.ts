@@ -4,7 +4,7 @@
  * Shares come in pages of 16, and only large sites have more than one page (quota-pages.ts).
  */
 import type { BucketId } from '../../../base/ids.ts';
-import { flagField, uintField } from '../codec/fields.ts';
+import { uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -19,8 +19,6 @@ const fields = {
   /** The number of objects in the bucket is the sum of `added` minus the sum of `removed` over all shares. */
   added: required(3, uintField),
   removed: required(4, uintField),
-  /** True if the usage includes the parts of unfinished uploads. Shares that version 0.1.0 wrote lack this field. */
-  countsParts: optional(5, flagField),
   /** The number of pages, if there are several. Only the first share of the first page has this field. */
   pages: optional(6, uintField),
 };

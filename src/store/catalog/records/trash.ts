@@ -1,15 +1,10 @@
 /** A block that garbage collection found unreferenced. A write that needs the block deletes the record. */
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
-import { enumField, uintField } from '../codec/fields.ts';
+import { uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
-  /**
-   * Always written as `trash`. Older releases wrote `purging` while they deleted the copies; both values now mean the
-   * same.
-   */
-  state: required(1, enumField(['trash', 'purging'])),
   sinceMs: required(2, uintField),
 };
 

@@ -67,8 +67,7 @@ const fields = {
 };
 
 export type UploadRecord = RecordOf<typeof fields>;
-/** Older programs reject version 2. They would store parts unencrypted. */
-export const uploadCodec = defineRecord('upload', 2, fields, ({ encryption }) => (encryption ? 2 : 1));
+export const uploadCodec = defineRecord('upload', 1, fields);
 
 export function uploadKey(bucket: BucketId, key: string, id: UploadId): Uint8Array {
   return keyOf('upload', idKey(bucket), utf8(key), terminator, idKey(id));

@@ -95,8 +95,7 @@ const fields = {
 };
 
 export type VersionRecord = RecordOf<typeof fields>;
-/** Older programs reject version 2. They would serve the ciphertext, or delete a locked version from a backup. */
-export const versionCodec = defineRecord('version', 2, fields, ({ encryption, lock }) => (encryption || lock ? 2 : 1));
+export const versionCodec = defineRecord('version', 1, fields);
 
 /** The fields that a listing of objects needs. */
 export const listedVersionDecoder = versionCodec.only(

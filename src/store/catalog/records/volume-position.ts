@@ -21,7 +21,7 @@ const fields = {
   isBehind: optional(6, flagField),
   /** The last revision that was synced to the journal on this volume, if the volume has a journal. */
   journalRevision: optional(7, uintField),
-  /** The partitions that were moving and had the volume in their copyset. Earlier releases did not record them. */
+  /** The partitions that were moving and had the volume in their copyset. Without it, all are compared. */
   moving: optional(8, listField(uintField)),
 };
 

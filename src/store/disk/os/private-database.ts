@@ -2,7 +2,7 @@
 import { chmodSync, existsSync } from 'node:fs';
 import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 
-/** Opens or creates a database that only its owner can read. The files of an earlier version get that mode, too. */
+/** Opens or creates a database that only its owner can read. */
 export function openPrivateDatabase(path: string, options: DatabaseSyncOptions = {}): DatabaseSync {
   const database = new DatabaseSync(path, options);
   try {

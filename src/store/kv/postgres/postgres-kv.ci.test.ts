@@ -7,6 +7,7 @@ import { testCertificate } from '../../../../test/support/test-certificate.ts';
 import { startPostgresPair, whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { firstFormatLevel } from '../../../base/format-level.ts';
 import { pick, seededRandom } from '../../../base/random.ts';
 import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
 import { everything, put, putOne, refused } from '../conformance/support.conformance.ts';
@@ -65,7 +66,7 @@ describe.skipIf(missing !== undefined)('PostgreSQL', () => {
     for (let round = 0; round < 5; round++) await openTogether(`created together ${round}`);
   });
 
-  test('a database of an earlier version is upgraded by several clients at once, while it is being read', async () => {
+  test('missing procedures are added by several clients at once, while the database is being read', async () => {
     await sql(
       server.url,
       `CREATE SCHEMA old; SET search_path = old;
@@ -75,7 +76,7 @@ describe.skipIf(missing !== undefined)('PostgreSQL', () => {
                           trimmed_to bigint NOT NULL, incarnation text NOT NULL, connects bigint NOT NULL);
        INSERT INTO entries VALUES ('k', 'v', 1);
        INSERT INTO log VALUES (1, decode('01010100016b0176', 'hex'));
-       INSERT INTO head VALUES (1, 1, 1, 0, 'first', 1)`,
+       INSERT INTO head VALUES (1, ${firstFormatLevel}, 1, 0, 'first', 1)`,
     );
     const backup = new pg.Client(server.url);
     await backup.connect();
@@ -92,7 +93,7 @@ describe.skipIf(missing !== undefined)('PostgreSQL', () => {
   });
 
   test('a database of a later format is refused and not changed', async () => {
-    await sql(server.url, 'CREATE SCHEMA later; CREATE TABLE later.head AS SELECT 2 AS format');
+    await sql(server.url, 'CREATE SCHEMA later; CREATE TABLE later.head AS SELECT 99 AS format');
     await refused(open('later'), 'format.unknown_version');
     expect((await sql(server.url, "SELECT FROM pg_proc WHERE pronamespace = 'later'::regnamespace")).rowCount).toBe(0);
   });

@@ -1,9 +1,7 @@
 /** The tables and procedures of the catalog, and their creation. See docs/formats/catalog-postgres.md. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-
-/** The format version of the tables. An addition that older programs can ignore does not change it. */
-const formatVersion = 1;
+import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 
 /** The quoted names of the schema and of everything in it. */
 export type Names = ReturnType<typeof namesIn>;
@@ -51,14 +49,10 @@ export async function prepareSchema(client: pg.Client, names: Names): Promise<vo
   await ensure('to_regclass', names.settled, createSettled(names));
 }
 
-async function checkFormat(client: pg.Client, { head }: Names): Promise<void> {
+async function checkFormat(client: pg.Client, { schema, head }: Names): Promise<void> {
   const [row] = (await client.query<{ format: number }>(`SELECT format FROM ${head}`)).rows;
   if (row === undefined) throw new CopysetError('catalog.damaged', `${head} is empty`);
-  if (row.format <= formatVersion) return;
-  throw new CopysetError(
-    'format.unknown_version',
-    `the catalog has format ${row.format}, this program supports ${formatVersion}`,
-  );
+  requireFormatLevel(row.format, `The schema ${schema} in PostgreSQL`, 'store');
 }
 
 /** The low fill factor of `head` leaves room to update its row within the same page. */
@@ -75,7 +69,7 @@ function createTables({ schema, entries, log, head }: Names): string {
       incarnation text NOT NULL,
       connects bigint NOT NULL
     ) WITH (fillfactor = 10);
-    INSERT INTO ${head} VALUES (1, ${formatVersion}, 0, 0, gen_random_uuid()::text, 0)`;
+    INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0)`;
 }
 
 /** The table has one row; see failover-wait.ts. */

@@ -13,7 +13,6 @@ import { scanRecords, unchanged } from '../../catalog/stored.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
 import { firstPrefixOf, type Slice } from './slices.ts';
 
-/** Releases without slices use this name too. */
 const firstName = 'collector';
 /** A pass does not write its cursor while it waits for a manifest, which can take an hour. */
 const abandonedAfterMs = 3 * 3_600_000;

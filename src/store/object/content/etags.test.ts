@@ -5,7 +5,6 @@ import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { noHeaders as headers } from '../../../../test/support/replicated-blocks.ts';
 import { DigestThreads } from '../../../base/digests/digest-threads.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { bucketCodec } from '../../catalog/records/bucket.ts';
 import { createObjectStore } from '../object-store.ts';
 import type { Body } from '../store.ts';
 
@@ -55,12 +54,4 @@ test('large parts do not pay for MD5', async () => {
   const { store } = await startStore();
   const id = await store.createUpload('models', 'key', { headers });
   expect((await store.putPart({ bucket: 'models', key: 'key', id }, 1, bodyOf(large))).etag).toMatch(opaque);
-});
-
-test('a bucket of version 0.1.0, which stored 0 for this setting, has MD5 ETags', () => {
-  const stored = Buffer.from(
-    '01 01080000000000000001 020162 030100 040103 050102 060101 070100'.replaceAll(' ', ''),
-    'hex',
-  );
-  expect(bucketCodec.decode(stored).md5Etags).toBe(true);
 });

@@ -5,11 +5,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { chunkBytes } from '../../../base/encryption/chunks.ts';
 import { KeyRing } from '../../../base/encryption/key-ring.ts';
 import { currentKey, type MasterKeys, newMasterKeys, rotated } from '../../../base/encryption/master-keys.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../base/random.ts';
-import { readFormatLevel } from '../../catalog/format-level.ts';
-import { bucketKey } from '../../catalog/records/bucket.ts';
-import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVersions, versionCodec } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { readUsedKeys } from '../../catalog/used-keys.ts';
@@ -97,22 +93,6 @@ test.each([1, 2, 3, 4])('ranges of objects, parts and copies are right with seed
     }
   }
   expect(context.memory.inUse).toBe(0);
-});
-
-test('older programs refuse exactly the records that they would misread', async () => {
-  const { store, kv } = await startMemoryStorage({ volumes: 3 });
-  const put = (key: string) => store.put('bucket', key, { headers, body: bodyOf(Uint8Array.of(1), seededRandom(1)) });
-  const entry = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0, copies: 3 };
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
-  const bucketVersion = async () => (await kv.get(bucketKey('bucket')))?.value[0];
-  await store.createBucket('bucket');
-  await put('a');
-  expect([await readFormatLevel(kv), await bucketVersion()]).toEqual([1, 1]);
-  await store.changeBucket('bucket', { encryption });
-  await put('b');
-  expect([await readFormatLevel(kv), await bucketVersion()]).toEqual([3, 2]);
-  const versionBytes = scanRecords(kv, { decode: (bytes) => bytes[0] }, allVersions);
-  expect(await Array.fromAsync(versionBytes, ({ record }) => record)).toEqual([1, 2]);
 });
 
 /** A node of the store with a master key file of its own. */

@@ -226,7 +226,7 @@ class RangeRead implements Disposable {
     const tables = parity.subarray(-tableOffset(code, range.of, code.data));
     for (const [index, decoded] of gaps) {
       const at = tableOffset(code, range.of, index) + tableBytesOf(this.#window.from);
-      if (!chunksMatch(decoded, tables.subarray(at, at + tableBytesOf(decoded.byteLength)), 'crc32')) return 'mismatch';
+      if (!chunksMatch(decoded, tables.subarray(at, at + tableBytesOf(decoded.byteLength)))) return 'mismatch';
     }
     this.#context.coding.counts.decodedReads += 1;
     return result;

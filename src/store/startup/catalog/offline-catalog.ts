@@ -11,7 +11,7 @@ import type { CatalogService } from '../../../clients/admin/catalog-service.ts';
 import type { JobKind, JobProgress } from '../../../clients/admin/contract.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { verifyPlaces } from '../../kv/journal/inspect.ts';
-import { readStoreDirectory } from '../directory/open-directory.ts';
+import { readStoreDirectory, refuseOtherFormat } from '../directory/open-directory.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import { databasePath, removeDatabase } from './database.ts';
 import { journalPlace } from './journal-places.ts';
@@ -52,6 +52,7 @@ async function* run(
   call: { readonly signal?: AbortSignal | undefined } = {},
 ): AsyncGenerator<JobProgress> {
   await expectStore(directory);
+  await refuseOtherFormat(directory);
   const home = openOsDisk(directory);
   const lock = await home.lock('lock');
   try {

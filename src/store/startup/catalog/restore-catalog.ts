@@ -10,12 +10,13 @@ import { join } from 'node:path';
 import { systemClock as clock, deadline } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { requireFormatLevel } from '../../../base/format-level.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
 import { Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { type CopyOptions, copyCatalog } from '../../catalog/copy-catalog.ts';
-import { readStore, refuseNewerLevel } from '../../catalog/format-level.ts';
+import { readStore } from '../../catalog/format-level.ts';
 import { missingMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { raiseTokens } from '../../catalog/lock-tokens.ts';
@@ -25,7 +26,7 @@ import { collectRecords, readRecord } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { Entry, Kv, Put } from '../../kv/kv.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
-import { joinStore, unfinishedRestore } from '../directory/open-directory.ts';
+import { joinStore, refuseOtherFormat, unfinishedRestore } from '../directory/open-directory.ts';
 import { readStoreFile } from '../directory/store-file.ts';
 import { openCatalog } from './open-catalog.ts';
 import { type ExclusiveCatalog, openExclusively } from './shared-catalog.ts';
@@ -54,6 +55,7 @@ export type RestoredCatalog = { readonly lostDisks: readonly string[]; readonly 
 /** Rejects with `already_exists` if the database or the data directory has a store. */
 export async function restoreCatalog(restore: CatalogRestore): Promise<RestoredCatalog> {
   await makeDirectory(restore.directory);
+  await refuseOtherFormat(restore.directory);
   const lock = await openOsDisk(restore.directory).lock('lock');
   try {
     return await (restore.catalog === undefined ? intoSqlite(restore) : intoDatabase(restore, restore.catalog));
@@ -118,7 +120,7 @@ export async function loadCatalog(kv: Kv, { storeId, atMs, records, onProgress, 
   if (other !== storeId)
     throw new CopysetError('already_exists', `the database has the catalog of store ${other}; choose another one`);
   await copyCatalog(asPages(records), kv, { signal, onProgress });
-  refuseNewerLevel((await readStore(kv, call)).record);
+  requireFormatLevel((await readStore(kv, call)).record.formatLevel, 'The copy of the catalog', 'backup');
   await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
   const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
   await kv.commit({ put: [missing] }, call);

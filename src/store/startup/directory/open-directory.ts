@@ -2,6 +2,7 @@
  * Opens the data directory: reads store.json, or reconstructs it from the volumes, and creates and opens the volumes.
  */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
@@ -10,7 +11,7 @@ import { managedCatalog } from '../../../base/config/value.ts';
 import { absoluteLocation, isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
-import type { Log } from '../../../base/observe/log.ts';
+import { type Log, silentLog } from '../../../base/observe/log.ts';
 import { devSiteOf } from '../../../clients/admin/dev-site.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -143,6 +144,11 @@ export async function readOwnFile(home: Disk, log: Log): Promise<StoreFile | und
     log.warn('File with the list of volumes is damaged. Searching for the volumes instead.', { error });
     return undefined;
   }
+}
+
+/** Rejects if the data directory has a store of another format. Call this before anything is written there. */
+export async function refuseOtherFormat(path: string): Promise<void> {
+  if (existsSync(join(path, 'store.json'))) await readOwnFile(openOsDisk(path), silentLog);
 }
 
 /** Reconstructs a lost store.json from the identity files of the volumes, which have the same information. */

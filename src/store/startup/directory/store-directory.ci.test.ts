@@ -134,7 +134,7 @@ describe('a data directory', () => {
     await identityOf(await open());
     await writeFile(
       join(path, 'store.json'),
-      '{"format":9,"storeId":"0011223344556677","initialised":true,"volumes":[]}',
+      '{"format":99,"storeId":"0011223344556677","initialised":true,"volumes":[]}',
     );
     await expect(open()).rejects.toMatchObject({ code: 'format.unknown_version' });
   });

@@ -6,6 +6,7 @@
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -27,7 +28,6 @@ export type StoreFile = {
   readonly node?: string | undefined;
 };
 
-const formatVersion = 1;
 const fileName = 'store.json';
 
 /** Returns undefined if the file does not exist. */
@@ -36,11 +36,7 @@ export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> 
   if (bytes === undefined) return undefined;
   const content = parse(bytes);
   if (content === undefined) throw new CopysetError('format.damaged', `${disk.root}/${fileName} is damaged`);
-  if (content.format > formatVersion)
-    throw new CopysetError(
-      'format.unknown_version',
-      `${disk.root}/${fileName} has format ${content.format}; this program reads up to ${formatVersion}`,
-    );
+  requireFormatLevel(content.format, `The store in ${disk.root}`, 'store');
   return {
     ...content,
     volumes: content.volumes.map(({ id, path }) => ({ id, path: absoluteLocation(path, disk.root) })),
@@ -65,7 +61,7 @@ function parse(bytes: Uint8Array): (StoreFile & { readonly format: number }) | u
 
 export async function writeStoreFile(disk: Disk, file: StoreFile): Promise<void> {
   const volumes = file.volumes.map(({ id, path }) => ({ id, path: relativeTo(disk.root, path) }));
-  const content = { format: formatVersion, ...file, volumes };
+  const content = { format: firstFormatLevel, ...file, volumes };
   await replaceFile(disk, fileName, utf8(`${JSON.stringify(content, null, 2)}\n`));
 }
 

@@ -4,6 +4,7 @@
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -45,7 +46,6 @@ export type SiteFile = {
   readonly isFounding?: boolean | undefined;
 };
 
-const formatVersion = 1;
 const fileName = 'site.json';
 
 /** Returns undefined if the file does not exist. Rejects with `format.damaged` or `format.unknown_version`. */
@@ -53,11 +53,8 @@ export async function findSiteFile(directory: string): Promise<SiteFile | undefi
   const bytes = await readWholeFile(openOsDisk(directory), fileName);
   if (bytes === undefined) return undefined;
   const path = `${directory}/${fileName}`;
-  const { format = 0, ...file } = parse(bytes);
-  if (format > formatVersion) {
-    const problem = `${path} has format ${format}; this program reads up to ${formatVersion}`;
-    throw new CopysetError('format.unknown_version', problem);
-  }
+  const { format, ...file } = parse(bytes);
+  if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`, 'store');
   const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
   if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
   const advice =
@@ -78,7 +75,7 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
 }
 
 export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
-  const text = JSON.stringify({ format: formatVersion, ...file }, null, 2);
+  const text = JSON.stringify({ format: firstFormatLevel, ...file }, null, 2);
   await replaceFile(openOsDisk(directory), fileName, utf8(`${text}\n`));
 }
 

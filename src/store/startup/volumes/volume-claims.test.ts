@@ -32,7 +32,7 @@ async function leaveMark(kv: Kv, file: MarkFile | undefined): Promise<void> {
   await file?.write(encodeMark(mark), {});
 }
 
-/** A volume that this release has used once, with the catalog `real`. */
+/** A volume that a node has used once, with the catalog `real`. */
 async function usedVolume({ isInEngine = true } = {}) {
   const id = newId<VolumeId>(random);
   const files = { claimFile: newFile(), markFile: newFile() };
@@ -55,7 +55,7 @@ async function usedVolume({ isInEngine = true } = {}) {
   return { real, files, use, useWithEarlierRelease: () => leaveMark(real, files.markFile) };
 }
 
-test('a copy takes no volume that an earlier release has used since, even after it was accepted as old', async () => {
+test('a copy takes no volume that a single server has used since, even after it was accepted as old', async () => {
   const { real, use, useWithEarlierRelease } = await usedVolume();
   const copy = await copyOf(real);
   await useWithEarlierRelease();
@@ -84,7 +84,7 @@ test('a site keeps a volume that it has claimed after its database had lost the 
   expect(await use(real)).toBe('used');
 });
 
-test('a copy that has had a directory does not take it again after an earlier release has used it', async () => {
+test('a copy that has had a directory does not take it again after a single server has used it', async () => {
   const { real, use, useWithEarlierRelease } = await usedVolume({ isInEngine: false });
   const copy = await copyOf(real);
   expect(await use(copy)).toBe('used');

@@ -7,8 +7,8 @@
  * 3. Otherwise the volume is *withheld*: nothing is written to it, and the catalog records that for `status`.
  * 4. If the operator confirms that the other site is gone, the claim is added to the catalog.
  *
- * Earlier releases write only marks, and leave the claim as it is. So each claim names the mark that the volume had,
- * and any other mark counts as a later claim.
+ * A mark can be newer than the claim: after a crash, or if a single server has used a disk. So each claim names the
+ * mark that the volume had, and any other mark counts as a later claim.
  *
  * Any directory may be on a shared file system, but most are one machine's disks. So a directory gets a claim only when
  * it is opened and when the node stops, and marks cover the time in between. Both name the node that wrote them. The
@@ -139,7 +139,7 @@ async function findForeignClaim(
     readIntactMark(files.markFile, markFileName, call),
   ]);
   const isOwnClaim = claim?.holder === holder;
-  // The claim of this node may be stale, because an earlier release on another machine replaces only the mark.
+  // The claim of this node may be stale, because a single server on another machine replaces only the mark.
   const isOwnMark = isOwnClaim && mark?.holder === holder;
   if (mark !== undefined && !isOwnMark && nameOfMark(mark) !== claim?.afterMark) {
     // An operator who has confirmed this mark has also confirmed the claim, which is older.

@@ -106,7 +106,7 @@ describe('a volume is not opened', () => {
     const { memory } = await Trial.create();
     memory.corrupt('identity.json', 30, utf8('x'));
     await expect(openFileVolume({ ...open, disk: memory })).rejects.toMatchObject({ code: 'format.damaged' });
-    const body = { format: 'copyset-volume', version: 2 };
+    const body = { format: 'copyset-volume', version: 99 };
     const checksum = crc32c(utf8(JSON.stringify(body)))
       .toString(16)
       .padStart(8, '0');

@@ -45,9 +45,6 @@ import { probeTarget } from './probe.ts';
 import { lastPackToken, removeReserve, S3PackFiles } from './s3-pack-files.ts';
 import { SplitVolume } from './split-volume.ts';
 
-/** The format version that has packs, which need conditional writes. Version 1 stores every block as its own object. */
-const versionWithPacks = 2;
-
 export type CreateS3Volume = NewIdentity & { readonly place: VolumePlace };
 
 /**
@@ -66,7 +63,7 @@ export async function createS3Volume(create: CreateS3Volume, options: CallOption
 async function createVolume({ place, ...given }: CreateS3Volume, options: CallOptions): Promise<VolumeIdentity> {
   await assertEmpty(place, options);
   const { conditionalPut } = await probeTarget(place, given.random, options);
-  const identity = newIdentity(given, conditionalPut ? versionWithPacks : 1);
+  const identity = { ...newIdentity(given), ...(conditionalPut && { hasPacks: true }) };
   const path = pathIn(place, identityName);
   const bytes = encodeIdentity(identity, 'copyset-volume-s3');
   const condition = conditionalPut ? { ifNoneMatch: '*' as const } : {};
@@ -152,7 +149,7 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
     await removeReserve(place, options);
     return probe();
   });
-  const hasPacks = identity.version >= versionWithPacks;
+  const hasPacks = identity.hasPacks === true;
   if (hasPacks && !target.conditionalPut) {
     const why = 'the endpoint does not support conditional writes (If-None-Match) any more';
     throw new CopysetError('unsupported', `${placeText(place)}: ${why}`);

@@ -64,7 +64,7 @@ test('all nodes notice that a disk hangs although its node answers, and that it 
   }),
 );
 
-test('all nodes check the disks of a node that reports nothing, as one of an earlier release does', slow, () =>
+test('all nodes check the disks of a node that reports nothing', slow, () =>
   inIdleSite(4, async (site, owner, others) => {
     await owner.background.stop();
     await site.world.clock.sleep(6_000);

@@ -1,4 +1,4 @@
-/** Before sites had several active nodes, one server of a shared catalog served clients, and a standby waited. */
+/** A single server moves its catalog to etcd, and becomes a site of two nodes that see the same disks. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -19,7 +19,7 @@ const missing = whyNoEtcd();
 const waiting = { timeout: 90_000, interval: 250 };
 
 test.skipIf(missing !== undefined)(
-  `the configuration of a server and its standby forms a site${missing ? `, skipped: ${missing}` : ''}`,
+  `two nodes with one configuration take over each other's disks${missing ? `, skipped: ${missing}` : ''}`,
   { timeout: 300_000 },
   async () => {
     await using stack = new AsyncDisposableStack();
@@ -38,7 +38,7 @@ test.skipIf(missing !== undefined)(
     }
     expect(await copyset('catalog', 'migrate', catalog, '--dir', active)).toMatchObject({ code: 0 });
 
-    // Both servers had this file. It lists the same volumes for both, and has no option for nodes.
+    // Both nodes have this file. It lists the same volumes for both, and has no option for nodes.
     const key = JSON.parse(await readFile(join(active, 'root-key.json'), 'utf8'));
     await writeFile(join(folder, 'secret'), key.secretAccessKey);
     const rootKey = { 'root-access-key-id': key.accessKeyId, 'root-secret-key-file': join(folder, 'secret') };
@@ -52,16 +52,18 @@ test.skipIf(missing !== undefined)(
     const clientOf = async (program: CopysetProgram) =>
       stack.use(new S3Client({ ...(await whenReady(program)).ready, ...key }));
 
-    // The active server of the earlier version held this lock for as long as it ran.
+    // A node waits while another process has locked the catalog.
     const kv = stack.adopt(await openCatalogAt(catalog), (open) => open.close());
     const holder = { process: newId<ProcessId>(systemRandom), endpoint: 'http://old:9000' };
     const lock = await lockCatalog({ kv, clock: systemClock, durationMs: defaultLeaseMs, ...holder });
-    const upgradedFirst = launch(standby);
-    await expect.poll(() => upgradedFirst.err, waiting).toMatch(/locked by http:\/\/old:9000.*stop it and upgrade it/);
-    expect(upgradedFirst.out).toBe('');
+    const newNode = launch(standby);
+    await expect
+      .poll(() => newNode.err, waiting)
+      .toMatch(/locked by http:\/\/old:9000.*when that process has finished/);
+    expect(newNode.out).toBe('');
     await lock.release();
 
-    const first = await clientOf(upgradedFirst);
+    const first = await clientOf(newNode);
     expect((await first.get('models', 'old'))?.body.equals(body)).toBe(true);
     const second = await clientOf(launch(active));
     await second.put('models', 'new', randomBytes(100_000));
@@ -70,7 +72,7 @@ test.skipIf(missing !== undefined)(
     const nodes = [{ state: 'up' }, { state: 'up' }];
     await expect.poll(status, waiting).toMatchObject({ nodes, volumes: usable, problems: [] });
 
-    upgradedFirst.signal('SIGKILL');
+    newNode.signal('SIGKILL');
     const hasTakenOver = async () => {
       const { nodes = [], volumes } = await status();
       const running = nodes.filter(({ state }) => state === 'up').map(({ name }) => name);

@@ -1,0 +1,36 @@
+/**
+ * The format levels that this program can use. Data directories, volumes, catalogs and backups state their level, and
+ * are refused before anything is written to them if it is outside this range. See docs/decisions/format-levels.md.
+ */
+import { CopysetError } from './errors.ts';
+
+/**
+ * The level of new stores, and the lowest that is accepted. Until the first release, raise it with every incompatible
+ * change of a format. After that release, it never changes.
+ */
+export const firstFormatLevel = 7;
+
+/** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
+export const supportedFormatLevel = firstFormatLevel;
+
+const importAdvice =
+  'start a new store with its own directory, volumes, catalog and backups, and copy the objects into that one with ' +
+  '`copyset import --all-buckets --from-endpoint OLD_URL --from-credentials OLD_KEY_FILE --dir NEW_DIRECTORY`';
+
+const remedies = {
+  store: `Serve it with the program that wrote it, ${importAdvice}`,
+  backup: `Restore and serve it with the program that wrote it, ${importAdvice}`,
+  edge: 'An edge is only a cache, so run `copyset edge serve` with an empty directory',
+};
+
+/** Throws `format.unknown_version` unless this program supports the level. `what` is the subject of the message. */
+export function requireFormatLevel(level: number | undefined, what: string, kind: keyof typeof remedies): void {
+  if (level === undefined || level < firstFormatLevel) {
+    const problem = `${what} was written by a development build of Copyset, whose format this program cannot read`;
+    throw new CopysetError('format.unknown_version', `${problem}. It was not changed. ${remedies[kind]}`);
+  }
+  if (level > supportedFormatLevel) {
+    const problem = `${what} has format level ${level}; this program supports levels up to ${supportedFormatLevel}`;
+    throw new CopysetError('format.unknown_version', problem);
+  }
+}

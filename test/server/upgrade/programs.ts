@@ -1,0 +1,49 @@
+/** The two programs of the upgrade test. Both run with the current dependencies. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cp, mkdir, symlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { supportedFormatLevel } from '../../../src/base/format-level.ts';
+import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { root } from '../../../tools/process.ts';
+import { edit } from './markers.ts';
+
+/** The commit of the previous release. There is none yet, so by default this program is its own predecessor. */
+const commit = process.env.COPYSET_PREVIOUS;
+
+export const nextVersion = '99.0.0';
+export const nextFormatLevel = supportedFormatLevel + 1;
+
+/** Returns the reason why the tests of upgrades cannot run, if there is one. */
+export function whyNoUpgrade(): string | undefined {
+  if (commit === undefined) return whyNoEtcd();
+  const isInClone = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status === 0;
+  return isInClone ? whyNoEtcd() : `this clone lacks the commit ${commit}`;
+}
+
+/** Returns the directory of the previous release. */
+export async function unpackPrevious(folder: string): Promise<string> {
+  if (commit === undefined) return root;
+  const previous = await makeProgramDirectory(folder, 'previous');
+  const input = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 2 ** 28 });
+  execFileSync('tar', ['-x', '-C', previous], { input });
+  return previous;
+}
+
+/** Returns the directory of a copy of this program that supports one more format level, so that one can be enabled. */
+export async function buildNext(folder: string): Promise<string> {
+  const next = await makeProgramDirectory(folder, 'next');
+  for (const name of ['bin', 'src', 'package.json']) await cp(join(root, name), join(next, name), { recursive: true });
+  for (const name of ['console', 'planner']) await symlink(join(root, name), join(next, name));
+  const setConstant = (file: string, name: string, value: string | number) =>
+    edit(join(next, file), (text) => text.replace(new RegExp(`(?<=const ${name} = ).*;`), `${JSON.stringify(value)};`));
+  setConstant('src/base/format-level.ts', 'supportedFormatLevel', nextFormatLevel);
+  setConstant('src/server/version.ts', 'version', nextVersion);
+  return next;
+}
+
+async function makeProgramDirectory(folder: string, name: string): Promise<string> {
+  const directory = join(folder, `${name}/`);
+  await mkdir(directory);
+  await symlink(join(root, 'node_modules'), join(directory, 'node_modules'));
+  return directory;
+}
