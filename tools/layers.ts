@@ -432,6 +432,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/admin',
       'store/disk',
       'store/kv',
+      'store/catalog',
       'store/startup',
       'api/s3',
       'api/admin',
@@ -439,7 +440,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'server',
     ],
     purpose: [
-      'The program behind `copyset doctor`.',
+      'The program behind `copyset doctor` and `copyset catalog recover`.',
       'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
     ],
   },

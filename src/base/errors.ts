@@ -64,7 +64,7 @@ export const errorCodes = {
   'kv.compacted': { kind: 'repair', hint: 'older changes were deleted from the log; start again from a full scan' },
   'kv.unreachable': {
     kind: 'wait',
-    hint: 'the metadata store does not answer; check its endpoints and its quorum',
+    hint: 'the metadata store does not answer; check its endpoints and its quorum, or run `copyset catalog recover`',
   },
   'kv.unknown_outcome': { kind: 'retry', hint: 'the commit may have succeeded; check before you repeat it' },
   'cache.unreachable': {
@@ -87,10 +87,13 @@ export const errorCodes = {
   'site.not_home': { kind: 'wait', hint: 'send the request to the home site that the message names' },
   'journal.missing': {
     kind: 'repair',
-    hint: 'reconnect the volumes named in the message; if they are lost for good, run `copyset catalog accept-loss`',
+    hint: 'reconnect the volumes named in the message; if they are lost for good, run `copyset catalog recover`',
   },
-  'journal.damaged': { kind: 'repair', hint: 'reconnect a volume with an intact journal' },
-  'catalog.damaged': { kind: 'repair', hint: 'run `copyset catalog rebuild`' },
+  'journal.damaged': {
+    kind: 'repair',
+    hint: 'reconnect a volume with an intact journal, or run `copyset catalog recover`',
+  },
+  'catalog.damaged': { kind: 'repair', hint: '`copyset catalog recover` names the next step' },
   unsupported: { kind: 'request', hint: 'not supported by this version' },
   bug: { kind: 'bug', hint: 'please report this with the log' },
 } as const satisfies Record<string, CodeEntry>;

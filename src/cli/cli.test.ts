@@ -322,7 +322,7 @@ describe('catalog', () => {
       code: 3,
       err:
         'copyset: bring back /disks/b\n' +
-        '  reconnect the volumes named in the message; if they are lost for good, run `copyset catalog accept-loss`\n',
+        '  reconnect the volumes named in the message; if they are lost for good, run `copyset catalog recover`\n',
     });
     const [line] = jsonLines((await run('catalog rebuild --json')).err);
     expect(line).toMatchObject({ error: { code: 'journal.missing', details: { volumes: ['b'] } } });

@@ -54,7 +54,7 @@ function refusal(node: ManagedNode, delay: string | undefined): CopysetError {
 function adviceOf({ file, directory }: ManagedNode): string {
   const voters = file.record.nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
   return (
-    `most members of etcd (on ${voters.join(', ')}) must run and reach each other. If they are lost for good, ` +
-    `\`copyset catalog recover --dir ${shellWord(directory)}\` shows what is left`
+    `most members of etcd (on ${voters.join(', ')}) must run and reach each other. ` +
+    `\`copyset catalog recover --dir ${shellWord(directory)}\` names the next step`
   );
 }

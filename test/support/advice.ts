@@ -5,6 +5,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
+import type { Advice, CatalogFinding } from '../../src/cli/doctor/recovery-advice.ts';
 import type { IssueCode } from '../../src/clients/admin/issue-codes.ts';
 import type { Issue } from '../../src/clients/admin/issues.ts';
 import { runWithText } from './run-command.ts';
@@ -55,6 +56,24 @@ export async function remedyByHand(code: IssueCode, source: Source, remedy: () =
   return found;
 }
 
+/** Expects `catalog recover` to find this state in the data directory. Resolves with its steps. */
+export async function expectDiagnosis(state: CatalogFinding['state'], directory: string, ...flags: string[]) {
+  const { code, out, err } = await copysetIn({}, ['catalog', 'recover', '--dir', directory, ...flags]);
+  const advice = JSON.parse(out || '{}') as Advice;
+  expect(advice, out + err).toMatchObject({ state });
+  expect(code).toBe(state === 'healthy' ? 0 : 3);
+  expect(advice.steps[0]?.loses).toBeUndefined();
+  return advice.steps;
+}
+
+/** Pastes the command that `catalog recover` prints for this state, and agrees if that command asks. */
+export async function followDiagnosis(state: CatalogFinding['state'], directory: string, fill?: Following['fill']) {
+  await expectDiagnosis(state, directory);
+  const { out } = await copysetIn({}, ['catalog', 'recover', '--dir', directory], true);
+  const line = /^ {2}(copyset .*)$/m.exec(out)?.[1] ?? expect.unreachable(out);
+  return paste({ line, variables: {}, answer: async () => 'yes' }, fill);
+}
+
 /** Resolves with the first issue that has the code. */
 export async function untilReported(code: IssueCode, source: Source, timeout = defaultTimeoutMs): Promise<Issue> {
   let issues: readonly Issue[] = [];
@@ -80,7 +99,7 @@ async function issuesAt(source: Source): Promise<readonly Issue[]> {
 }
 
 /** A command line, and the variables of the shell into which it is pasted. */
-type Step = { readonly line: string; readonly variables: Environment };
+type Step = { readonly line: string; readonly variables: Environment; readonly answer?: () => Promise<string> };
 
 /**
  * Copies a command from the text of `status`. If `status` needed --dir, the shell has no variables, so the printed
@@ -100,19 +119,19 @@ async function readCommand(found: Issue, text: string, where: { shell: Shell; pl
 }
 
 /** A real shell splits the line into words. `copyset` then runs in this process, which saves its start. */
-async function paste({ line, variables }: Step, fill: Following['fill'] = {}): Promise<string> {
+async function paste({ line, variables, answer }: Step, fill: Following['fill'] = {}): Promise<string> {
   const filled = line.replace(/(?<=[ /])[A-Z_]{3,}(?=$|[ /])/g, (word) => fill[word] ?? word);
   const { stdout } = await run('sh', ['-c', `printf '%s\\0' ${filled}`]);
   const [program = '', ...args] = stdout.split('\0').slice(0, -1);
   if (program !== 'copyset') return (await run(program, args, { env: { ...process.env, ...variables } })).stdout;
-  const { code, out, err } = await copysetIn(variables, args, true);
+  const { code, out, err } = await copysetIn(variables, args, true, answer);
   expect(code, `${filled}\n${out}${err}`).toBe(0);
   return out + err;
 }
 
-function copysetIn(shell: Shell, args: readonly string[], isTerminal = false) {
+function copysetIn(shell: Shell, args: readonly string[], isTerminal = false, answer?: Step['answer']) {
   const withoutKey = { AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined };
-  return runWithText(args, { ...withoutKey, ...variablesOf(shell) }, isTerminal);
+  return runWithText(args, { ...withoutKey, ...variablesOf(shell) }, isTerminal, answer);
 }
 
 function variablesOf(shell: Shell): Environment {

@@ -11,6 +11,7 @@ import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
 import { catalogRecover } from './recover-catalog.ts';
+import { catalogReplaceEtcd } from './replace-etcd.ts';
 import { catalogRestore } from './restore-catalog.ts';
 
 const catalogVerify = defineCommand({
@@ -153,12 +154,13 @@ async function loadOffline(directory: string) {
 }
 
 export const catalogCommands: readonly Command[] = [
+  catalogRecover,
   catalogVerify,
   catalogRebuild,
   catalogMigrate,
   catalogAcceptLoss,
   catalogAcceptOld,
   catalogTakeVolumes,
-  catalogRecover,
+  catalogReplaceEtcd,
   catalogRestore,
 ];

@@ -6,11 +6,13 @@
 import pg from 'pg';
 import { raceAbort } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import { toCopysetError } from '../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { currentInstance } from '../../store/kv/postgres/schema.ts';
+import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
+import { readRecord } from '../../store/catalog/stored.ts';
+import { currentInstance, namesIn } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
 import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import type { Diagnosis } from './diagnosis.ts';
@@ -36,6 +38,25 @@ export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>):
   const name = serverName(arbiter);
   if (typeof primary === 'string') return [unreachable(name, primary, 'arbiter')];
   return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
+}
+
+/** Whether the database has the catalog of a store. Rejects if it cannot be read. */
+export async function hasStore(url: string): Promise<boolean> {
+  if (/^postgres(ql)?:/.test(url)) return hasStoreInPostgres(url);
+  using limit = deadline(systemClock, timeoutMs, 'the catalog');
+  await using stack = new AsyncDisposableStack();
+  const kv = stack.adopt(await raceAbort(openCatalogAt(url), limit.signal), (open) => open.close());
+  return (await readRecord(kv, storeCodec, storeKey, limit)) !== undefined;
+}
+
+/** The driver would create its tables, and they would be in the way of a dump that is restored. */
+async function hasStoreInPostgres(url: string): Promise<boolean> {
+  const primary = await findPrimary(url);
+  if (typeof primary === 'string') throw new CopysetError('kv.unreachable', primary);
+  const { entries } = namesIn('copyset');
+  if ((await queryRow(primary.url, 'SELECT 1 WHERE to_regclass($1) IS NOT NULL', [entries])) === undefined)
+    return false;
+  return (await queryRow(primary.url, `SELECT 1 FROM ${entries} WHERE key = $1`, [storeKey])) !== undefined;
 }
 
 async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {
@@ -64,6 +85,7 @@ function unreachable(name: string, reason: string, check: 'catalog' | 'arbiter')
 }
 
 type PostgresState = {
+  readonly url: string;
   readonly standby: boolean;
   readonly instance: string;
   readonly version: number;
@@ -97,12 +119,16 @@ async function findPrimary(url: string): Promise<PostgresState | string> {
 }
 
 async function queryPostgres(url: string): Promise<PostgresState> {
+  return { ...(await queryRow(url, stateQuery)), url } as PostgresState;
+}
+
+async function queryRow(url: string, query: string, values: unknown[] = []): Promise<object | undefined> {
   const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, query_timeout: timeoutMs });
   // The event can be ignored, because the query rejects with the same problem.
   client.on('error', () => undefined);
   try {
     await client.connect();
-    return (await client.query<PostgresState>(stateQuery)).rows[0] as PostgresState;
+    return (await client.query(query, values)).rows[0];
   } finally {
     await client.end();
   }

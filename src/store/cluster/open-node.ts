@@ -183,12 +183,16 @@ async function rootKeyOf({ rootKey, url, own }: NodeOptions): Promise<AccessKey>
 
 async function waitForDatabase(options: Starting, call: CallOptions): Promise<Database> {
   const { url, own, onWaiting } = options;
+  // A node with managed etcd gives its advice on the admin socket.
+  const advice = url === managedCatalog ? '' : '. If that lasts, run `copyset catalog recover`';
   for (;;) {
     try {
       return await options.openDatabase(url, own.path);
     } catch (error) {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
-      onWaiting(error.code === 'not_serving' ? error.message : `The catalog does not answer: ${error.message}`);
+      onWaiting(
+        error.code === 'not_serving' ? error.message : `The catalog does not answer: ${error.message}${advice}`,
+      );
       await options.systemClock.sleep(retryMs, call);
     }
   }

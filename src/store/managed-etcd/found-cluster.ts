@@ -1,4 +1,4 @@
-/** Creates a cluster of one member. Only `node init` and `catalog recover` may do that. */
+/** Creates a cluster of one member. Only `node init` and `catalog replace-etcd` may do that. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -89,9 +89,13 @@ async function openCatalog(stack: AsyncDisposableStack, { directory, catalog }: 
   return server.url;
 }
 
+export function devCatalogPath(directory: string): string {
+  return join(directory, 'site.sqlite');
+}
+
 /** No journals protect this database, so every commit is synced. */
 async function serveSqlite(stack: AsyncDisposableStack, directory: string): Promise<string> {
-  const kv = await openSqliteKv({ path: join(directory, 'site.sqlite'), random: systemRandom, synchronous: 'full' });
+  const kv = await openSqliteKv({ path: devCatalogPath(directory), random: systemRandom, synchronous: 'full' });
   stack.defer(() => kv.close());
   const path = join(directory, 'catalog.sock');
   const address = socketAddress(path);

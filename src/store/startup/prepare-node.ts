@@ -82,7 +82,9 @@ async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreE
   const directory = await readStoreDirectory(own, pathsOf(own.initialVolumes));
   // A new store would collect the blocks of the old one as garbage.
   if (directory.initialised || directory.known.length > 0) {
-    const advice = 'Check the URL, or move the catalog there with `copyset catalog migrate`';
+    const advice =
+      'Check the URL, or move the catalog there with `copyset catalog migrate`. ' +
+      'If the catalog is lost, run `copyset catalog recover`';
     const problem = `${own.path} has a store, but the catalog at ${catalog} is empty`;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }

@@ -73,7 +73,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
 /** The extender runs until it is stopped. */
 const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
 const local = [
-  /^catalog (rebuild|migrate|accept-loss|restore|recover)$/,
+  /^catalog (rebuild|migrate|accept-loss|restore|replace-etcd)$/,
   /^node (init|join|invite|rekey)$/,
   /^encryption (ls|create-key|rotate)$/,
 ];

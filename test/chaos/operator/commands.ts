@@ -61,7 +61,7 @@ export const commandTopics = {
     'node join': async (choose) => `${await choose.invitation()} --no-start`,
     'node wait': () => '--timeout 2s',
     // No node is ever lost for good, so the operator names none.
-    'catalog recover': (choose) => choose.maybe('--yes'),
+    'catalog replace-etcd': (choose) => choose.maybe('--yes'),
   },
   volumes: {
     'volume add': (choose) => choose.disk(),
@@ -103,6 +103,7 @@ export const commandTopics = {
     'encryption rewrap': none,
   },
   catalog: {
+    'catalog recover': none,
     'catalog verify': none,
     'catalog rebuild': none,
     'catalog accept-loss': none,

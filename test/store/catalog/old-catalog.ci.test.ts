@@ -4,7 +4,7 @@ import { startLocalPostgres } from '../../../src/store/startup/catalog/local-pos
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';
-import { followAdvice } from '../../support/advice.ts';
+import { expectDiagnosis, followAdvice } from '../../support/advice.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
@@ -30,6 +30,15 @@ test.skipIf(missing !== undefined)(
     const acquire = () => locksAt(at()).acquire('models', 'job', { ttlMs: 2_000, waitMs: 20_000 });
     const dumped = await acquire();
     await node.stop();
+    await expectDiagnosis('stopped', node.directory, '--catalog', current);
+    await expectDiagnosis('database_empty', node.directory, '--catalog', old);
+    const steps = await expectDiagnosis(
+      'database_unreachable',
+      node.directory,
+      '--catalog',
+      'postgres://a:secret@127.0.0.1:1/a',
+    );
+    expect(JSON.stringify(steps)).not.toContain('secret');
     await (await dumpPostgres(current, site.folder))(old);
     node = await start(current);
     await put(node, 'later');
@@ -44,6 +53,8 @@ test.skipIf(missing !== undefined)(
     const inNode = ['--dir', node.directory];
     expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
     expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
+    const [, accept] = await expectDiagnosis('old', node.directory);
+    expect(accept?.command).toBe(`copyset catalog accept-old --dir ${node.directory}`);
     const [lost, asked] = await Promise.all([
       runHere('object', 'lost', ...inNode),
       runHere('catalog', 'accept-old', ...inNode),

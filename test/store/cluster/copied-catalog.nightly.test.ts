@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { type LocalPostgres, startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
-import { followAdvice, untilReported } from '../../support/advice.ts';
+import { expectDiagnosis, followAdvice, followDiagnosis, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
@@ -104,7 +104,8 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await restarted.stop();
     const atMs = await engine.usedAtMs();
     await expect.poll(() => admin.takeVolumes({}), waiting).toMatchObject({ volumes: [{ usedAtMs: atMs }] });
-    await followAdvice('volume.withheld', trial.directory);
+    await followDiagnosis('volumes_withheld', trial.directory);
+    await untilReported('catalog.old', trial.directory);
     await expectObjects(trial, ['early']);
     await followAdvice('catalog.old', trial.directory);
     await expect.poll(async () => (await trial.status()).problems, waiting).toEqual([]);
@@ -221,6 +222,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
 
     node = await site.start('node', { catalog: copied });
     await untilReported('volume.unlisted', node.directory);
+    await expectDiagnosis('degraded', node.directory);
     expect(JSON.stringify(await node.status())).not.toContain('node replace');
     await followAdvice('volume.unlisted', node.directory);
     await connectAdmin(node.directory).acceptOldCatalog({});

@@ -1,7 +1,8 @@
 /** Two or all three disks with journals are lost at the same time. Runs every command of the operating page. */
-import { readFile, rename } from 'node:fs/promises';
+import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
+import { expectDiagnosis, followDiagnosis } from '../../support/advice.ts';
 import { type DevProcess, launchDev, startDev, whenReady } from '../../support/dev-process.ts';
 import { runHere, runWithText } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
@@ -28,16 +29,25 @@ test('the store continues with the remaining journal, and ignores those that ret
     const objects = new StoredObjects();
     await objects.write(first, 40);
     await first.end('SIGKILL');
+    await expectDiagnosis('stopped', folder);
+    await rm(join(folder, 'catalog', 'catalog.sqlite-wal'));
+    await writeFile(join(folder, 'catalog', 'catalog.sqlite'), 'damaged'.repeat(1_000));
+    await followDiagnosis('database_damaged', folder);
+    await expectDiagnosis('stopped', folder);
     const healthy = await runHere('catalog', 'accept-loss', '--yes', '--dir', folder);
     expect(healthy).toMatchObject({ code: 0, out: '{"accepted":false,"loss":null}\n' });
 
     await move(folder, ['v2', 'v3'], '', '-away');
     const waiting = launchDev(folder, lostAfter);
-    await expect.poll(() => waiting.err, { timeout: 60_000 }).toContain(`copyset catalog accept-loss --dir ${folder}`);
+    await expect.poll(() => waiting.err, { timeout: 60_000 }).toContain(`copyset catalog recover --dir ${folder}`);
     const commands = [...(await readFile(page, 'utf8')).matchAll(/^ {4}copyset (.*)$/gm)].map(([, line = '']) => line);
-    expect(commands).toEqual(['catalog accept-loss', 'catalog accept-loss --yes', 'status']);
-    const [look = '', accept = '', status = ''] = commands;
+    expect(commands).toEqual(['catalog recover', 'catalog accept-loss', 'catalog accept-loss --yes', 'status']);
+    const [, look = '', accept = '', status = ''] = commands;
     const run = (command: string) => runHere(...command.split(' '), '--dir', folder, '--json');
+    expect(await expectDiagnosis('journals_lost', folder)).toMatchObject([
+      { text: expect.stringContaining(join(folder, 'volumes', 'v2')) },
+      { loses: expect.any(String), command: `copyset ${look} --dir ${folder}` },
+    ]);
     const seen = await run(look);
     expect(seen.code).toBe(3);
     const { accepted, loss } = JSON.parse(seen.out);
@@ -52,6 +62,7 @@ test('the store continues with the remaining journal, and ignores those that ret
     expect((await run(status)).out).toContain('"state":"serving"');
     await objects.verify(second);
     await journalsRestored(second);
+    await expectDiagnosis('healthy', folder);
     await objects.write(second, 20);
     await second.end();
 
@@ -67,6 +78,9 @@ test('the store continues with its database if all journals are lost', () =>
     await objects.write(first, 20);
     await first.end();
     await move(folder, ['v1', 'v2', 'v3'], '', '-away');
+    await rename(join(folder, 'catalog'), join(folder, 'catalog-away'));
+    await expectDiagnosis('lost', folder);
+    await rename(join(folder, 'catalog-away'), join(folder, 'catalog'));
     const outdated = await runWithText(['catalog', 'accept-loss', '--dir', folder], {}, true, async () => {
       await move(folder, ['v1'], '-away', '');
       return 'yes';

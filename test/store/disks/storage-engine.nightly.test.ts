@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { followAdvice, remedyByHand } from '../../support/advice.ts';
+import { expectDiagnosis, followAdvice, remedyByHand } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
@@ -64,6 +64,8 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     await first.end();
 
     await rm(disk, { recursive: true });
+    const [, step] = await expectDiagnosis('journals_lost', store);
+    expect(step?.command).toBe(`copyset catalog accept-loss PATH --dir ${store}`);
     const accept = ['catalog', 'accept-loss', '--yes', '--dir', store];
     expect((await copyset(...accept)).err).toContain('No disk is left for a new journal');
     expect((await copyset(...accept, join(folder, 'no/such/disk'))).err).toContain('does not exist');

@@ -3,6 +3,7 @@ import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
+import { followDiagnosis } from '../../support/advice.ts';
 import { ManagedSite } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
@@ -25,14 +26,14 @@ test('an old majority stops when it hears of the recovery, and new machines make
   await put(a, 'before');
   await untilCopied(c, 3);
   await Promise.all([a, b, c].map((machine) => machine.stop('SIGKILL')));
-  expect((await c.run('catalog', 'recover')).err).toContain('is not running');
+  expect((await c.run('catalog', 'replace-etcd')).err).toContain('is not running');
   c.launch();
   await untilStatusFails(c, 'waits for its catalog');
-  const found = JSON.parse((await c.run('catalog', 'recover')).out);
+  const found = JSON.parse((await c.run('catalog', 'replace-etcd')).out);
   expect(found).toMatchObject({ recovered: false, silent: ['a', 'b'], voters: ['c'], copies: [{ node: 'c' }] });
-  expect(found.next).toBe(`copyset catalog recover --lost a,b --yes --dir ${c.directory}`);
-  expect((await c.run('catalog', 'recover', '--lost', 'a', '--yes')).err).toContain('may still be serving: b');
-  await c.json('catalog', 'recover', '--lost', 'a,b', '--yes');
+  expect(found.next).toBe(`copyset catalog replace-etcd --lost a,b --yes --dir ${c.directory}`);
+  expect((await c.run('catalog', 'replace-etcd', '--lost', 'a', '--yes')).err).toContain('may still be serving: b');
+  await c.json('catalog', 'replace-etcd', '--lost', 'a,b', '--yes');
   await c.stop();
 
   // This is the documented limit: no informed node can be reached.
@@ -68,9 +69,9 @@ test('a damaged member is given up only with --force, and a copy takes its place
   a.launch();
   await untilStatusFails(a, 'Its own member of etcd has failed');
   await expect
-    .poll(async () => (await b.run('catalog', 'recover', '--yes')).err, patience)
+    .poll(async () => (await b.run('catalog', 'replace-etcd', '--yes')).err, patience)
     .toContain('on node a cannot be read');
-  expect(await b.json('catalog', 'recover', '--yes', '--force')).toHaveProperty('source.copy.atMs');
+  expect(await b.json('catalog', 'replace-etcd', '--yes', '--force')).toHaveProperty('source.copy.atMs');
   for (const machine of [a, b]) await expectObject(machine, 'before');
   await put(a, 'after');
 });
@@ -91,7 +92,7 @@ test('a recovery can be killed at every step, and only one of two attempts goes 
     hasLogged('Loading the catalog'),
   ];
   for (const isReached of steps) {
-    const recovering = d.run('catalog', 'recover', '--lost', 'a,b', '--yes');
+    const recovering = d.run('catalog', 'replace-etcd', '--lost', 'a,b', '--yes');
     await expect.poll(isReached, { ...patience, interval: 2 }).toBe(true);
     await c.stop('SIGKILL');
     expect((await recovering).code).not.toBe(0);
@@ -130,12 +131,12 @@ test('a site returns from its disks and its root key alone', async () => {
   expect(await readdir(b.directory)).toEqual(['root-key.json']);
   await wipe(c);
 
-  await b.json('catalog', 'restore', disk);
+  await followDiagnosis('no_store', b.directory, { VOLUME: disk });
   site.invitation = (await b.json('node', 'init', '--listen', new URL(b.endpoint).host, '--no-start')).invitation ?? '';
   await b.start();
   await Promise.all([site.join('a'), site.join('c')]);
   await site.untilVoters(3);
-  await b.json('catalog', 'accept-old', '--yes');
+  await followDiagnosis('old', b.directory);
   await expect.poll(() => a.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
   expect((await a.status()).volumes.map(({ id }) => id).sort()).toEqual(volumes.map(({ id }) => id).sort());
   await expectObject(c, 'before');

@@ -2,6 +2,7 @@ import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { hasMemberData } from '../../../src/store/managed-etcd/etcd-process.ts';
+import { expectDiagnosis } from '../../support/advice.ts';
 import { ManagedSite } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import { expectFenced, expectObject, put, siteOptions, startNodes, untilCopied, untilStatusFails } from './recovery.ts';
@@ -16,14 +17,19 @@ test('one of three nodes recovers, and the other two serve nothing when they ret
   await startNodes(site, 'a', 'b', 'c');
   await put(a, 'before');
   await untilCopied(c, 3);
-  expect((await c.run('catalog', 'recover', '--yes', '--force')).err).toContain('needs no recovery');
+  expect((await c.run('catalog', 'replace-etcd', '--yes', '--force')).err).toContain('needs no recovery');
   const files = await Promise.all(site.machines.map((machine) => machine.file()));
   const [siteFile, unaware] = [join(a.directory, 'site.json'), join(site.root, 'unaware.json')];
   await Promise.all([a.stop('SIGKILL'), b.stop('SIGKILL')]);
   await cp(siteFile, unaware);
 
   await untilStatusFails(c, 'copyset catalog recover');
-  const result = await c.json('catalog', 'recover', '--lost', 'a,b', '--yes');
+  await expectDiagnosis('stopped', a.directory);
+  expect(await expectDiagnosis('majority_lost', c.directory)).toMatchObject([
+    { text: expect.stringContaining('a, b') },
+    { loses: expect.any(String), command: `copyset catalog replace-etcd --lost a,b --dir ${c.directory}` },
+  ]);
+  const result = await c.json('catalog', 'replace-etcd', '--lost', 'a,b', '--yes');
   expect(result).toMatchObject({ source: { node: 'c' }, isServing: true });
   expect(result.source).not.toHaveProperty('copy');
   expect(result.cluster).not.toBe(files[0]?.cluster);
@@ -31,6 +37,7 @@ test('one of three nodes recovers, and the other two serve nothing when they ret
 
   a.launch();
   await expectFenced(a);
+  await expectDiagnosis('node_excluded', a.directory);
   await a.stop('SIGKILL');
   await cp(unaware, siteFile);
   const programs = [a.launch(), b.launch()];

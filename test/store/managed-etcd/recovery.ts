@@ -1,4 +1,4 @@
-/** What the tests of `catalog recover` share. Each object has its key as its content. */
+/** What the tests of `catalog replace-etcd` share. Each object has its key as its content. */
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect } from 'vitest';
 import type { Machine, ManagedSite } from './managed-site.ts';

@@ -51,9 +51,9 @@ async function openWithoutQuorum(stack: AsyncDisposableStack, address: string) {
 }
 
 async function expectNeedsForce(machine: Machine, reason: string): Promise<void> {
-  const { out, err } = await machine.run('catalog', 'recover');
+  const { out, err } = await machine.run('catalog', 'replace-etcd');
   expect(err, out).toContain(reason);
-  expect((await machine.run('catalog', 'recover', '--force')).out).toContain('--lost b --force --yes');
+  expect((await machine.run('catalog', 'replace-etcd', '--force')).out).toContain('--lost b --force --yes');
 }
 
 test('a node that runs with another site key is not taken for lost', async () => {
@@ -87,7 +87,7 @@ test('a node with an external database is not told to start', async () => {
   const store = (await readStoreFile(home)) ?? expect.unreachable();
   await writeStoreFile(home, { ...store, catalog: 'postgres://db/copyset' });
   expect((await machine.run('node', 'invite')).err).toContain('no longer runs its own etcd');
-  expect((await machine.run('catalog', 'recover')).err).toContain('no longer runs its own etcd');
+  expect((await machine.run('catalog', 'replace-etcd')).err).toContain('no longer runs its own etcd');
 });
 
 test('a node remembers why its new member has failed', async () => {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { postgres } from '../../../tools/engines/postgres.ts';
-import { followAdvice } from '../../support/advice.ts';
+import { expectDiagnosis, followAdvice } from '../../support/advice.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import {
   bucket,
@@ -46,6 +46,8 @@ test(
       for (const machine of [a, b]) await untilLogged(machine, 'The catalog was moved to');
       expect((await a.run('status')).err).not.toContain('catalog recover');
       expect((await b.file()).movedTo).toMatch(/^postgres/);
+      const [step] = await expectDiagnosis('waiting', b.directory);
+      expect(step?.text).toContain(`copyset catalog replace-etcd --force --dir ${b.directory}`);
       await Promise.all([a.stop(), b.stop()]);
       await Promise.all([a.start(['--catalog', url, '--tls', 'site']), b.start(['--catalog', url])]);
     };

@@ -33,7 +33,7 @@ export type SiteRecord = {
   readonly nodes: readonly SiteNode[];
   /** The newest invitation. Its id is no secret, because its key also depends on the site key. */
   readonly invitation?: { readonly id: string; readonly expiresAtMs: number } | undefined;
-  /** The clusters that `catalog recover` has replaced. */
+  /** The clusters that `catalog replace-etcd` has replaced. */
   readonly replacedClusters: readonly string[];
 };
 

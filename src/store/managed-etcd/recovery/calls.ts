@@ -1,4 +1,6 @@
-/** The calls that `catalog recover` (recover-site.ts) makes to the nodes (participant.ts). They need the site key. */
+/**
+ * The calls that `catalog replace-etcd` (recover-site.ts) makes to the nodes (participant.ts). They need the site key.
+ */
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import type { RecoveryPlan, Source, Survey } from './plan.ts';

@@ -36,7 +36,7 @@ const nodesAtOnce = 32;
 const fenced =
   'The catalog of this site was recovered without this node, so it serves nothing. To add it again, stop it, run ' +
   '`copyset node invite` on a node that serves, and then `copyset node join` here. If no node serves, run ' +
-  '`copyset catalog recover` again.';
+  '`copyset catalog recover`.';
 
 const oldCopy =
   'This node was started from an old copy of its data directory, so it serves nothing. To add it again, stop it, run ' +

@@ -139,7 +139,7 @@ async function findCopies({ node, withCopy, workDir }: Step, call: CallOptions) 
 async function stop({ node }: Step, { attempt, clusters, cluster }: StopRequest): Promise<void> {
   const halted =
     'This node has stopped for a recovery of the catalog. If that was interrupted, run ' +
-    `\`copyset catalog recover --dir ${shellWord(node.directory)}\` again.`;
+    `\`copyset catalog recover --dir ${shellWord(node.directory)}\`.`;
   await node.update((file) => {
     if (file.cluster !== cluster || attempt <= (file.replaced?.attempt ?? 0)) throw overtaken(file);
     return { ...file, replaced: { clusters, attempt }, halted };

@@ -68,7 +68,9 @@ export function planRecovery(surveys: readonly Survey[], { force }: { readonly f
 function refuseMoved(surveys: readonly Survey[]): void {
   const [movedTo] = surveys.flatMap((survey) => survey.movedTo ?? []);
   if (movedTo === undefined) return;
-  const hint = 'set the option catalog to that database, and restart the nodes. If it is lost for good, add --force';
+  const hint =
+    'set the option catalog to that database, and restart the nodes. If it is lost for good, ' +
+    'run `copyset catalog replace-etcd --force`';
   throw refusal(`The catalog was moved to ${movedTo}, and a recovery would lose all changes since then`, hint);
 }
 
@@ -77,7 +79,7 @@ export function refuseOtherKeys(refusing: readonly string[]): void {
   if (refusing.length === 0) return;
   const hint =
     'finish `copyset node rekey` or the steps after `copyset catalog migrate` on all nodes. If those nodes are ' +
-    'stolen, add --force; they then go on as a second site';
+    'stolen, run `copyset catalog replace-etcd --force`; they then go on as a second site';
   throw refusal(`These nodes are running, but refuse this node's site key: ${refusing.join(', ')}`, hint);
 }
 
@@ -86,7 +88,9 @@ function refuseRunningMajority(surveys: readonly Survey[]): void {
   const running = surveys.filter((survey) => survey.voter === 'running' && !isReplaced(survey));
   if (!running.some(({ voterCount }) => 2 * running.length > voterCount)) return;
   const names = running.map(({ name }) => name).join(', ');
-  const hint = 'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, add --force';
+  const hint =
+    'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, ' +
+    'run `copyset catalog replace-etcd --force`';
   throw refusal(`Most members of etcd are running (on ${names}), so the catalog should return by itself`, hint);
 }
 
@@ -96,7 +100,7 @@ function orderClusters(surveys: readonly Survey[]): string[] {
   const lineage = lineageOf(newest);
   const rival = others.find(({ cluster }) => !lineage.includes(cluster));
   if (rival !== undefined) {
-    const hint = 'stop the nodes whose catalog you give up, and name them with --lost';
+    const hint = 'stop the nodes whose catalog you give up, and run this command again';
     throw refusal(`Nodes ${newest.name} and ${rival.name} have catalogs from separate recoveries`, hint);
   }
   return [...new Set([...lineage, ...surveys.flatMap(({ successor }) => successor ?? [])])];

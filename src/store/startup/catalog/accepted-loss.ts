@@ -88,7 +88,8 @@ export async function findJournalLoss(path: string): Promise<JournalLoss | undef
   };
 }
 
-function readStore(path: string): Promise<StoreDirectory> {
+/** Reads the data directory without locking or changing it. */
+export function readStore(path: string): Promise<StoreDirectory> {
   return readStoreDirectory({
     home: openOsDisk(path),
     path,

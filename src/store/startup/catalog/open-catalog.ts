@@ -13,6 +13,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
+import { shellWord } from '../../../base/shell-word.ts';
 import type { CatalogService } from '../../../clients/admin/catalog-service.ts';
 import type { CatalogStatus, Finding } from '../../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
@@ -185,7 +186,7 @@ function waitForJournals({
   log,
   signal,
 }: OpenCatalogOptions): (refusal: CopysetError) => Promise<void> {
-  const command = `copyset catalog accept-loss --dir ${directory.path}`;
+  const command = `copyset catalog recover --dir ${shellWord(directory.path)}`;
   let isFirst = true;
   let logged: string | undefined;
   return async (refusal) => {
@@ -198,7 +199,7 @@ function waitForJournals({
       logged = refusal.message;
       log.error(
         'Startup blocked. It continues when the missing journals are available. ' +
-          `If their disks are lost for good, run \`${command}\`.`,
+          `\`${command}\` names the next step.`,
         { error: refusal },
       );
     }

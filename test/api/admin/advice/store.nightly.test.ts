@@ -13,7 +13,7 @@ import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { backup, backupFolder } from '../../../features/backup/support.ts';
 import { notifying, Receiver } from '../../../features/events/receiver.ts';
 import { testFolder } from '../../../store/encryption/support.ts';
-import { followAdvice, remedyByHand, untilReported } from '../../../support/advice.ts';
+import { expectDiagnosis, followAdvice, remedyByHand, untilReported } from '../../../support/advice.ts';
 import { TestSite } from '../../../support/joined-sites.ts';
 import { runCommand } from '../../../support/run-command.ts';
 import { copiesOn, flipByte } from '../../../support/segment-frames.ts';
@@ -84,12 +84,16 @@ test('journals come back, or are given up', async () => {
   const write = () => site.client().putObject({ Bucket, Key: 'empty', Body: new Uint8Array() });
   await rename(first, `${first}-away`);
   await untilReported('volume.offline', site.directory);
+  await untilReported('catalog.journal_failed', site.directory);
+  await expectDiagnosis('degraded', site.directory);
   await remedyByHand('catalog.journal_failed', site.directory, () =>
     remedyByHand('volume.offline', site.directory, () => rename(`${first}-away`, first)),
   );
 
   for (const path of [first, second]) await rm(path, { recursive: true });
   await expect.poll(() => write().catch(() => 'refused')).toBe('refused');
+  await untilReported('catalog.read_only', site.directory);
+  await expectDiagnosis('journals_lost', site.directory);
   await followAdvice('catalog.read_only', site.directory, { after: () => site.stop().then(() => site.start()) });
   await write();
   expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);

@@ -1,0 +1,167 @@
+/** The decisions of `copyset catalog recover`. This file has no I/O; examine-catalog.ts collects the facts. */
+import { shellWord } from '../../base/shell-word.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { issueCodes } from '../../clients/admin/issue-codes.ts';
+import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
+
+/** The state of a catalog. `message` describes it in full sentences. */
+export type CatalogFinding = { readonly message: string } & (
+  | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
+  | { readonly state: 'stopped' | 'unknown' | 'needs_server' | 'node_excluded' }
+  | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
+  | { readonly state: 'majority_lost'; readonly silent: readonly string[] }
+  | { readonly state: 'waiting'; readonly hint: string }
+  | {
+      readonly state: 'no_store' | 'lost' | 'restore_unfinished' | 'database_unreachable' | 'database_empty';
+      /** A volume in a storage engine, which may have a copy of the catalog. */
+      readonly engine?: string | undefined;
+    }
+);
+
+export type Step = { readonly text: string; readonly loses?: string; readonly command?: string };
+/** The steps are alternatives, and those that lose nothing come first. */
+export type Advice = { readonly message: string; readonly steps: readonly Step[] };
+
+/** The flags with which the operator has named the store and its database. Only some commands accept the latter. */
+type Naming = { readonly flags: readonly string[]; readonly catalogFlags: readonly string[] };
+
+/** Finds the problem of a running server that must be solved first. */
+export function judgeStatus({ issues = [] }: Pick<StoreStatus, 'issues'>): CatalogFinding {
+  const problems = issues.filter(({ severity }) => severity === 'problem').map(({ code }) => code);
+  if (problems.includes('catalog.read_only'))
+    return { state: 'degraded', message: 'Too few journals work, so writes are rejected.' };
+  if (problems.includes('volume.withheld'))
+    return { state: 'volumes_withheld', message: 'This catalog is a copy. Some volumes were used with a later one.' };
+  if (problems.includes('volume.unlisted'))
+    return { state: 'degraded', message: 'The catalog lacks a volume that was added later. Bring that back first.' };
+  if (problems.includes('catalog.old'))
+    return { state: 'old', message: 'The catalog is older than the volumes. No blocks are deleted until you decide.' };
+  const others = [...new Set(problems.filter((code) => code.startsWith('catalog.')))];
+  if (others.length > 0)
+    return { state: 'degraded', message: others.map((code) => issueCodes[code]?.meaning ?? code).join(' ') };
+  const rest = problems.length === 0 ? '' : ' The store has other problems, which its status shows.';
+  return { state: 'healthy', message: `The catalog works and needs no recovery.${rest}` };
+}
+
+export function adviseRecovery(found: CatalogFinding, { flags, catalogFlags }: Naming): Advice {
+  const copyset = (...words: readonly string[]) => ['copyset', ...words, ...flags].join(' ');
+  const restore = (engine = 'VOLUME') => copyset('catalog restore', shellWord(engine), ...catalogFlags);
+  return { message: found.message, steps: stepsFor(found, { copyset, restore }) };
+}
+
+type Commands = {
+  readonly copyset: (...words: readonly string[]) => string;
+  readonly restore: (engine: string | undefined) => string;
+};
+
+function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
+  const { copyset, restore } = commands;
+  switch (found.state) {
+    case 'healthy':
+    case 'node_excluded':
+      return [];
+    case 'degraded':
+      return [{ text: 'The status has the details and the remedy.', command: copyset('status') }];
+    case 'stopped':
+      return [{ text: 'Start the server, or all nodes that are left. Then run this command again.' }];
+    case 'unknown':
+      return [{ text: "Read the server's log, and run this command again when the server answers or has stopped." }];
+    case 'needs_server':
+      return [{ text: 'Run this command on the server, with --dir or --config.' }];
+    case 'waiting':
+      return [{ text: `Next, ${found.hint.replace(/(?<=`)copyset (catalog [^`]*)/g, (_, words) => copyset(words))}.` }];
+    case 'database_damaged':
+      return [
+        { text: 'Stop the server, and rebuild the database. Nothing is lost.', command: copyset('catalog rebuild') },
+      ];
+    case 'journals_lost':
+      return journalSteps(found.loss, commands);
+    case 'majority_lost':
+      return majoritySteps(found.silent, commands);
+    case 'volumes_withheld':
+      return [
+        { text: 'If the later catalog or its site still exists, stop this store and use that one.' },
+        {
+          text: 'Only if they are gone for good, take the volumes. Then run this command again.',
+          loses: 'the data of the other site, if it does still exist',
+          command: copyset('catalog take-volumes --other-site-is-gone'),
+        },
+      ];
+    case 'old':
+      return [
+        { text: 'If the current catalog still exists, start the store on it. First copy out what clients wrote here.' },
+        {
+          text: 'Otherwise accept the old catalog. The command shows the loss and asks first.',
+          loses: 'all objects and changes that only the current catalog has',
+          command: copyset('catalog accept-old'),
+        },
+      ];
+    case 'restore_unfinished':
+      return [{ text: 'Repeat the restore with the same volume.', command: restore(found.engine) }];
+    default:
+      return [...beforeRestore[found.state], { ...fromCopy, command: restore(found.engine) }, fromBackup];
+  }
+}
+
+function journalSteps({ lost, kept, disksLeft }: JournalLoss, { copyset }: Commands): readonly Step[] {
+  const disks = lost.map(({ volume, path, problem }) => `${path ?? volume} (${problem})`).join(', ');
+  const hasDisk = disksLeft.length > 0;
+  const action = hasDisk ? 'continue without them' : 'stop the server, and name an empty directory on a new disk';
+  const newest = kept.newestObject === undefined ? '' : `; its newest object is from ${kept.newestObject}`;
+  return [
+    { text: `Reconnect or mount these disks, which loses nothing: ${disks}.` },
+    {
+      text: `Only if they are lost for good, ${action}. The command shows the loss and asks first.`,
+      loses: `the latest changes, if the remaining ${kept.source} lacks them${newest}`,
+      command: copyset(hasDisk ? 'catalog accept-loss' : 'catalog accept-loss PATH'),
+    },
+  ];
+}
+
+function majoritySteps(silent: readonly string[], { copyset }: Commands): readonly Step[] {
+  const action = 'make a new cluster from what is left. The command shows the loss and asks first.';
+  const loses = 'the changes that no remaining member or copy has, and objects that were only on lost disks';
+  if (silent.length === 0) {
+    return [
+      { text: "All nodes answer. If a member of etcd has failed, its node's log says why. Try to repair that." },
+      { text: `Otherwise ${action}`, loses, command: copyset('catalog replace-etcd') },
+    ];
+  }
+  const command = copyset('catalog replace-etcd --lost', silent.join());
+  return [
+    { text: `Start or reconnect these nodes, which loses nothing: ${silent.join(', ')}.` },
+    { text: `Only if they are lost for good and switched off, ${action}`, loses, command },
+  ];
+}
+
+const fromDump: Step = {
+  text: "If the database is lost for good, stop all nodes, and restore it with the database's own tools.",
+  loses: 'all changes after its last dump',
+};
+
+const fromCopy: Step = {
+  text: 'If nothing newer is left, load the copy of the catalog that a volume may keep. This needs the root key.',
+  loses: 'all changes after that copy, usually those of the last minute',
+};
+
+const fromBackup: Step = {
+  text: 'If there is no such copy, restore a backup into a new store; see docs/operating/back-up.md.',
+  loses: 'all changes after that backup',
+};
+
+const beforeRestore = {
+  no_store: [
+    { text: 'Check --dir or --config, and mount the disk of the data directory.' },
+    { text: 'If a single server has lost only that directory, start it with its configuration and all its volumes.' },
+    { text: 'If another node of the site is left, run this command there. Then let this machine join again.' },
+  ],
+  lost: [
+    { text: "Reconnect or mount the store's disks, which loses nothing." },
+    { text: 'Before a restore, stop the server, and move store.json and catalog/ out of the data directory.' },
+  ],
+  database_unreachable: [
+    { text: 'Start the database, and check its URL and firewalls. That loses nothing.' },
+    fromDump,
+  ],
+  database_empty: [{ text: 'Check that the option catalog names the right database.' }, fromDump],
+} satisfies Record<string, readonly Step[]>;
