@@ -12,8 +12,8 @@ import { fleetFaults } from './faults/fleet.ts';
 import { commandTopics } from './operator/commands.ts';
 
 export type Step = {
-  /** `advice` pastes a command from `status`, and `claim` tests what `status` says. */
-  readonly kind: 'fault' | 'command' | 'advice' | 'claim';
+  /** `advice` pastes a command from `status`, and `assurance` tests what `status` says. */
+  readonly kind: 'fault' | 'command' | 'advice' | 'assurance';
   /** The name of the fault or the command. */
   readonly name: string;
   readonly seed: number;
@@ -24,7 +24,7 @@ export type Step = {
 export type Plan = { readonly seed: number; readonly deployment: DeploymentPlan; readonly steps: readonly Step[] };
 
 /** How many of twenty steps have each kind. */
-const mix = { fault: 7, command: 9, advice: 1, claim: 3 } satisfies Record<Step['kind'], number>;
+const mix = { fault: 7, command: 9, advice: 1, assurance: 3 } satisfies Record<Step['kind'], number>;
 
 export function planRun(seed: number, stepCount: number): Plan {
   const random = seededRandom(seed);

@@ -12,9 +12,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
 import { Network } from '../store/cluster/machines/network.ts';
 import { until } from '../support/until.ts';
+import { checkWatermarks, targetOwner } from './checks/assurances.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
-import { checkWatermarks, targetOwner } from './checks/claims.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { objectsOf } from './checks/reader.ts';
@@ -91,7 +91,7 @@ async function takeStep(world: World, { kind, name, seed, number }: Step): Promi
   if (kind === 'fault') disturbance = await beginFault(world, name, random);
   if (kind === 'command') disturbance = await runCommand(world, name, random);
   if (kind === 'advice') await pasteAdvice(world, random);
-  if (kind === 'claim') await checkClaims(world, random);
+  if (kind === 'assurance') await checkAssurances(world, random);
   if (disturbance !== undefined) world.disturbances.set(disturbance, number + lastsSteps);
   await sleep(pauseMs);
 }
@@ -119,7 +119,7 @@ async function endDisturbances({ disturbances }: World, step: number): Promise<v
   }
 }
 
-async function checkClaims(world: World, random: Random): Promise<void> {
+async function checkAssurances(world: World, random: Random): Promise<void> {
   const { sites, nodes } = world.deployment;
   const view = await askSite({ nodes: shuffled(random, nodes) });
   if (view !== undefined) await checkWatermarks(world, view.node, view.status);

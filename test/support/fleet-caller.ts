@@ -6,7 +6,7 @@ import { Upstream, upstreamName } from '../../src/features/edge/upstream.ts';
 import { type SyncRequest, syncEdge } from '../../src/features/sites/edges/messages.ts';
 import { parseToken } from '../../src/features/sites/edges/token.ts';
 import { ask } from '../../src/features/sites/peers.ts';
-import type { MemberClaim } from '../../src/store/catalog/records/edge-member.ts';
+import type { MemberInfo } from '../../src/store/catalog/records/edge-member.ts';
 import type { TestSite } from './joined-sites.ts';
 
 const usage = { budgetBytes: 100 * GiB, usedBytes: 4 * GiB, pinnedBytes: GiB, missingBytes: 0, atMs: 0 };
@@ -17,8 +17,8 @@ export async function addFleet(site: TestSite) {
   await site.client().createBucket({ Bucket: 'models' });
   const token = parseToken((await site.admin.addEdge({ name: 'gpu', buckets: ['models'] })).token);
   const upstream = new Upstream({ token, clock, log });
-  const sync = (name: string, claim: Partial<MemberClaim> = {}, request: Partial<SyncRequest> = {}) => {
-    const member = { name, address: '10.0.0.1:7904', unreachable: [], sentWrongBytes: [], ...claim };
+  const sync = (name: string, info: Partial<MemberInfo> = {}, request: Partial<SyncRequest> = {}) => {
+    const member = { name, address: '10.0.0.1:7904', unreachable: [], sentWrongBytes: [], ...info };
     return ask({ peers: upstream.peers, site: upstreamName }, syncEdge, { report, member, ...request });
   };
   return { id: token.id, sync, [Symbol.asyncDispose]: () => upstream.close() };

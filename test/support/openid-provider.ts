@@ -9,11 +9,11 @@ import { SignJWT } from 'jose';
 import Provider, { type ClientMetadata } from 'oidc-provider';
 import { testCertificate } from './test-certificate.ts';
 
-type Claims = Readonly<Record<string, unknown>>;
+type JwtClaims = Readonly<Record<string, unknown>>;
 type Key = { readonly kid: string; readonly privateKey: KeyObject; readonly publicKey: KeyObject };
 
 /** `people` has the claims of each user name. */
-type Settings = { readonly clients?: readonly ClientMetadata[]; readonly people?: Readonly<Record<string, Claims>> };
+type Settings = { readonly clients?: readonly ClientMetadata[]; readonly people?: Readonly<Record<string, JwtClaims>> };
 
 export const podSubject = 'system:serviceaccount:ml:trainer';
 
@@ -52,7 +52,7 @@ export class TestProvider implements AsyncDisposable {
   }
 
   /** Returns a token like the one that Kubernetes mounts into a pod. */
-  podToken(claims: Claims = {}, { kid, privateKey } = this.key): Promise<string> {
+  podToken(claims: JwtClaims = {}, { kid, privateKey } = this.key): Promise<string> {
     const exp = Math.floor(Date.now() / 1000) + 600;
     const payload = { iss: this.issuer, sub: podSubject, aud: ['copyset'], exp, ...claims };
     return new SignJWT(payload).setProtectedHeader({ alg: 'RS256', kid }).sign(privateKey);

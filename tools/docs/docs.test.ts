@@ -16,11 +16,11 @@ test('a document without the markers of a part is an error', () => {
 test('each "cannot" in SECURITY.md links to a test that exists', async () => {
   const text = await readFile(`${root}SECURITY.md`, 'utf8');
   const links = new Map(text.matchAll(/^\[(.+)\]: (\S+) "(.+)"$/gm).map(([, name, ...target]) => [name, target]));
-  const claims = [...text.matchAll(/^\| \*\*.* \| (.*) \|$/gm)].flatMap(([, cell = '']) => cell.split('; '));
-  expect(claims).toHaveLength(links.size);
-  for (const claim of claims) {
-    const [path = '', title = ''] = links.get(/\[(.+)\]/.exec(claim)?.[1]) ?? [];
-    expect(path, claim).toMatch(/\.test\.ts$/);
+  const guarantees = [...text.matchAll(/^\| \*\*.* \| (.*) \|$/gm)].flatMap(([, cell = '']) => cell.split('; '));
+  expect(guarantees).toHaveLength(links.size);
+  for (const guarantee of guarantees) {
+    const [path = '', title = ''] = links.get(/\[(.+)\]/.exec(guarantee)?.[1]) ?? [];
+    expect(path, guarantee).toMatch(/\.test\.ts$/);
     expect((await readFile(root + path, 'utf8')).includes(title), `${path} has the test "${title}"`).toBe(true);
   }
 });

@@ -19,7 +19,7 @@ nameOverride: ""
 fullnameOverride: ""
 
 storage:
-  # Volumes in each pod. Each gets a claim of its own, which should be a disk of its own. Set this before the first
+  # Volumes in each pod. Each gets a PVC of its own, which should be a disk of its own. Set this before the first
   # start: a StatefulSet cannot change its claims.
   volumes: 4
   size: 100Gi

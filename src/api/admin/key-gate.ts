@@ -17,7 +17,7 @@ import { StepBudget } from '../../store/access/step-budget.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
-import { Authenticator, claimedAccessKeyId } from '../s3/signature/authenticate.ts';
+import { Authenticator, unverifiedAccessKeyId } from '../s3/signature/authenticate.ts';
 import { type Client, peerOf, TrustedProxies } from '../s3/trusted-proxies.ts';
 import { rightsOf } from './authorize.ts';
 
@@ -40,7 +40,7 @@ export function keyGate(options: KeyGateOptions): Gate {
     const head = { method, target, headers: new HeaderFields(rawHeaders) };
     const client = proxies.clientOf(peerOf(socket), head.headers);
     const caller = {
-      who: claimedAccessKeyId(head) ?? 'anonymous',
+      who: unverifiedAccessKeyId(head) ?? 'anonymous',
       source: client.address,
       authenticate: (call: CallOptions) => authenticate(parts, { head, client, caller }, call),
     };
@@ -69,8 +69,8 @@ async function authenticate(
   if (identity.kind === 'anonymous' || seed === undefined)
     throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
   if (mode.kind !== 'hashed') throw denied('The body must be signed', 'send its SHA-256 in x-amz-content-sha256');
-  // The audit log relies on the claimed id, so a header must not be able to name two keys.
-  if (claimedAccessKeyId(head) !== (identity.session ?? identity).accessKeyId)
+  // The audit log relies on the unverified id, so a header must not be able to name two keys.
+  if (unverifiedAccessKeyId(head) !== (identity.session ?? identity).accessKeyId)
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
   caller.who = identity.accessKeyId;
   const circumstances = { client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() };

@@ -12,7 +12,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { consolePaths, type SignOnError } from '../../clients/admin/console-contract.ts';
 import { maxRolesInSession } from '../../store/access/temporary-credentials.ts';
-import { type Claims, holderOf, isTrusted } from '../openid/claims.ts';
+import { holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
 import { type Attempt, SignOn } from '../openid/sign-on.ts';
 import { readCookie, setCookie } from './cookies.ts';
 import type { ConsoleParts, SignOnParts } from './parts.ts';
@@ -73,7 +73,7 @@ export class SingleSignOn {
     return pending.next;
   }
 
-  async #rolesOf(claims: Claims, options: CallOptions) {
+  async #rolesOf(claims: JwtClaims, options: CallOptions) {
     const { issuer, clientId } = this.#parts.settings;
     const roles = (await this.#parts.listRoles(options))
       .filter((role) => role.state === 'active' && role.issuer === issuer && role.audiences.includes(clientId))

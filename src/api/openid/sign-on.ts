@@ -5,7 +5,7 @@
 import * as client from 'openid-client';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Claims } from './claims.ts';
+import type { JwtClaims } from './jwt-claims.ts';
 import { describeFailure, type ProviderFetch, providerFetch, unusable } from './provider-fetch.ts';
 
 export type SignOnSettings = {
@@ -60,12 +60,12 @@ export class SignOn {
    * Resolves with the person's verified claims. `query` is what the provider has sent the browser back with. Rejects
    * with `access.denied` or `openid.unreachable`.
    */
-  async finish({ state, nonce, verifier, redirectUri }: Attempt, query: string): Promise<Claims> {
+  async finish({ state, nonce, verifier, redirectUri }: Attempt, query: string): Promise<JwtClaims> {
     const configuration = await this.#discover();
     try {
       const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier, idTokenExpected: true };
       const tokens = await client.authorizationCodeGrant(configuration, new URL(redirectUri + query), checks);
-      const claims = tokens.claims() as Claims;
+      const claims = tokens.claims() as JwtClaims;
       if (configuration.serverMetadata().userinfo_endpoint === undefined) return claims;
       // Many providers leave the groups and the e-mail address out of the ID token.
       return { ...(await client.fetchUserInfo(configuration, tokens.access_token, claims.sub)), ...claims };

@@ -5,8 +5,8 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { RoleTrust } from '../../clients/admin/role-service.ts';
-import type { Claims } from './claims.ts';
 import { IssuerKeys } from './issuer-keys.ts';
+import type { JwtClaims } from './jwt-claims.ts';
 
 /** Only signatures with a private key count. With `none` or HMAC, anybody could make a token from the public key. */
 const algorithms = ['RS', 'PS', 'ES']
@@ -27,7 +27,7 @@ export class TokenVerifier {
    * Returns what the token claims, after the checks that need no role. Throws `access.denied` like `verify`. Nothing of
    * the result may be believed.
    */
-  readUnverified(token: string): Claims {
+  readUnverified(token: string): JwtClaims {
     try {
       const claims = decodeJwt(token);
       const { sub, exp, nbf = 0 } = claims;
@@ -47,7 +47,7 @@ export class TokenVerifier {
    * Checks the signature, the issuer, the audience and the times. Rejects with `openid.unreachable`, or with
    * `access.denied` and the detail `what`, which is `expired_token` or `invalid_token`.
    */
-  async verify(token: string, trust: RoleTrust & { readonly issuer: string }): Promise<Claims> {
+  async verify(token: string, trust: RoleTrust & { readonly issuer: string }): Promise<JwtClaims> {
     try {
       return await this.#verify(token, trust);
     } catch (cause) {
@@ -58,7 +58,7 @@ export class TokenVerifier {
   async #verify(token: string, { issuer, audiences, ca, jwks }: RoleTrust & { readonly issuer: string }) {
     // A token of another issuer is no reason to fetch keys.
     if (decodeJwt(token).iss !== issuer) throw invalid('the role does not trust its issuer');
-    const check = async (keys: JWTVerifyGetKey): Promise<Claims> => {
+    const check = async (keys: JWTVerifyGetKey): Promise<JwtClaims> => {
       const times = { clockTolerance: clockToleranceSeconds, currentDate: new Date(this.#clock.wallMs()) };
       const rules = { algorithms, issuer, audience: [...audiences], requiredClaims: ['exp', 'aud'], ...times };
       const { payload } = await jwtVerify(token, keys, rules);

@@ -8,7 +8,7 @@ import { expectEmpty, Payload, readDocument, readExpectedBody } from './body.ts'
 import { toFailure } from './errors.ts';
 import { base64 } from './fields/values.ts';
 import { HeaderFields } from './request.ts';
-import { parsePayloadMode } from './signature/claims.ts';
+import { parsePayloadMode } from './signature/parse-signature.ts';
 
 const hello = utf8('hello');
 const { seed } = sign(

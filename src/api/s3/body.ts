@@ -14,7 +14,7 @@ import { checksumHeader, checksumKindOf, checksumNames, parseChecksum } from './
 import { strictBase64 } from './fields/values.ts';
 import type { HeaderFields } from './request.ts';
 import { ChunkDecoder, ChunkSignatures, unwrapChunks } from './signature/aws-chunked.ts';
-import type { PayloadMode } from './signature/claims.ts';
+import type { PayloadMode } from './signature/parse-signature.ts';
 import { joinTinyPieces } from './tiny-pieces.ts';
 import type { Hold } from './transfer-memory.ts';
 

@@ -17,7 +17,7 @@ import type { Destination, OpenPlan } from './forwarding.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
 import type { ReplyBody } from './operation.ts';
 import { parseHead, type RequestHead, type Target } from './request.ts';
-import { claimedAccessKeyId } from './signature/authenticate.ts';
+import { unverifiedAccessKeyId } from './signature/authenticate.ts';
 
 /** What the S3 API of an edge needs to know. Its store rejects with `site.not_home` whatever must be forwarded. */
 export type EdgeView = {
@@ -51,12 +51,12 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
     isUpstream: true,
     changes: isVisibleChange ? bucket : undefined,
   };
-  const claimed = claimedAccessKeyId(head);
-  const isOwnKey = claimed === edge.accessKeyId;
+  const unverified = unverifiedAccessKeyId(head);
+  const isOwnKey = unverified === edge.accessKeyId;
   // The upstream does not know which buckets the edge's key may list.
   if (bucket === undefined) return { headers: isOwnKey && isRead(head) ? {} : undefined, destination };
   // Only the hub knows its routes and tokens. It rejects what must be forwarded.
-  const isLocal = isHub || (isRead(head) && (isOwnKey || claimed === undefined) && !isUpload);
+  const isLocal = isHub || (isRead(head) && (isOwnKey || unverified === undefined) && !isUpload);
   if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
   return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
 }

@@ -33,7 +33,7 @@ export type SideCall = {
 
 export type HubApi = {
   /** Returns the access key id in the request's token, without verifying it. Never throws. */
-  claimedKey(head: RequestHead): string | undefined;
+  unverifiedKey(head: RequestHead): string | undefined;
   /**
    * A failure becomes an error response, and is reported in the call's `outcome`. The call rejects only at an edge,
    * with `site.not_home`, if the upstream must serve the request.

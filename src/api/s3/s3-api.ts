@@ -22,7 +22,7 @@ import { type Call, defaultRegion, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
 import { storeForRequest } from './request-store.ts';
-import { claimedAccessKeyId } from './signature/authenticate.ts';
+import { unverifiedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
 import { charged, type Hold, type Transfer, TransferMemory } from './transfer-memory.ts';
 import { TrustedProxies } from './trusted-proxies.ts';
@@ -132,8 +132,8 @@ export class S3Api {
   }
 
   /** Returns the unverified access key id of a request, for the audit log. */
-  claimedKey(head: RequestHead): string | undefined {
-    return this.isForHub(head) ? this.#loadedHub?.claimedKey(head) : claimedAccessKeyId(head);
+  unverifiedKey(head: RequestHead): string | undefined {
+    return this.isForHub(head) ? this.#loadedHub?.unverifiedKey(head) : unverifiedAccessKeyId(head);
   }
 
   isForHub(head: RequestHead): boolean {

@@ -57,7 +57,7 @@ export function localTarget(directory: string, context: TransferContext): FileTa
   return {
     forbidden: forbiddenNames.local,
     urlOf: pathOf,
-    find: async (file) => find(await files.claim(file)),
+    find: async (file) => find(await files.allocate(file)),
     write: async (file, object) => {
       const path = pathOf(file);
       await files.makeParents(path);
@@ -73,7 +73,7 @@ export function localTarget(directory: string, context: TransferContext): FileTa
       const { resumedBytes } = await downloadObject(object.path, path, { ...context, check, cleansUp: true });
       return { state, resumedBytes };
     },
-    makeDirectory: async (file) => mkdir(await files.claim(file.slice(0, -1)), { recursive: true }),
+    makeDirectory: async (file) => mkdir(await files.allocate(file.slice(0, -1)), { recursive: true }),
   };
 }
 

@@ -126,7 +126,7 @@ function downloads(
       from: source.url,
       to: path,
       bytes: source.file.size,
-      ...(to.isBelow && { check: () => directory.claim(source.name) }),
+      ...(to.isBelow && { check: () => directory.allocate(source.name) }),
       isUnchanged: () => hasContent(path, source.file),
       run: () => directory.makeParents(path).then(() => download(source, path, onBytes)),
     };

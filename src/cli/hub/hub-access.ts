@@ -10,10 +10,10 @@ import { missingKeys } from '../environment-key.ts';
 export async function hubAccessOf(call: EndpointCall, context: CommandContext, bucket: string, expiresAtMs?: number) {
   const { endpoint, credentials = missingKeys(endpoint), ...rest } = await endpointOf(call, context);
   const tls = { ...rest.clientCertificate, rejectUnauthorized: rest.trustsAnyCertificate !== true };
-  const { secretAccessKey, ...claim } = credentials;
+  const { secretAccessKey, ...payload } = credentials;
   return {
     endpoint: hubEndpoint(endpoint, bucket),
-    token: makeToken({ ...claim, expiresAtMs }, secretAccessKey, bucket),
+    token: makeToken({ ...payload, expiresAtMs }, secretAccessKey, bucket),
     tls,
   };
 }

@@ -82,7 +82,7 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
     const { path, name } = entry;
     if (entry.kind === 'skipped') continue;
     if (entry.kind === 'unreadable' && !entry.isLink) fail(path, entry.error);
-    else if (!(await plan.directory.isClaimed(name)) && !(await isInSource(name, plan, deletion))) extra.add(path);
+    else if (!(await plan.directory.isAllocated(name)) && !(await isInSource(name, plan, deletion))) extra.add(path);
   }
   for (const { path, obstacles } of postponed) {
     const staying = obstacles.find((file) => !extra.has(file));

@@ -123,7 +123,7 @@ async function* downloads(
     // Some tools create empty objects as markers for directories.
     const isMarker = object.key.endsWith('/') && object.bytes === 0;
     if (isMarker || !filter.includes(name)) continue;
-    yield { ...download(object, join(to.path, name)), name, check: () => directory.claim(name) };
+    yield { ...download(object, join(to.path, name)), name, check: () => directory.allocate(name) };
   }
 }
 

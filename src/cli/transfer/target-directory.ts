@@ -31,18 +31,18 @@ function problemOf(name: string): string | undefined {
 
 export class TargetDirectory {
   readonly #root: string;
-  /** The claimed names, grouped by their case-folded and Unicode-normalized spelling. */
-  readonly #claimed = new Map<string, string[]>();
+  /** The allocated names, grouped by their case-folded and Unicode-normalized spelling. */
+  readonly #allocated = new Map<string, string[]>();
 
   constructor(root: string) {
     this.#root = root;
   }
 
   /** Reserves the file for a name, and returns its path. Throws if the name cannot have a file of its own. */
-  async claim(name: string): Promise<string> {
+  async allocate(name: string): Promise<string> {
     const path = pathBelow(this.#root, name);
-    const earlier = this.#claimed.get(folded(name)) ?? [];
-    this.#claimed.set(folded(name), [...earlier, name]);
+    const earlier = this.#allocated.get(folded(name)) ?? [];
+    this.#allocated.set(folded(name), [...earlier, name]);
     const twin = await this.#findTwin(name, earlier);
     if (twin !== undefined) {
       const message = `this file system takes "${name}" and "${twin}" for the same file; copy it to another directory`;
@@ -55,10 +55,10 @@ export class TargetDirectory {
     return path;
   }
 
-  /** Whether this file was claimed, perhaps with another spelling. */
-  async isClaimed(name: string): Promise<boolean> {
-    const claimed = this.#claimed.get(folded(name)) ?? [];
-    return claimed.includes(name) || (await this.#findTwin(name, claimed)) !== undefined;
+  /** Whether this file was allocated, perhaps with another spelling. */
+  async isAllocated(name: string): Promise<boolean> {
+    const allocated = this.#allocated.get(folded(name)) ?? [];
+    return allocated.includes(name) || (await this.#findTwin(name, allocated)) !== undefined;
   }
 
   /**

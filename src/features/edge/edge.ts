@@ -87,7 +87,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({
     report: () => reportOf(parts),
-    request: () => ({ member: membership?.claim() }),
+    request: () => ({ member: membership?.info() }),
     onAnswer: async (answer) => {
       bases.noteAnswer(answer);
       await membership?.noteAnswer(answer);

@@ -3,13 +3,13 @@
 import type { HeaderFields } from '../../api/s3/request.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { claimOf, isGenuine, makeToken, type TokenClaim, tokenPrefix } from '../../clients/hub/format/tokens.ts';
+import { isGenuine, makeToken, payloadOf, type TokenPayload, tokenPrefix } from '../../clients/hub/format/tokens.ts';
 import type { Credential } from '../../store/access/credentials.ts';
 import type { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hubError } from './errors.ts';
 import type { ScopedToken } from './route.ts';
 
-export type TokenHolder = { readonly credential: Credential; readonly claim: TokenClaim };
+export type TokenHolder = { readonly credential: Credential; readonly payload: TokenPayload };
 
 type Request = {
   readonly bucket: string;
@@ -34,18 +34,18 @@ export async function authenticate(
   const { bucket, path, query, nowMs } = request;
   const token = tokenOf(request);
   if (token === undefined) return undefined;
-  const claim = claimOf(token);
-  const credential = claim && (await finder.find(claim, options).catch(refuseSession));
-  if (!claim || !credential || !isGenuine(token, credential.secretAccessKey, bucket)) {
+  const payload = payloadOf(token);
+  const credential = payload && (await finder.find(payload, options).catch(refuseSession));
+  if (!payload || !credential || !isGenuine(token, credential.secretAccessKey, bucket)) {
     const problem = `The token is not valid for bucket ${bucket}, or its access key was disabled or removed`;
     throw hubError('InvalidToken', `${problem}. ${tokenAdvice}`);
   }
-  const { scope, expiresAtMs = Number.POSITIVE_INFINITY } = claim;
+  const { scope, expiresAtMs = Number.POSITIVE_INFINITY } = payload;
   if (nowMs >= expiresAtMs) throw hubError('InvalidToken', `The token has expired. ${tokenAdvice}`);
   // URLs end up in logs, so they must not contain a token that is valid for everything.
   const isInScope = scope === undefined ? !query.has('token') : `${path}/`.startsWith(`${scope}/`);
   if (!isInScope) throw hubError('InvalidToken', 'The token is not valid for this request');
-  return { credential, claim };
+  return { credential, payload };
 }
 
 function tokenOf({ headers, query }: Pick<Request, 'headers' | 'query'>): string | undefined {
@@ -54,9 +54,9 @@ function tokenOf({ headers, query }: Pick<Request, 'headers' | 'query'>): string
 }
 
 /** Returns the id of the access key that the request names, without verifying it. */
-export function claimedKeyOf(request: Pick<Request, 'headers' | 'query'>): string | undefined {
+export function unverifiedKeyOf(request: Pick<Request, 'headers' | 'query'>): string | undefined {
   const token = tokenOf(request);
-  return token && /^[\w-]{1,128}$/.exec(claimOf(token)?.accessKeyId ?? '')?.[0];
+  return token && /^[\w-]{1,128}$/.exec(payloadOf(token)?.accessKeyId ?? '')?.[0];
 }
 
 function refuseSession(error: unknown): never {
@@ -66,7 +66,7 @@ function refuseSession(error: unknown): never {
 type Scope = { readonly bucket: string; readonly scope: string; readonly expiresAtMs: number };
 
 /** See `HubCall.scopedToken`. The new token does not outlive the one from which it is derived. */
-export function scopedToken({ claim, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): ScopedToken {
-  const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, claim.expiresAtMs ?? Number.POSITIVE_INFINITY));
-  return { token: makeToken({ ...claim, scope, expiresAtMs }, credential.secretAccessKey, bucket), expiresAtMs };
+export function scopedToken({ payload, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): ScopedToken {
+  const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, payload.expiresAtMs ?? Number.POSITIVE_INFINITY));
+  return { token: makeToken({ ...payload, scope, expiresAtMs }, credential.secretAccessKey, bucket), expiresAtMs };
 }

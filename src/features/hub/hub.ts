@@ -24,7 +24,7 @@ import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
 import type { BucketInfo } from '../../store/object/store.ts';
-import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
+import { authenticate, scopedToken, unverifiedKeyOf } from './authenticate.ts';
 import { DocumentCache } from './document-cache.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { HubBucket, readBytes } from './hub-bucket.ts';
@@ -53,8 +53,8 @@ export class Hub implements HubApi {
     this.#credentials = new CredentialFinder(options);
   }
 
-  claimedKey({ headers, target }: RequestHead): string | undefined {
-    return claimedKeyOf({ headers, query: parseHubTarget(target).query });
+  unverifiedKey({ headers, target }: RequestHead): string | undefined {
+    return unverifiedKeyOf({ headers, query: parseHubTarget(target).query });
   }
 
   async serve(request: SideCall): Promise<Reply> {
@@ -154,11 +154,11 @@ export class Hub implements HubApi {
     const { route, params } = findRoute(head.method, path);
     outcome.operation = undefined;
     if (route.isWrite) outcome.action = 's3:PutObject';
-    const claimed = { bucket: name, path, headers: head.headers, query, nowMs: clock.wallMs() };
-    outcome.accessKeyId = claimedKeyOf(claimed);
+    const presented = { bucket: name, path, headers: head.headers, query, nowMs: clock.wallMs() };
+    outcome.accessKeyId = unverifiedKeyOf(presented);
     const isForeignKey = outcome.accessKeyId !== undefined && outcome.accessKeyId !== edge?.accessKeyId;
     if (edge !== undefined && (route.isWrite || isForeignKey)) throw needsUpstream();
-    const holder = await authenticate(this.#credentials, claimed, { signal });
+    const holder = await authenticate(this.#credentials, presented, { signal });
     const identity = holder?.credential.identity ?? anonymous;
     if (identity.kind !== 'anonymous') outcome.accessKeyId = identity.accessKeyId;
     // In this API, the method does not say whether a request is a read.

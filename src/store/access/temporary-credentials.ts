@@ -74,7 +74,7 @@ const fields = {
 const sessionCodec = defineRecord('session', 1, fields);
 
 /** What a request says about its sender. Without a token, the id is that of a permanent key. */
-export type CredentialClaim = { readonly accessKeyId: string; readonly sessionToken?: string | undefined };
+export type CredentialId = { readonly accessKeyId: string; readonly sessionToken?: string | undefined };
 
 type Parts = { readonly credentials: Credentials; readonly clock: Clock };
 
@@ -123,7 +123,7 @@ export class CredentialFinder {
    * Resolves with undefined if there is no such permanent key. Rejects with `access.denied` if a token is invalid or
    * has expired. The caller must still check that the sender knows the secret.
    */
-  find({ accessKeyId, sessionToken }: CredentialClaim, options: CallOptions = {}): Promise<Credential | undefined> {
+  find({ accessKeyId, sessionToken }: CredentialId, options: CallOptions = {}): Promise<Credential | undefined> {
     if (sessionToken !== undefined) return this.#findTemporary(accessKeyId, sessionToken, options);
     return isRoleId(accessKeyId) ? Promise.resolve(undefined) : this.#parts.credentials.find(accessKeyId, options);
   }

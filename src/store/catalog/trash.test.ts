@@ -6,7 +6,7 @@ import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { allTrash } from './records/trash.ts';
 import { countQueuedRepairs, enqueueRepairs } from './repair-queue.ts';
-import { claimBlock, forgetBlocks, readTrash, restoreBlocks, trashBlocks } from './trash.ts';
+import { forgetBlocks, protectBlock, readTrash, restoreBlocks, trashBlocks } from './trash.ts';
 
 const blocks = Array.from({ length: 130 }, (_, at) => ({
   name: nameBlock([utf8(`block ${at}`)], 'blake3'),
@@ -29,25 +29,25 @@ test('a block is added to the trash once', async () => {
   expect(trash.map(({ record }) => record.sinceMs)).toEqual(blocks.map((one) => (one === block ? 100 : 200)));
 });
 
-test('a claim takes a block out of the trash, in its class only', async () => {
+test('protecting a block takes it out of the trash, in its class only', async () => {
   const sameBytes = { ...block, classId: 2 };
   await trashBlocks(kv, [sameBytes, block], 100);
-  await claimBlock(kv, block);
+  await protectBlock(kv, block);
   expect((await inTrash()).map((entry) => entry.block)).toEqual([sameBytes]);
 });
 
-test('a block that was claimed, or claimed and trashed again, is neither forgotten nor restored', async () => {
+test('a block that was protected, or protected and trashed again, is neither forgotten nor restored', async () => {
   await trashBlocks(kv, blocks, 100);
   const seen = await inTrash();
-  await claimBlock(kv, block);
-  await claimBlock(kv, other);
+  await protectBlock(kv, block);
+  await protectBlock(kv, other);
   await trashBlocks(kv, [other], 200);
   expect(await restoreBlocks(kv, seen.slice(0, 2))).toBe(0);
   expect(await forgetBlocks(kv, seen)).toBe(blocks.length - 2);
   expect((await inTrash()).map((entry) => entry.block)).toEqual([other]);
 });
 
-test('the repair entry of a block is forgotten with it, but not that of a claimed one', async () => {
+test('the repair entry of a block is forgotten with it, but not that of a protected one', async () => {
   await trashBlocks(kv, [block, other], 100);
   await enqueueRepairs(
     kv,
@@ -55,7 +55,7 @@ test('the repair entry of a block is forgotten with it, but not that of a claime
     1,
   );
   const seen = await inTrash();
-  await claimBlock(kv, other);
+  await protectBlock(kv, other);
   await forgetBlocks(kv, seen);
   expect(await countQueuedRepairs(kv)).toBe(1);
 });

@@ -1,5 +1,5 @@
 /**
- * The trash lists blocks that garbage collection found unreferenced. A write that needs such a block claims it: it
+ * The trash lists blocks that garbage collection found unreferenced. A write that needs such a block protects it: it
  * deletes the record, and the collector leaves the block alone. docs/decisions/garbage-collection.md explains why that
  * is safe.
  */
@@ -24,7 +24,7 @@ export type TrashEntry = Stored<TrashRecord> & {
 };
 
 /** Takes the block out of the trash, if it is there. Call this before the first write of a block to any volume. */
-export async function claimBlock(kv: Kv, block: TrashedBlock, options: CallOptions = {}): Promise<void> {
+export async function protectBlock(kv: Kv, block: TrashedBlock, options: CallOptions = {}): Promise<void> {
   const trash = await readRecord(kv, trashCodec, trashKey(block), options);
   if (trash !== undefined) await kv.commit({ delete: [trash.key] }, options);
 }
@@ -71,8 +71,8 @@ export async function restoreBlocks(kv: Kv, trash: readonly TrashEntry[], option
 }
 
 /**
- * Removes entries of blocks whose copies were deleted, and their entries in the repair queue. A block that was claimed
- * meanwhile keeps its repair entry, since that entry belongs to the write that claimed the block.
+ * Removes entries of blocks whose copies were deleted, and their entries in the repair queue. A block that was
+ * protected meanwhile keeps its repair entry, since that entry belongs to the write that protected the block.
  */
 export async function forgetBlocks(kv: Kv, trash: readonly TrashEntry[], options: CallOptions = {}): Promise<number> {
   const changes = trash.map((entry) => ({ expect: [unchanged(entry)], delete: [entry.key, repairKey(entry.block)] }));

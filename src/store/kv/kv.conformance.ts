@@ -316,9 +316,9 @@ function concurrency(withKv: WithKv): void {
   test(
     'of many commits that expect the same key to be absent, exactly one succeeds',
     withKv(async (kv) => {
-      const claim = (_: unknown, at: number) =>
+      const attempt = (_: unknown, at: number) =>
         kv.commit({ expect: [{ kind: 'absent', key: utf8('home') }], put: [put('home', String(at))] });
-      const results = await Promise.all(Array.from({ length: 12 }, claim));
+      const results = await Promise.all(Array.from({ length: 12 }, attempt));
       const winners = results.flatMap(({ committed }, at) => (committed ? [at] : []));
       expect(winners).toHaveLength(1);
       expect(numberOf(await kv.get(utf8('home')))).toBe(winners[0]);

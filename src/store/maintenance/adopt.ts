@@ -72,7 +72,7 @@ export async function adoptVolume(
   const owned = found && storage.registry.get(found.id);
   if (owned?.entry.state === 'active' && owned.isOnOtherNode && owned.volume !== undefined && !owned.isOffline)
     throw new CopysetError('already_exists', `${input.path} is already volume ${found?.id} of this store`);
-  const known = await directory.claim(input.path);
+  const known = await directory.makeOrRegister(input.path);
   const volume = await openAndWait(adoptContext, known, options);
   if (volume === undefined) throw await whyNotOpened(storage, known, options);
   const before = storage.registry.get(known.id)?.entry;

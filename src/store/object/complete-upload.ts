@@ -28,7 +28,7 @@ import type { Kv } from '../kv/kv.ts';
 import { announceWrite } from './announcement.ts';
 import { checksumText, chooseParts } from './choose-parts.ts';
 import { checksumOfParts } from './content/checksums.ts';
-import { claimedHash, verifyClaimedHash, withoutClaimedHash } from './content/claimed-hash.ts';
+import { declaredHash, verifyDeclaredHash, withoutDeclaredHash } from './content/declared-hash.ts';
 import { multipartEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent } from './content/write-content.ts';
@@ -198,20 +198,20 @@ async function commitCompletion(
   );
 }
 
-/** Returns the headers of the object. It gets the hash that the upload claims only if these parts have that hash. */
+/** Returns the headers of the object. It gets the hash that the upload declares only if these parts have that hash. */
 async function verifiedHeaders(
   context: ObjectContext,
   upload: UploadRecord,
   parts: readonly PartRecord[],
   options: CallOptions & CustomerKey,
 ): Promise<ObjectHeaders> {
-  const claimed = claimedHash(upload);
-  if (claimed === undefined || upload.isInternal === true) return upload;
+  const declared = declaredHash(upload);
+  if (declared === undefined || upload.isInternal === true) return upload;
   // A client need not send its key with the completion.
-  if (upload.encryption?.kind === 'sse-c' && options.customerKey === undefined) return withoutClaimedHash(upload);
+  if (upload.encryption?.kind === 'sse-c' && options.customerKey === undefined) return withoutDeclaredHash(upload);
   const key = await openContentKey(context, upload.encryption, options);
   const pieces = parts.map((part) => ({ content: part, bytes: part.bytes, cipher: key && { key, streams: [part] } }));
-  await verifyClaimedHash(context, claimed, pieces, options);
+  await verifyDeclaredHash(context, declared, pieces, options);
   return upload;
 }
 

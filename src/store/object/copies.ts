@@ -1,6 +1,6 @@
 /**
  * Copies objects. Within a placement class, the copy refers to the source's blocks and no data is transferred. Each
- * block is claimed and confirmed first, because garbage collection could otherwise delete it during the copy. Between
+ * block is protected and confirmed first, because garbage collection could otherwise delete it during the copy. Between
  * placement classes, the data is read, verified and written again. A copy of an encrypted object shares its content
  * key, wrapped anew. If only one of the two is encrypted, the data is written again, too.
  */
@@ -21,8 +21,8 @@ import { maxAttempts } from '../catalog/stored.ts';
 import { announceWrite } from './announcement.ts';
 import { checkBlock, checkName } from './content/check-name.ts';
 import { checksumOfContent } from './content/checksums.ts';
-import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { isHubFile } from './content/content-id.ts';
+import { declaredHash, verifyDeclaredHash } from './content/declared-hash.ts';
 import { opaqueEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent, writeContent } from './content/write-content.ts';
@@ -102,13 +102,13 @@ async function tryCopy(
   const target = { bucket: bucket.record, current: found.current?.record };
   const reservedId = options.announce && reserveId(context.stamps, target);
   const announced = await announceWrite({ bucket: bucket.record, draft, reservedId }, options);
-  const claimed = options.headers && claimedHash(options.headers);
+  const declared = options.headers && declaredHash(options.headers);
   return withSession(
     context,
     bucket.record,
     async (session, call) => {
-      if (claimed !== undefined && claimed !== claimedHash(source))
-        await verifyClaimedHash(context, claimed, [{ ...original.readable, bytes }], call);
+      if (declared !== undefined && declared !== declaredHash(source))
+        await verifyDeclaredHash(context, declared, [{ ...original.readable, bytes }], call);
       const { content, etag, encryption } = await copyData(
         context,
         session,

@@ -31,8 +31,8 @@ import {
   requireSiteFor,
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
-import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { withContentId } from './content/content-id.ts';
+import { declaredHash, verifyDeclaredHash } from './content/declared-hash.ts';
 import { allowsDefaultChecksum } from './content/default-checksum.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
@@ -118,10 +118,10 @@ export async function putObject(
         toStandby: options.toStandby,
         computesCrc64: options.addsChecksum === true && allowsDefaultChecksum(bucket.record, encryption),
       });
-      const claimed = options.isInternal === true ? undefined : claimedHash(object.headers);
-      if (claimed !== undefined) {
+      const declared = options.isInternal === true ? undefined : declaredHash(object.headers);
+      if (declared !== undefined) {
         const cipher = stream && { key: stream.key, streams: [{ number: stream.number, bytes: written.bytes }] };
-        await verifyClaimedHash(context, claimed, [{ ...written, cipher }], call);
+        await verifyDeclaredHash(context, declared, [{ ...written, cipher }], call);
       }
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
       if (written.tensors === 'cut') context.onCut?.({ when: 'upload', ...path });

@@ -33,8 +33,8 @@ export type Sighting = {
   readonly asOfMs: number;
   readonly returnedMs: number;
   readonly site: string;
-  /** A `claim` tests a watermark or a backup. The `audit` reads everything at the end. */
-  readonly kind: 'client' | 'claim' | 'audit';
+  /** An `assurance` tests a watermark or a backup. The `audit` reads everything at the end. */
+  readonly kind: 'client' | 'assurance' | 'audit';
   readonly isAtTarget?: boolean;
   /** Completes the sentence "It is missing …". */
   readonly where: string;
@@ -52,7 +52,7 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
-  /** The owners that the target is known to have had (see claims.ts), and the last watermark that was checked. */
+  /** The owners that the target is known to have had (see assurances.ts), and the last watermark that was checked. */
   readonly target = { owners: new Set<string>(), watermarkMs: 0 };
   /** The buckets that have been multi-primary at some time. */
   readonly multiPrimary = new Set<string>();

@@ -37,11 +37,11 @@ function judgeStory({ write = span(10), deletion, ...seen }: Story, ...excuses: 
   return brokenBy(history);
 }
 
-test('a lost write, a returned object and a false claim are findings', () => {
+test('a lost write, a returned object and a false assurance are findings', () => {
   expect(judgeStory({})).toEqual(['data']);
   expect(judgeStory({ deletion: span(200) })).toEqual(['data']);
   expect(judgeStory({ deletion: span(20), isPresent: true })).toEqual(['data']);
-  expect(judgeStory({ kind: 'claim' })).toEqual(['status']);
+  expect(judgeStory({ kind: 'assurance' })).toEqual(['status']);
 });
 
 test.each([true, false])('a request without an answer may or may not take effect (present: %s)', (isPresent) => {
@@ -69,11 +69,11 @@ test('an excuse covers only its own requests and effects', () => {
 
 test('a moved target excuses only the copies of objects that were deleted around the move', () => {
   const move = { limit: 'moved target', bucket: 'runs', fromMs: 5, toMs: 30 } as const;
-  const kept = { kind: 'claim', isAtTarget: true, isPresent: true, deletion: span(20) } as const;
+  const kept = { kind: 'assurance', isAtTarget: true, isPresent: true, deletion: span(20) } as const;
   expect(judgeStory(kept, move)).toEqual([]);
   expect(judgeStory({ ...kept, deletion: span(40) }, move)).toEqual(['status']);
   expect(judgeStory({ ...kept, isAtTarget: false }, move)).toEqual(['status']);
-  expect(judgeStory({ kind: 'claim', isAtTarget: true }, move)).toEqual(['status']);
+  expect(judgeStory({ kind: 'assurance', isAtTarget: true }, move)).toEqual(['status']);
 });
 
 test('two sites must not accept the same conditional create', () => {

@@ -61,7 +61,7 @@ function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): 
   const text =
     `Site ${object.site} acknowledged the ${isPresent ? 'delete' : 'write'} of ${object.bucket}/${object.key} at ` +
     `${timeOf(missed.returnedMs)}. At ${timeOf(returnedMs)} it was ${isPresent ? 'present' : 'missing'} ${where}.`;
-  verdict.findings.push({ promise: kind === 'claim' ? 'status' : 'data', text });
+  verdict.findings.push({ promise: kind === 'assurance' ? 'status' : 'data', text });
 }
 
 function judgeRegister(history: History, operations: readonly RegisterOperation[], verdict: Verdict): void {

@@ -1,7 +1,7 @@
 /** The only reasons for which the checks accept a loss. A test verifies that each page still has its sentence. */
 
 /**
- * - `stale reads`: a client or a claim may miss the request, but the final audit must find it.
+ * - `stale reads`: a client or an assurance may miss the request, but the final audit must find it.
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.

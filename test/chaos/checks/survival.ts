@@ -14,7 +14,7 @@ const patienceMs = 60_000;
 /** Blocks go to different copysets, so one successful write would prove little. */
 const probes = 12;
 
-type Claim = {
+type Assurance = {
   readonly asked: Node;
   readonly victims: readonly Node[];
   readonly promise: 'reads' | 'writes';
@@ -35,10 +35,10 @@ export async function checkSurvival(world: World, site: Site, random: Random): P
   await stopSpareNodes(world, { asked: answer.node, victims, promise, source: '`status`' }, random);
 }
 
-export async function stopSpareNodes(world: World, claim: Claim, random: Random): Promise<void> {
+export async function stopSpareNodes(world: World, assurance: Assurance, random: Random): Promise<void> {
   const { timeline, deployment, disturbances } = world;
-  const { asked, promise, source } = claim;
-  const victims = claim.victims.filter(({ host }) => isRunning(host));
+  const { asked, promise, source } = assurance;
+  const victims = assurance.victims.filter(({ host }) => isRunning(host));
   if (victims.length === 0 || disturbances.keys().some(({ isSlowness }) => isSlowness)) return;
   const sentence = `${source} on ${asked.name} says that ${promise} continue without ${namesOf(victims)}`;
   timeline.say(`${sentence}, so the test stops the machines.`);
@@ -60,7 +60,7 @@ export async function stopSpareNodes(world: World, claim: Claim, random: Random)
 }
 
 /** Returns a failure, or undefined if the node has served all requests. */
-export async function probe(world: World, node: Node, kind: Claim['promise'], random: Random) {
+export async function probe(world: World, node: Node, kind: Assurance['promise'], random: Random) {
   const bucket = localBucketOf(node.site);
   const session = sessionAt(world, node, bucket, kind === 'writes' ? world.tenants[0] : undefined);
   const requests =

@@ -83,7 +83,7 @@ async function firstPage(through: Peers, bucket?: BucketId) {
 async function forward(
   line: string,
   key: (AccessKey & { sessionToken?: string }) | undefined,
-  claims: object = {},
+  overrides: object = {},
 ): Promise<number> {
   const [method = '', target = ''] = line.split(' ');
   const session = key?.sessionToken === undefined ? [] : ([['x-amz-security-token', key.sessionToken]] as const);
@@ -96,7 +96,7 @@ async function forward(
   const own: Peers = { call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
   const send = forwardToHomes({ peers: own, awaitForwarded: async () => undefined, flush: async () => undefined });
   const request = { site: 'a', requestId: 'A', method, target, domains: [], clientAddress: '::1', isSecure: true };
-  const reply = await send({ ...request, headers: headers.flat(), ...claims }, (async function* () {})());
+  const reply = await send({ ...request, headers: headers.flat(), ...overrides }, (async function* () {})());
   await Array.fromAsync(reply.body);
   return reply.status;
 }

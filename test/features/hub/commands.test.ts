@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { parseHubLocation } from '../../../src/cli/hub/hub-location.ts';
 import { hashOf } from '../../../src/clients/hub/format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
-import { claimOf } from '../../../src/clients/hub/format/tokens.ts';
+import { payloadOf } from '../../../src/clients/hub/format/tokens.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { CommandSandbox } from '../../support/command-sandbox.ts';
 import { TestSite } from '../../support/joined-sites.ts';
@@ -29,10 +29,10 @@ test('hub token prints what a client needs, also into a pipe', async () => {
   expect(await print('--export')).toBe(`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}\n`);
   const headers = { authorization: `Bearer ${token}` };
   expect(await (await fetch(`${endpoint}/team/model/resolve/main/config.json`, { headers })).text()).toBe('{}');
-  expect(claimOf(token ?? '')?.expiresAtMs).toBeUndefined();
+  expect(payloadOf(token ?? '')?.expiresAtMs).toBeUndefined();
 
   const [beforeMs, limited, afterMs] = [Date.now(), (await print('--expires', '30d')).trim(), Date.now()];
-  const issuedAtMs = (claimOf(limited)?.expiresAtMs ?? 0) - 30 * 86_400_000;
+  const issuedAtMs = (payloadOf(limited)?.expiresAtMs ?? 0) - 30 * 86_400_000;
   expect([issuedAtMs >= beforeMs - 1000, issuedAtMs <= afterMs + 1000]).toEqual([true, true]);
   expect((await hubRequests(sandbox.proxy.endpoint, limited)(configPath)).text).toBe('{}');
 });

@@ -134,7 +134,7 @@ test('the token of temporary credentials has the permissions of their role, and 
 
 test('only a token with a scope works in a URL, and only for its paths and its lifetime', async () => {
   const scope = '/team/model/resolve';
-  const inUrl = (claim: object, path = configPath) => `${path}?token=${tokenOf({ ...root, ...claim })}`;
+  const inUrl = (payload: object, path = configPath) => `${path}?token=${tokenOf({ ...root, ...payload })}`;
   const refused = [
     inUrl({}),
     inUrl({ scope }, secretPath),

@@ -1,7 +1,7 @@
 /** Plain requests to the hub in the bucket `bucket`, and the policies and the model that several tests use. */
 import { randomBytes } from 'node:crypto';
 import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
-import { makeToken, type TokenClaim } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken, type TokenPayload } from '../../../src/clients/hub/format/tokens.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 
 export const model = { type: 'models', id: 'team/model', isPrivate: false } as const;
@@ -12,7 +12,7 @@ export const weights = modelFiles['sub dir/wé+ights#1.bin'];
 export const weightsPath = `/team/model/resolve/main/sub%20dir/${encodeURIComponent('wé+ights#1.bin')}`;
 export const configPath = '/team/model/resolve/main/config.json';
 
-export function tokenOf(key: AccessKey & TokenClaim): string {
+export function tokenOf(key: AccessKey & TokenPayload): string {
   return makeToken(key, key.secretAccessKey, 'bucket');
 }
 

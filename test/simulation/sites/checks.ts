@@ -1,4 +1,4 @@
-/** Checks of what the sites claim and store. history.ts has the checks that run with every commit. */
+/** Checks of what the sites report and store. history.ts has the checks that run with every commit. */
 
 import { present } from '../../../src/base/assert.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
@@ -22,30 +22,31 @@ export async function linksOf(world: World, site: SimSite): Promise<readonly Lin
 
 /**
  * Checks the watermarks and the replication status of versions that a site reports. `isTrusted` says whether the site
- * can know the state of a replica. Resolves with the number of claims that were checked.
+ * can know the state of a replica. Resolves with the number of assurances that were checked.
  */
-export async function checkClaims(
+export async function checkAssurances(
   world: World,
   site: SimSite,
   isTrusted: (link: LinkStatus) => boolean,
 ): Promise<number> {
   const { history } = world;
-  const fail = (what: string) => history.violations.push(`at ${world.time.nowMs} ms, site ${site.name} claims ${what}`);
+  const fail = (what: string) =>
+    history.violations.push(`at ${world.time.nowMs} ms, site ${site.name} reports ${what}`);
   const links = (await linksOf(world, site)).filter(isTrusted);
-  const claims = links.filter(({ watermarkMs }) => watermarkMs !== undefined);
-  for (const { to, watermarkMs = 0 } of claims)
+  const assurances = links.filter(({ watermarkMs }) => watermarkMs !== undefined);
+  for (const { to, watermarkMs = 0 } of assurances)
     if (!history.hasReachedTime(world.site(to), watermarkMs)) fail(`the watermark ${watermarkMs} for ${to}`);
   const version = history
     .stateOf(site)
     .versions.find(({ isDeleteMarker }) => !isDeleteMarker && world.random.float() < 0.3);
-  if (site !== world.home || version === undefined) return claims.length;
+  if (site !== world.home || version === undefined) return assurances.length;
   const info = await world.inSite(site, ({ store }) =>
     store.head(bucket, version.key, { versionId: versionIdOf(version) }),
   );
   const isSame = info.modifiedAtMs === version.modifiedAtMs && info.etag === version.etag;
   for (const link of links.filter(isTrusted).filter(({ to }) => isSame && info.replication?.durableIn.includes(to)))
     if (!history.hasReachedVersion(world.site(link.to), version)) fail(`that ${link.to} has ${idOf(version)}`);
-  return claims.length + 1;
+  return assurances.length + 1;
 }
 
 /** Reads and verifies every block of every version in the site. */

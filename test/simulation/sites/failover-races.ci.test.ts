@@ -148,7 +148,7 @@ test('a home that answers but cannot hand over must be stopped first', () =>
     await expect(sites.replication('b').takeOver(bucket, force)).rejects.toThrow('stop site a');
   }));
 
-async function crashAfterClaim(sites: RolesStory) {
+async function crashDuringTakeover(sites: RolesStory) {
   const b = sites.site('b');
   const arbiter = b.arbiter as NonNullable<typeof b.arbiter>;
   const { commit } = arbiter;
@@ -164,9 +164,9 @@ async function crashAfterClaim(sites: RolesStory) {
   sites.heal();
 }
 
-test('a standby that crashed after its claim does not depose a healthy home later', () =>
+test('a standby that crashed during its takeover does not depose a healthy home later', () =>
   tellRoles({ roles: automatic }, async (sites) => {
-    await crashAfterClaim(sites);
+    await crashDuringTakeover(sites);
     const dismiss = sites.replication('a').replicate(bucket, { standby: null }, force);
     await expect(dismiss).rejects.toThrow('`copyset failover runs --force` here takes the bucket back');
     await expect(sites.replication('a').takeOver(bucket)).rejects.toThrow('add --force');
@@ -182,7 +182,7 @@ test('a standby that crashed after its claim does not depose a healthy home late
 
 test('automatic failover works again with another standby', () =>
   tellRoles({ roles: automatic }, async (sites) => {
-    await crashAfterClaim(sites);
+    await crashDuringTakeover(sites);
     await sites.replication('a').takeOver(bucket, force);
     await sites.replication('a').replicate(bucket, { standby: 'c' });
     await sites.settled('a', 'c');

@@ -9,7 +9,7 @@ import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import type { Simulation } from '../seed-workers.ts';
 import { Tally } from '../tally.ts';
-import { areInSync, checkBlocks, checkClaims, countBlocks, countRecords, linksOf } from './checks.ts';
+import { areInSync, checkAssurances, checkBlocks, countBlocks, countRecords, linksOf } from './checks.ts';
 import { Faults, replicateTo } from './faults.ts';
 import type { Running, SimSite } from './site.ts';
 import { randomRequest } from './workload.ts';
@@ -166,11 +166,11 @@ class Story {
   async #check(site: SimSite): Promise<void> {
     const world = this.#world;
     const { forgotMs } = this.faults;
-    const claims = await checkClaims(world, site, ({ to, lastContactMs = 0 }) => {
+    const assurances = await checkAssurances(world, site, ({ to, lastContactMs = 0 }) => {
       const knowsOfLoss = site.name === to || lastContactMs > (forgotMs.get(to) ?? 0) + maxDelayMs;
       return knowsOfLoss && !this.faults.wasHomeRestored;
     });
-    if (claims > 0) this.tally.operated('check of claims');
+    if (assurances > 0) this.tally.operated('check of assurances');
     if (site.running !== undefined && world.random.float() < 0.2) await checkBlocks(world, site);
   }
 

@@ -5,11 +5,11 @@
 import { createHmac } from 'node:crypto';
 import { parseAmzDate, type Scope, signingAlgorithm } from '../../../clients/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
-import { checkScopeDate, parseCredential } from '../signature/claims.ts';
+import { checkScopeDate, parseCredential } from '../signature/parse-signature.ts';
 import { checkAge, maxExpiresSeconds } from '../signature/presigned.ts';
 import type { Form } from './form.ts';
 
-export type FormClaim = {
+export type FormSignature = {
   readonly accessKeyId: string;
   readonly policy: string;
   readonly signature: string;
@@ -21,7 +21,7 @@ const version4Fields = ['x-amz-algorithm', 'x-amz-credential', 'x-amz-date', 'x-
 const version2Fields = ['awsaccesskeyid', 'signature'];
 
 /** Returns undefined for an anonymous form. The signature is not verified here. */
-export function claimOfForm({ fields }: Form, nowMs: number): FormClaim | undefined {
+export function parseFormSignature({ fields }: Form, nowMs: number): FormSignature | undefined {
   const [isVersion4, isVersion2] = [version4Fields, version2Fields].map((names) =>
     names.some((name) => fields.has(name)),
   );

@@ -192,10 +192,10 @@ export class Exchange {
     // The audit log gets these even if the form is refused.
     outcome.target = form.target;
     outcome.action = 's3:PutObject';
-    const claimed = /^[\w-]{1,128}/.exec(
+    const unverified = /^[\w-]{1,128}/.exec(
       form.fields.get('x-amz-credential') ?? form.fields.get('awsaccesskeyid') ?? '',
     );
-    if (claimed !== null) outcome.accessKeyId = claimed[0];
+    if (unverified !== null) outcome.accessKeyId = unverified[0];
     return form;
   }
 
@@ -375,7 +375,7 @@ export class Exchange {
       // Only a `SlowDown` response has the header Retry-After.
       isRefusedThere: outcome.forwardedTo !== undefined && reply?.headers['retry-after'] !== undefined,
       forwardedBy: head.forwarded?.site,
-      accessKeyId: accessKeyId ?? s3Api.claimedKey(head),
+      accessKeyId: accessKeyId ?? s3Api.unverifiedKey(head),
       team: this.requester?.team ?? outcome.team,
       delayMs: this.#admission.delayMs,
       action,

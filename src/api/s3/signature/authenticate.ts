@@ -8,16 +8,16 @@ import { anonymous, type Credentials, type Identity } from '../../../store/acces
 import { CredentialFinder } from '../../../store/access/temporary-credentials.ts';
 import { s3Error } from '../errors.ts';
 import type { Form, SizeRange } from '../form/form.ts';
-import { claimOfForm, signPolicyV2 } from '../form/form-signature.ts';
+import { parseFormSignature, signPolicyV2 } from '../form/form-signature.ts';
 import { checkPolicy } from '../form/post-policy.ts';
 import type { SignedRequest } from '../request.ts';
 import { bucketOfHost, type HeaderFields, type RequestHead } from '../request.ts';
-import { type Claim, HeaderClaims, type PayloadMode, parsePayloadMode } from './claims.ts';
+import { HeaderSignatureParser, type ParsedSignature, type PayloadMode, parsePayloadMode } from './parse-signature.ts';
 import {
-  claimByQuery,
-  claimByQueryV2,
   isPresigned,
   isPresignedV2,
+  parseQuerySignature,
+  parseQuerySignatureV2,
   signedForm,
   verifyV2,
   withLiftedHeaders,
@@ -51,12 +51,12 @@ export class Authenticator {
   readonly #domains: readonly string[];
   readonly #acceptsV2: boolean;
   readonly #keys = new SigningKeyCache(1024);
-  readonly #claims: HeaderClaims;
+  readonly #parser: HeaderSignatureParser;
 
   constructor(options: AuthenticatorOptions) {
     this.#credentials = new CredentialFinder(options);
     this.#clock = options.clock;
-    this.#claims = new HeaderClaims(options.service);
+    this.#parser = new HeaderSignatureParser(options.service);
     this.#domains = options.domains ?? [];
     this.#acceptsV2 = options.signatureV2 !== 'off';
   }
@@ -76,28 +76,28 @@ export class Authenticator {
     if (byQueryV2) return await this.#presignedV2(request, options);
     if (byQuery) return await this.#presigned(request, options);
     if (!byHeader) return { ...request, identity: anonymous, mode: modeWithoutSeed(head), seed: undefined };
-    const claim = this.#claims.read(head, this.#clock.wallMs());
-    const { identity, mode, seed } = await this.#verify(head, withToken(claim, head.headers), options);
+    const parsed = this.#parser.read(head, this.#clock.wallMs());
+    const { identity, mode, seed } = await this.#verify(head, withToken(parsed, head.headers), options);
     return { head, query, identity, mode, seed };
   }
 
   /** Identifies the sender of a request with an Authorization header, whose body has been read already. */
   async authenticateWithBody(head: RequestHead, bodySha256: string, options: CallOptions): Promise<Authenticated> {
-    const claim = this.#claims.read(head, this.#clock.wallMs(), bodySha256);
-    return { head, query: new Map(), ...(await this.#verify(head, withToken(claim, head.headers), options)) };
+    const parsed = this.#parser.read(head, this.#clock.wallMs(), bodySha256);
+    return { head, query: new Map(), ...(await this.#verify(head, withToken(parsed, head.headers), options)) };
   }
 
   /**
    * Identifies the sender of a form, and checks the form's policy.
    */
   async authenticateForm({ head, query }: SignedRequest, form: Form, options: CallOptions): Promise<Authenticated> {
-    const claim = claimOfForm(form, this.#clock.wallMs());
+    const parsed = parseFormSignature(form, this.#clock.wallMs());
     const unsigned = { head, query, mode: { kind: 'unsigned' }, seed: undefined } as const;
-    if (claim === undefined) return { ...unsigned, identity: anonymous };
-    const { policy, signature, version4 } = claim;
+    if (parsed === undefined) return { ...unsigned, identity: anonymous };
+    const { policy, signature, version4 } = parsed;
     if (version4 === undefined) this.#requireV2();
     const sessionToken = form.fields.get(tokenField);
-    const credential = await this.#credentials.find({ accessKeyId: claim.accessKeyId, sessionToken }, options);
+    const credential = await this.#credentials.find({ accessKeyId: parsed.accessKeyId, sessionToken }, options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const { identity, secretAccessKey } = credential;
     const seed = version4 && {
@@ -120,48 +120,48 @@ export class Authenticator {
   async #presigned({ head, query }: SignedRequest, options: CallOptions): Promise<Authenticated> {
     const effective = withLiftedHeaders(head, query);
     const { headers } = effective.head;
-    const claim = claimByQuery(query, headers.get('x-amz-content-sha256'), this.#clock.wallMs());
-    return { ...effective, ...(await this.#verify(signedForm(head), withToken(claim, headers), options)) };
+    const parsed = parseQuerySignature(query, headers.get('x-amz-content-sha256'), this.#clock.wallMs());
+    return { ...effective, ...(await this.#verify(signedForm(head), withToken(parsed, headers), options)) };
   }
 
   async #presignedV2(request: SignedRequest, options: CallOptions): Promise<Authenticated> {
     this.#requireV2();
-    const claim = claimByQueryV2(request.query, this.#clock.wallMs());
+    const parsed = parseQuerySignatureV2(request.query, this.#clock.wallMs());
     const effective = withoutSignatureV2(request);
     const { headers } = effective.head;
     const mode = modeWithoutSeed(effective.head);
-    const credential = await this.#credentials.find(withToken(claim, headers), options);
+    const credential = await this.#credentials.find(withToken(parsed, headers), options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const hostBucket = bucketOfHost(headers.all('host'), request.head.forwarded?.domains ?? this.#domains);
-    verifyV2(effective, claim, { secret: credential.secretAccessKey, hostBucket });
+    verifyV2(effective, parsed, { secret: credential.secretAccessKey, hostBucket });
     return { ...effective, identity: credential.identity, mode, seed: undefined };
   }
 
   /** Verifies a Version 4 signature. */
-  async #verify(head: RequestHead, claim: Claim, options: CallOptions): Promise<Proof> {
-    const { amzDate, signature, signedHeaders, payloadHash } = claim;
+  async #verify(head: RequestHead, parsed: ParsedSignature, options: CallOptions): Promise<Proof> {
+    const { amzDate, signature, signedHeaders, payloadHash } = parsed;
     const mode = parsePayloadMode(payloadHash);
     checkSignedHeaders(head.headers, signedHeaders);
-    const credential = await this.#credentials.find(claim, options);
+    const credential = await this.#credentials.find(parsed, options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const { identity, secretAccessKey } = credential;
-    const scope = scopeText(claim.scope);
-    const key = this.#keys.find(secretAccessKey, claim.scope);
+    const scope = scopeText(parsed.scope);
+    const key = this.#keys.find(secretAccessKey, parsed.scope);
     const isSigned = (form: RequestHead) => {
       const text = stringToSign(amzDate, scope, canonicalRequest(form, signedHeaders, payloadHash));
       return sameSignature(key.signAsHex(text), signature);
     };
     if (!isSigned(head) && !isSigned(withPlainSlashes(head))) throw s3Error('SignatureDoesNotMatch');
-    this.#keys.keep(secretAccessKey, claim.scope, key);
+    this.#keys.keep(secretAccessKey, parsed.scope, key);
     return { identity, mode, seed: { key, amzDate, scope, signature } };
   }
 }
 
 const tokenField = 'x-amz-security-token';
 
-function withToken<C extends object>(claim: C, headers: HeaderFields): C {
+function withToken<C extends object>(parsed: C, headers: HeaderFields): C {
   const sessionToken = headers.get(tokenField);
-  return sessionToken === undefined ? claim : { ...claim, sessionToken };
+  return sessionToken === undefined ? parsed : { ...parsed, sessionToken };
 }
 
 /**
@@ -203,7 +203,7 @@ function checkSignedHeaders(headers: HeaderFields, signed: readonly string[]): v
  * Returns the unverified access key id that a request names, if any. The audit log and the load limiter use it, but it
  * is never used for authorization.
  */
-export function claimedAccessKeyId({ target, headers }: RequestHead): string | undefined {
+export function unverifiedAccessKeyId({ target, headers }: RequestHead): string | undefined {
   const [header = ''] = headers.all('authorization');
   const inHeader = /Credential=([^/,\s]{1,128})\//.exec(header)?.[1];
   return (

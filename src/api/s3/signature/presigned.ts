@@ -17,7 +17,13 @@ import { checksumKindOf, isChecksumOfNothing } from '../fields/checksums.ts';
 import { isoTime } from '../fields/values.ts';
 import type { Query, SignedRequest } from '../request.ts';
 import { type HeaderFields, headerValue, type RequestHead, toHeader } from '../request.ts';
-import { type Claim, checkScopeDate, parseCredential, parseSignature, parseSignedHeaders } from './claims.ts';
+import {
+  checkScopeDate,
+  type ParsedSignature,
+  parseCredential,
+  parseSignature,
+  parseSignedHeaders,
+} from './parse-signature.ts';
 
 const signatureName = 'X-Amz-Signature';
 const parameters = [
@@ -44,19 +50,19 @@ export function isPresigned(query: Query): boolean {
  * Reads the signature parameters. `nowMs` is the time of the server's clock, and `payloadHash` is the value of
  * x-amz-content-sha256.
  */
-export function claimByQuery(query: Query, payloadHash: string | undefined, nowMs: number): Claim {
+export function parseQuerySignature(query: Query, payloadHash: string | undefined, nowMs: number): ParsedSignature {
   if (!parameters.every((name) => query.has(name))) throw malformed(`it must contain ${parameters.join(', ')}`);
   const field = (name: (typeof parameters)[number]) => query.get(name) ?? '';
   if (field('X-Amz-Algorithm') !== signingAlgorithm) throw malformed(`X-Amz-Algorithm must be ${signingAlgorithm}`);
-  const claim: Claim = {
+  const parsed: ParsedSignature = {
     ...parseCredential(field('X-Amz-Credential'), malformed),
     signedHeaders: parseSignedHeaders(field('X-Amz-SignedHeaders'), malformed),
     signature: parseSignature(field(signatureName), malformed),
     amzDate: field('X-Amz-Date'),
     payloadHash: payloadHash ?? 'UNSIGNED-PAYLOAD',
   };
-  checkTime(claim, parseExpires(field('X-Amz-Expires')), nowMs);
-  return claim;
+  checkTime(parsed, parseExpires(field('X-Amz-Expires')), nowMs);
+  return parsed;
 }
 
 function parseExpires(text: string): number {
@@ -68,10 +74,10 @@ function parseExpires(text: string): number {
   return seconds;
 }
 
-function checkTime(claim: Claim, expiresSeconds: number, nowMs: number): void {
-  const atMs = parseAmzDate(claim.amzDate);
+function checkTime(parsed: ParsedSignature, expiresSeconds: number, nowMs: number): void {
+  const atMs = parseAmzDate(parsed.amzDate);
   if (atMs === undefined) throw malformed('X-Amz-Date must have the format YYYYMMDDTHHMMSSZ');
-  checkScopeDate(claim, malformed);
+  checkScopeDate(parsed, malformed);
   checkAge(atMs, expiresSeconds, nowMs);
 }
 
@@ -140,14 +146,14 @@ const signedParameters: ReadonlySet<string> = new Set(
   select-type storageClass tagging torrent uploadId uploads versionId versioning versions website`.split(/\s+/),
 );
 
-type ClaimV2 = { readonly accessKeyId: string; readonly expires: string; readonly signature: string };
+type ParsedSignatureV2 = { readonly accessKeyId: string; readonly expires: string; readonly signature: string };
 
 export function isPresignedV2(query: Query): boolean {
   return query.size > 0 && (query.has('AWSAccessKeyId') || query.has('Signature'));
 }
 
 /** Reads the signature parameters and checks that the URL has not expired. */
-export function claimByQueryV2(query: Query, nowMs: number): ClaimV2 {
+export function parseQuerySignatureV2(query: Query, nowMs: number): ParsedSignatureV2 {
   const [accessKeyId = '', expires = '', signature = ''] = parametersV2.map((name) => query.get(name));
   if (accessKeyId === '' || signature === '' || !/^\d{1,12}$/.test(expires)) {
     throw s3Error('AccessDenied', 'A presigned URL in Signature Version 2 needs AWSAccessKeyId, Expires and Signature');
@@ -172,7 +178,7 @@ export function withoutSignatureV2({ head, query }: SignedRequest): SignedReques
  */
 export function verifyV2(
   { head, query }: SignedRequest,
-  { expires, signature }: ClaimV2,
+  { expires, signature }: ParsedSignatureV2,
   { secret, hostBucket }: { readonly secret: string; readonly hostBucket: string | undefined },
 ): void {
   const { method, headers } = head;

@@ -18,7 +18,7 @@ import { StepBudget } from '../../../store/access/step-budget.ts';
 import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
 import type { BodySource } from '../../../store/object/store.ts';
-import { type Claims, holderOf, isTrusted } from '../../openid/claims.ts';
+import { holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';
 import type { TokenVerifier } from '../../openid/token-verifier.ts';
 import type { AuthorizerOptions } from '../authorizer.ts';
 import { isoTime } from '../fields/values.ts';
@@ -113,7 +113,7 @@ export class TokenService {
     if (token === '') throw stsError('ValidationError', 'WebIdentityToken is missing');
     this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(this.#options.clock));
     const verifier = await this.#verifier;
-    const claimed = readToken(verifier, token);
+    const unverified = readToken(verifier, token);
     // Every later refusal is the same to the sender, who must not learn whether the role exists.
     const refuse = (reason: string) => notAuthorized('The token', 'AssumeRoleWithWebIdentity', asked, reason);
     const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });
@@ -122,9 +122,9 @@ export class TokenService {
     if (trust?.issuer === undefined) throw refuse('the role trusts no issuer');
     const claims = await verifier.verify(token, { ...trust, issuer: trust.issuer }).catch((error: unknown) => {
       if (!isCopysetError(error, 'openid.unreachable', 'access.denied')) throw error;
-      const isForRole = trust.audiences.some((each) => [claimed.aud].flat().includes(each));
+      const isForRole = trust.audiences.some((each) => [unverified.aud].flat().includes(each));
       // Clients retry this error. Only a token that claims all that the role asks for gets it.
-      if (error.code === 'openid.unreachable' && isForRole && isTrusted(trust, claimed))
+      if (error.code === 'openid.unreachable' && isForRole && isTrusted(trust, unverified))
         throw stsError('IDPCommunicationError', error.message);
       throw refuse(error.message);
     });
@@ -210,7 +210,7 @@ function notAuthorized(who: string, operation: string, { roleArn }: RoleRequest,
   return stsError('AccessDenied', `${roleArn}: ${cause}`, `${shown}. The audit log of the server has the reason`);
 }
 
-function readToken(verifier: TokenVerifier, token: string): Claims {
+function readToken(verifier: TokenVerifier, token: string): JwtClaims {
   try {
     return verifier.readUnverified(token);
   } catch (error) {

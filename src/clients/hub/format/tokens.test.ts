@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { claimOf, isGenuine, makeToken } from './tokens.ts';
+import { isGenuine, makeToken, payloadOf } from './tokens.ts';
 
 const expiresAtMs = 4_000_000_000_000;
 
@@ -7,10 +7,10 @@ test.for([
   { accessKeyId: 'ABC' },
   { accessKeyId: 'Z'.repeat(128), expiresAtMs },
   { accessKeyId: 'ASIA0123456789ABCDEF', sessionToken: 'zz-a_z7a.bz', expiresAtMs },
-])('llama.cpp would send the token of $accessKeyId', (claim) => {
-  const token = makeToken(claim, 'secret', 'hub');
+])('llama.cpp would send the token of $accessKeyId', (payload) => {
+  const token = makeToken(payload, 'secret', 'hub');
   expect(token).toMatch(/^hf_[A-Za-z0-9]{34,253}$/);
-  expect(claimOf(token)).toEqual(claim);
+  expect(payloadOf(token)).toEqual(payload);
   expect(isGenuine(token, 'secret', 'hub')).toBe(true);
   expect([isGenuine(token, 'guess', 'hub'), isGenuine(token, 'secret', 'other')]).toEqual([false, false]);
   expect(isGenuine(token.replace(/zz\d+zz/, 'zz5zz'), 'secret', 'hub')).toBe(false);
@@ -18,6 +18,6 @@ test.for([
 
 test('a token of an earlier version stays valid', () => {
   const token = 'hf_copyset_WyJBQkMiLCIiLCIiLDAsImYxYmZjMTlmMzI5YTU0MDNiMjM5MGM1YTQ1OWU1NTU5Il0';
-  expect([claimOf(token), isGenuine(token, 'secret', 'hub')]).toEqual([{ accessKeyId: 'ABC' }, true]);
+  expect([payloadOf(token), isGenuine(token, 'secret', 'hub')]).toEqual([{ accessKeyId: 'ABC' }, true]);
   expect(isGenuine(token, 'guess', 'hub')).toBe(false);
 });

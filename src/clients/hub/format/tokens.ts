@@ -24,7 +24,7 @@ const separator = 'zz';
 /** llama.cpp does not send a longer token. Only temporary credentials can make one. */
 export const maxPortableLength = 256;
 
-export type TokenClaim = {
+export type TokenPayload = {
   readonly accessKeyId: string;
   /** Set if the access key is a temporary one. */
   readonly sessionToken?: string | undefined;
@@ -33,24 +33,31 @@ export type TokenClaim = {
   readonly expiresAtMs?: number | undefined;
 };
 
-export function makeToken(claim: TokenClaim, secretAccessKey: string, bucket: string): string {
-  const fields = signedFields(claim, secretAccessKey, bucket);
-  return claim.scope === undefined ? plainToken(fields) : jsonToken(fields);
+export function makeToken(payload: TokenPayload, secretAccessKey: string, bucket: string): string {
+  const fields = signedFields(payload, secretAccessKey, bucket);
+  return payload.scope === undefined ? plainToken(fields) : jsonToken(fields);
 }
 
 /** Whether the token, in either form, was made with this secret for this bucket. */
 export function isGenuine(token: string, secretAccessKey: string, bucket: string): boolean {
-  const claim = claimOf(token);
-  if (claim === undefined) return false;
-  const genuine = (token.startsWith(jsonPrefix) ? jsonToken : plainToken)(signedFields(claim, secretAccessKey, bucket));
+  const payload = payloadOf(token);
+  if (payload === undefined) return false;
+  const genuine = (token.startsWith(jsonPrefix) ? jsonToken : plainToken)(
+    signedFields(payload, secretAccessKey, bucket),
+  );
   // Hashes are compared, so that the time reveals nothing about the right token.
   return equalBytes(sha256(utf8(token)), sha256(utf8(genuine)));
 }
 
 type Fields = readonly [id: string, sessionToken: string, scope: string, expiresAtMs: number, signature: string];
 
-function signedFields(claim: TokenClaim, secretAccessKey: string, bucket: string): Fields {
-  const fields = [claim.accessKeyId, claim.sessionToken ?? '', claim.scope ?? '', claim.expiresAtMs ?? 0] as const;
+function signedFields(payload: TokenPayload, secretAccessKey: string, bucket: string): Fields {
+  const fields = [
+    payload.accessKeyId,
+    payload.sessionToken ?? '',
+    payload.scope ?? '',
+    payload.expiresAtMs ?? 0,
+  ] as const;
   const signed = utf8(JSON.stringify(['copyset hub token v1', bucket, ...fields]));
   return [...fields, hex(hmacSha256(utf8(secretAccessKey), signed).subarray(0, 16))];
 }
@@ -77,8 +84,8 @@ function readPlainToken(token: string) {
   return /^\d{1,16}$/.test(expiry) ? ([accessKeyId, sessionToken, '', Number(expiry)] as const) : undefined;
 }
 
-/** Returns what a token claims, or undefined if it is malformed. `isGenuine` verifies the claim. */
-export function claimOf(token: string): TokenClaim | undefined {
+/** Returns the payload of a token, or undefined if it is malformed. `isGenuine` verifies the payload. */
+export function payloadOf(token: string): TokenPayload | undefined {
   const fields = token.startsWith(jsonPrefix) ? readJsonToken(token) : readPlainToken(token);
   if (fields === undefined) return undefined;
   const [accessKeyId, sessionToken, scope, expiresAtMs] = fields;

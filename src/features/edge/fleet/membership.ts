@@ -11,7 +11,7 @@ import { ipRange } from '../../../base/ip-range.ts';
 import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { FleetAtMember, MemberState } from '../../../clients/admin/edge-service.ts';
-import type { MemberClaim } from '../../../store/catalog/records/edge-member.ts';
+import type { MemberInfo } from '../../../store/catalog/records/edge-member.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../../store/disk/whole-file.ts';
 import { connectRpc } from '../../../store/rpc/connect.ts';
@@ -93,7 +93,7 @@ export class Membership {
   }
 
   /** Returns what the member says about itself in `edge-sync`. */
-  claim(): MemberClaim {
+  info(): MemberInfo {
     const { name, list, members } = this.fleet;
     const namesOf = (...states: MemberState[]) =>
       members.flatMap((member) => (states.includes(member.state) ? member.name : [])).slice(0, maxReportedNames);

@@ -32,12 +32,12 @@ export async function readEdgeStatus(
   const reports = choices.find(({ length }) => length > 0);
   if (reports === undefined) return { name, buckets, state: 'new', pins };
   const describe = (record: MemberRecord): MemberStatus => ({
-    name: record.claim.name,
-    address: record.claim.address,
+    name: record.info.name,
+    address: record.info.address,
     state: connected.includes(record) ? 'connected' : 'silent',
     ...sumUp([record.report], nowMs),
-    cannotReach: record.claim.unreachable,
-    gotWrongBytesFrom: record.claim.sentWrongBytes,
+    cannotReach: record.info.unreachable,
+    gotWrongBytesFrom: record.info.sentWrongBytes,
     duplicates: duplicatesOf(record),
   });
   const state = reports.some(isFresh) ? 'connected' : 'disconnected';
@@ -71,9 +71,9 @@ export function machinesOf(edgeName: string, { last, records }: Reports, nowMs: 
   });
   if (records.length === 0) return { machines: [describe(edgeName, last)], listDigest: undefined };
   const machines = records.map((record) => ({
-    ...describe(record.claim.name, record.report, record.isSilent),
+    ...describe(record.info.name, record.report, record.isSilent),
     isDuplicate: duplicatesOf(record).length > 0,
-    missedProbe: record.claim.missedProbe,
+    missedProbe: record.info.missedProbe,
   }));
   return { machines, listDigest: listOf(records).digest };
 }

@@ -8,7 +8,7 @@ import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
 import { type MemberRecord, memberCodec } from '../../../store/catalog/records/edge-member.ts';
 import { reportEveryMs, silentMs } from './messages.ts';
 
-export type MemberReport = Pick<MemberRecord, 'claim' | 'report'>;
+export type MemberReport = Pick<MemberRecord, 'info' | 'report'>;
 
 const maxNamedMembers = 8;
 const maxFormerAddresses = 8;
@@ -25,13 +25,13 @@ function isMemberName(name: string): boolean {
  * listens on all its interfaces gets the IP address from which the call has arrived.
  */
 export function checkReport(
-  { claim, report }: MemberReport,
+  { info, report }: MemberReport,
   arrival: { readonly address?: string | undefined; readonly atMs: number },
 ): MemberReport {
-  const { name, listDigest, unreachable, sentWrongBytes, missedProbe } = claim;
+  const { name, listDigest, unreachable, sentWrongBytes, missedProbe } = info;
   if (!isMemberName(name))
     throw invalid('The name of a member has up to 253 letters, digits, dots, dashes and underscores. Set --machine');
-  const { host: given = '', port = 0 } = addressType.read(claim.address) ?? {};
+  const { host: given = '', port = 0 } = addressType.read(info.address) ?? {};
   const host = plainAddress(['0.0.0.0', '::'].includes(given) ? (arrival.address ?? '') : given);
   if (!isIpAddress(host) || port === 0)
     throw invalid(`Member ${name} needs an IP address and a port at which others can call it. Set --member-address`);
@@ -40,7 +40,7 @@ export function checkReport(
     throw invalid(`The report of member ${name} has more than ${maxReportBytes} bytes`);
   const firstOf = (names: readonly string[]) => names.slice(0, maxNamedMembers).filter(isMemberName);
   return {
-    claim: {
+    info: {
       name,
       address: printAddress({ host, port }),
       listDigest: listDigest?.slice(0, maxDigestLength),
@@ -61,14 +61,14 @@ function invalid(message: string): CopysetError {
  * gets one with every start. Machines that share a name take turns only every ten seconds, because each turn sends the
  * list to all members.
  */
-export function nextRecord(known: MemberRecord | undefined, { claim, report }: MemberReport): MemberRecord | undefined {
-  const record = { claim, report, isSilent: false, formerAddresses: [] };
+export function nextRecord(known: MemberRecord | undefined, { info, report }: MemberReport): MemberRecord | undefined {
+  const record = { info, report, isSilent: false, formerAddresses: [] };
   if (known === undefined) return record;
   const sinceMoveMs = Math.abs(report.atMs - (known.movedAtMs ?? 0));
   const former = sinceMoveMs < silentMs ? known.formerAddresses : [];
-  if (claim.address === known.claim.address) return { ...record, formerAddresses: former, movedAtMs: known.movedAtMs };
+  if (info.address === known.info.address) return { ...record, formerAddresses: former, movedAtMs: known.movedAtMs };
   if (duplicatesOf(known).length > 0 && sinceMoveMs < reportEveryMs) return undefined;
-  const formerAddresses = [...new Set([known.claim.address, ...former])].slice(0, maxFormerAddresses);
+  const formerAddresses = [...new Set([known.info.address, ...former])].slice(0, maxFormerAddresses);
   return { ...record, formerAddresses, movedAtMs: report.atMs };
 }
 
@@ -76,7 +76,7 @@ export function nextRecord(known: MemberRecord | undefined, { claim, report }: M
  * Returns the addresses of the other machines that use the member's name. They show in that the name returns to an
  * address that it has just left, or never stops moving.
  */
-export function duplicatesOf({ claim: { address }, formerAddresses }: MemberRecord): string[] {
+export function duplicatesOf({ info: { address }, formerAddresses }: MemberRecord): string[] {
   const isShared = formerAddresses.includes(address) || formerAddresses.length === maxFormerAddresses;
   return isShared ? formerAddresses.filter((each) => each !== address) : [];
 }

@@ -12,7 +12,7 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
-import { memberClaimField } from '../../../store/catalog/records/edge-member.ts';
+import { memberInfoField } from '../../../store/catalog/records/edge-member.ts';
 import { sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';
 
 /** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
@@ -77,7 +77,7 @@ const requestFields = {
   /** The `moves` of the last answer. A site that knows of fewer moves is no longer the upstream, and refuses. */
   moves: optional(5, uintField),
   /** Only a member of a fleet sends this field. */
-  member: optional(6, memberClaimField),
+  member: optional(6, memberInfoField),
 };
 
 const answerFields = {

@@ -2,16 +2,16 @@ import { expect, test } from 'vitest';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { dayMs } from '../../../base/units.ts';
-import { type MemberClaim, maxMembers, readMembers } from '../../../store/catalog/records/edge-member.ts';
+import { type MemberInfo, maxMembers, readMembers } from '../../../store/catalog/records/edge-member.ts';
 import { withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 import { checkReport, duplicatesOf } from './member-report.ts';
 import { Roster } from './roster.ts';
 
-function reportOf(claim: Partial<MemberClaim>, atMs = 0) {
+function reportOf(info: Partial<MemberInfo>, atMs = 0) {
   const report = { budgetBytes: 0, usedBytes: atMs, pinnedBytes: 0, missingBytes: 0, atMs: 0 };
   const usual = { name: 'a', address: '10.0.0.1:1', unreachable: [], sentWrongBytes: [] };
-  return checkReport({ claim: { ...usual, ...claim }, report }, { address: '::ffff:10.0.0.9', atMs });
+  return checkReport({ info: { ...usual, ...info }, report }, { address: '::ffff:10.0.0.9', atMs });
 }
 
 function start() {
@@ -102,15 +102,15 @@ test('members that start together share commits, and those beyond the limit are 
   expect(state.commits).toBeLessThan(20);
 });
 
-test('a claim is bounded, and safe to print', () => {
-  for (const claim of [
+test('the info of a member is bounded, and safe to print', () => {
+  for (const info of [
     { name: '' },
     { name: 'a`b' },
     { name: 'a'.repeat(254) },
     { address: 'example.com:1' },
     { address: '10.0.0.1:0' },
   ])
-    expect(() => reportOf(claim)).toThrow(/Set --m/);
-  const { claim } = reportOf({ address: '[::]:7', unreachable: ['\x1b[2J', ...'abcdefghijk'.split('')] });
-  expect([claim.address, claim.unreachable.join('')]).toEqual(['10.0.0.9:7', 'abcdefg']);
+    expect(() => reportOf(info)).toThrow(/Set --m/);
+  const { info } = reportOf({ address: '[::]:7', unreachable: ['\x1b[2J', ...'abcdefghijk'.split('')] });
+  expect([info.address, info.unreachable.join('')]).toEqual(['10.0.0.9:7', 'abcdefg']);
 });

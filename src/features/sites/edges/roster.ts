@@ -47,7 +47,7 @@ type Update = Commit & { readonly name: string; readonly next?: Stored<MemberRec
 /** Returns the list that the members get. Nodes that admit members at the same moment may have stored too many. */
 export function listOf(records: readonly MemberRecord[]): MemberList {
   const members = records
-    .map(({ claim: { name, address }, isSilent }) => ({ name, address, isSilent }))
+    .map(({ info: { name, address }, isSilent }) => ({ name, address, isSilent }))
     .sort((left, right) => (left.name < right.name ? -1 : 1))
     .slice(0, maxMembers);
   return { digest: hex(sha256(utf8(JSON.stringify(members))).subarray(0, 16)), members };
@@ -77,8 +77,8 @@ export class Roster {
    */
   async hear(report: MemberReport | undefined, options: CallOptions): Promise<void> {
     const { size } = this.#members;
-    if (report !== undefined) this.#received.set(`${report.claim.name} ${report.claim.address}`, report);
-    const isJoining = report !== undefined && !this.#members.has(report.claim.name) && size < maxMembers;
+    if (report !== undefined) this.#received.set(`${report.info.name} ${report.info.address}`, report);
+    const isJoining = report !== undefined && !this.#members.has(report.info.name) && size < maxMembers;
     const pauseMs = report === undefined ? maxStepMs : size * pauseMsPerMember;
     if (isJoining || this.#parts.clock.monotonicMs() - this.#roundAtMs >= pauseMs)
       await this.#nextRound(options).catch(throwIfBug);
@@ -89,10 +89,10 @@ export class Roster {
     const stepMs = Math.min(maxStepMs, clock.monotonicMs() - this.#roundAtMs);
     this.#roundAtMs = clock.monotonicMs();
     const stored = await Array.fromAsync(scanRecords(kv, memberCodec, membersOf(this.#edgeId), options));
-    this.#members = new Map(stored.map((each) => [each.record.claim.name, this.#watch(each)]));
+    this.#members = new Map(stored.map((each) => [each.record.info.name, this.#watch(each)]));
     try {
       const reports = this.#planReports();
-      const others = this.#members.values().filter(({ record }) => !reports.has(record.claim.name));
+      const others = this.#members.values().filter(({ record }) => !reports.has(record.info.name));
       const updates = [...reports.values(), ...others.flatMap((member) => this.#planSilence(member))];
       const committed = await commitEach(kv, updates, options);
       this.#listenedMs += stepMs;
@@ -106,7 +106,7 @@ export class Roster {
   }
 
   #watch(stored: Stored<MemberRecord>): Watched {
-    const known = this.#members.get(stored.record.claim.name);
+    const known = this.#members.get(stored.record.info.name);
     const isSameReport =
       known !== undefined &&
       (equalBytes(known.value, stored.value) ||
@@ -120,7 +120,7 @@ export class Roster {
     const updates = new Map<string, Update>();
     let room = maxMembers - this.#members.size;
     for (const report of this.#received.values()) {
-      const { name } = report.claim;
+      const { name } = report.info;
       const known = this.#members.get(name);
       const record = nextRecord(known?.record, report);
       if (record === undefined || updates.has(name)) continue;
@@ -141,12 +141,12 @@ export class Roster {
   #planSilence(member: Watched): Update[] {
     const { key, record } = member;
     const quietMs = this.#listenedMs - member.listenedMs;
-    if (quietMs >= dropAfterMs) return [{ name: record.claim.name, expect: [unchanged(member)], delete: [key] }];
+    if (quietMs >= dropAfterMs) return [{ name: record.info.name, expect: [unchanged(member)], delete: [key] }];
     return quietMs >= silentMs && !record.isSilent ? [this.#planWrite(member, { ...record, isSilent: true })] : [];
   }
 
   #planWrite(known: Watched | undefined, record: MemberRecord): Update {
-    const { name } = record.claim;
+    const { name } = record.info;
     const put = { key: memberKey(this.#edgeId, name), value: memberCodec.encode(record) };
     return { name, next: { ...put, record }, expect: [asRead(put.key, known)], put: [put] };
   }

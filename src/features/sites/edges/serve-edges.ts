@@ -186,12 +186,12 @@ async function sync(
 async function hearMember(
   { parts: { context, clock }, rosters }: Upstream,
   { id }: EdgeRecord,
-  { member: claim, report }: SyncRequest,
+  { member: info, report }: SyncRequest,
   { address, signal }: CallOptions & CallerAddress,
 ) {
   const roster = getOrCreate(rosters, id, () => new Roster({ kv: context.kv, clock }, id));
-  await roster.hear(claim && checkReport({ claim, report }, { address, atMs: clock.wallMs() }), { signal });
-  return claim === undefined || claim.listDigest === roster.list?.digest ? undefined : roster.list;
+  await roster.hear(info && checkReport({ info, report }, { address, atMs: clock.wallMs() }), { signal });
+  return info === undefined || info.listDigest === roster.list?.digest ? undefined : roster.list;
 }
 
 /** Returns the addresses of the sites that could take the edge over. The edge learns of no other sites. */

@@ -3,7 +3,8 @@
  * *arbiter*, a database in a third place, tells the two cases apart. It has one record for each bucket:
  *
  * 1. The home rewrites the record every second. The record names the standby if that site may take over.
- * 2. If the record has not changed for six seconds and the home does not answer, the standby claims the record.
+ * 2. If the record has not changed for six seconds and the home does not answer, the standby records itself as the
+ *    home.
  * 3. The standby then forces a failover to itself.
  *
  * A wrong guess loses nothing, because the home acknowledges only what the standby has confirmed, and the standby
@@ -44,8 +45,8 @@ const fields = {
   nonce: required(7, idField<string>()),
 };
 
-type Claim = RecordOf<typeof fields>;
-const claimCodec = defineRecord('record in the arbiter', 1, fields);
+type ArbiterRecord = RecordOf<typeof fields>;
+const recordCodec = defineRecord('record in the arbiter', 1, fields);
 
 /** How often the home writes the record, and the standby reads it. */
 export const heartbeatMs = 1_000;
@@ -53,9 +54,9 @@ const maxSilenceMs = 6_000;
 const maxCallMs = 2_000;
 
 /** The record of one bucket, as it was read. */
-type Entry = { readonly claim: Claim | undefined; readonly value: Uint8Array | undefined; replace: Replace };
+type Entry = { readonly record: ArbiterRecord | undefined; readonly value: Uint8Array | undefined; replace: Replace };
 /** Resolves with false if the record has changed since it was read. */
-type Replace = (claim: Omit<Claim, 'nonce'>) => Promise<boolean>;
+type Replace = (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
 
 async function readEntry({ arbiter, context }: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions) {
   if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
@@ -70,10 +71,10 @@ async function readEntry({ arbiter, context }: SiteParts, { id, sites }: Replica
     const expect = [
       value === undefined ? ({ kind: 'absent', key } as const) : ({ kind: 'value', key, value } as const),
     ];
-    const put = [{ key, value: claimCodec.encode(next) }];
+    const put = [{ key, value: recordCodec.encode(next) }];
     return (await call((each) => arbiter.commit({ expect, put }, each))).committed;
   };
-  return { claim: value && claimCodec.decode(value), value, replace } satisfies Entry;
+  return { record: value && recordCodec.decode(value), value, replace } satisfies Entry;
 }
 
 /**
@@ -92,8 +93,8 @@ export async function releaseStandby(
   if (!releasesStandby(bucket.sites, next)) return;
   const erase = async () => {
     for (;;) {
-      const { claim, replace } = await readEntry(parts, bucket, options);
-      if (claim !== undefined && claim.epoch > bucket.sites.epoch && isGone !== true) return claim.home;
+      const { record, replace } = await readEntry(parts, bucket, options);
+      if (record !== undefined && record.epoch > bucket.sites.epoch && isGone !== true) return record.home;
       // The record gets the rank of the next roles, so that a heartbeat under the current roles cannot name the standby
       // again.
       const changeCount = bucket.sites.changeCount + 1;
@@ -105,7 +106,7 @@ export async function releaseStandby(
     if (force !== true) throw needsForce([mayTakeOver(bucket, toCopysetError(error).message)]);
   });
   if (successor !== undefined)
-    throw new CopysetError('precondition_failed', claimedByOther(bucket.name, successor).message.slice(0, -1));
+    throw new CopysetError('precondition_failed', takenOverBy(bucket.name, successor).message.slice(0, -1));
 }
 
 /** Whether the standby may take over by itself under the current roles, but not under `next`. */
@@ -160,11 +161,10 @@ export class ArbiterWatch {
     try {
       const entry = await readEntry(this.#parts, this.#bucket, options);
       const isQuiet = this.#isQuiet(entry);
-      const isUnknownStandby = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.claim);
-      const successor = sites.home === sites.self && (entry.claim?.epoch ?? 0) > sites.epoch ? entry.claim : undefined;
-      this.problem = isUnknownStandby
-        ? unknownToArbiter(name, sites)
-        : successor && claimedByOther(name, successor.home);
+      const isUnknownStandby = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.record);
+      const successor =
+        sites.home === sites.self && (entry.record?.epoch ?? 0) > sites.epoch ? entry.record : undefined;
+      this.problem = isUnknownStandby ? unknownToArbiter(name, sites) : successor && takenOverBy(name, successor.home);
       if (!this.#parts.isCoordinator()) return;
       if (sites.home === sites.self) await this.#beat(entry, options);
       else await this.#watch(entry, isQuiet, options);
@@ -188,23 +188,23 @@ export class ArbiterWatch {
   }
 
   /** Whether both the arbiter and this site's own roles say that this site is the ready standby of the same home. */
-  #mayTakeOver(claim: Claim | undefined): boolean {
+  #mayTakeOver(record: ArbiterRecord | undefined): boolean {
     const { sites } = this.#bucket;
-    if (claim?.standby !== sites.self || claim.home !== sites.home) return false;
-    return haveSameEpoch(claim, sites) && isReadyStandby(sites);
+    if (record?.standby !== sites.self || record.home !== sites.home) return false;
+    return haveSameEpoch(record, sites) && isReadyStandby(sites);
   }
 
   /** Runs step 1. The home never overwrites a record that outranks its own roles. */
-  async #beat({ claim, replace }: Entry, options: CallOptions): Promise<void> {
+  async #beat({ record, replace }: Entry, options: CallOptions): Promise<void> {
     const parts = this.#parts;
     const bucket = this.#bucket;
     const { sites } = bucket;
-    if (claim !== undefined && compareRoles(claim, sites) > 0) {
+    if (record !== undefined && compareRoles(record, sites) > 0) {
       // If the record is one change ahead and stays so, `releaseStandby` wrote it, but the new roles were never stored.
       // Raising the count lets the heartbeats resume, and makes a late commit of the interrupted change fail.
       const renew = (own: BucketSites) => ({ sites: { ...own, changeCount: own.changeCount + 1 } });
-      const isInterrupted = haveSameEpoch(claim, sites) && claim.changeCount === sites.changeCount + 1;
-      if (isInterrupted && claim.home === sites.self && this.#isQuietFor(2))
+      const isInterrupted = haveSameEpoch(record, sites) && record.changeCount === sites.changeCount + 1;
+      if (isInterrupted && record.home === sites.self && this.#isQuietFor(2))
         await changeSites(parts, bucket, renew, options);
       return;
     }
@@ -214,7 +214,7 @@ export class ArbiterWatch {
     const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
     // The sequence number must not fall under the same roles, or a restored standby could erase the evidence of
     // its restore.
-    const earlier = claim !== undefined && compareRoles(claim, sites) === 0 ? claim.sequence : 0;
+    const earlier = record !== undefined && compareRoles(record, sites) === 0 ? record.sequence : 0;
     await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
   }
 
@@ -224,28 +224,28 @@ export class ArbiterWatch {
   }
 
   /** Runs steps 2 and 3 if the home is down. */
-  async #watch({ claim, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
+  async #watch({ record, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
     const parts = this.#parts;
     const bucket = this.#bucket;
     const { sites } = bucket;
-    if (claim === undefined) return;
-    const isClaimed = claim.home === sites.self && claim.epoch === sites.epoch + 1;
-    const mayClaim = isQuiet && this.#mayTakeOver(claim);
-    if (!isClaimed && !mayClaim) return;
-    // The home is asked even if this site has claimed the record already. The claim may be left from before a crash,
+    if (record === undefined) return;
+    const hasBegun = record.home === sites.self && record.epoch === sites.epoch + 1;
+    const mayBegin = isQuiet && this.#mayTakeOver(record);
+    if (!hasBegun && !mayBegin) return;
+    // The home is asked even if this site is the home in the record already. That may be left from before a crash,
     // and the home may have returned since.
     const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
     const giveBack = (entry: Pick<Entry, 'replace'>) =>
-      entry.replace({ ...sites, standby: undefined, sequence: claim.sequence });
-    if (copy?.state === 'writing') return isClaimed ? void (await giveBack({ replace })) : undefined;
-    const next = { ...claim, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
-    if (!isClaimed && !(await replace({ ...next, standby: undefined }))) return;
+      entry.replace({ ...sites, standby: undefined, sequence: record.sequence });
+    if (copy?.state === 'writing') return hasBegun ? void (await giveBack({ replace })) : undefined;
+    const next = { ...record, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
+    if (!hasBegun && !(await replace({ ...next, standby: undefined }))) return;
     try {
-      await this.#raiseEpoch(claim.sequence, options);
+      await this.#raiseEpoch(record.sequence, options);
     } catch (error) {
       // This site cannot take over after all, so the home must get its record back.
       const entry = await readEntry(parts, bucket, options);
-      if (isCopysetError(error, 'precondition_failed') && entry.claim?.home === sites.self) await giveBack(entry);
+      if (isCopysetError(error, 'precondition_failed') && entry.record?.home === sites.self) await giveBack(entry);
       throw error;
     }
   }
@@ -263,15 +263,15 @@ export async function isStandbyOutdated(
 ): Promise<boolean> {
   const { sites } = bucket;
   if (parts.arbiter === undefined) return false;
-  const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
-  if (claim === undefined || compareRoles(claim, sites) < 0) return false;
-  const wasRestored = (applied?.sequence ?? -1) < claim.sequence;
+  const record = (await readEntry(parts, bucket, options).catch(throwIfBug))?.record;
+  if (record === undefined || compareRoles(record, sites) < 0) return false;
+  const wasRestored = (applied?.sequence ?? -1) < record.sequence;
   if (wasRestored) return true;
-  // A record of a later epoch means that another site has taken over, unless it is the standby's own claim of step 2.
-  const isOwnClaim = claim.epoch === sites.epoch + 1 && claim.home === sites.standby?.site;
-  if (!haveSameEpoch(claim, sites)) return !isOwnClaim;
-  const hasMissedChange = claim.changeCount > sites.changeCount;
-  const namesOtherSites = claim.home !== sites.home || claim.standby !== sites.standby?.site;
+  // A record of a later epoch means that another site has taken over, unless it is the standby's own write of step 2.
+  const isOwnTakeover = record.epoch === sites.epoch + 1 && record.home === sites.standby?.site;
+  if (!haveSameEpoch(record, sites)) return !isOwnTakeover;
+  const hasMissedChange = record.changeCount > sites.changeCount;
+  const namesOtherSites = record.home !== sites.home || record.standby !== sites.standby?.site;
   return hasMissedChange && namesOtherSites;
 }
 
@@ -279,11 +279,11 @@ export async function isStandbyOutdated(
 export async function findSuccessor(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
   const { home, self, epoch, failsOverAutomatically } = bucket.sites;
   if (home !== self || failsOverAutomatically !== true) return undefined;
-  const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
-  return claim !== undefined && claim.epoch > epoch ? { site: claim.home, epoch: claim.epoch } : undefined;
+  const record = (await readEntry(parts, bucket, options).catch(throwIfBug))?.record;
+  return record !== undefined && record.epoch > epoch ? { site: record.home, epoch: record.epoch } : undefined;
 }
 
-function claimedByOther(bucket: string, site: string): Issue {
+function takenOverBy(bucket: string, site: string): Issue {
   return issue(
     'arbiter.disagrees',
     { site, buckets: [bucket] },

@@ -9,7 +9,7 @@ import { edgeReportCodec } from './edge.ts';
 
 export const maxMembers = 512;
 
-const claimFields = {
+const infoFields = {
   /** The name of the machine: up to 253 letters, digits, dots, dashes and underscores. */
   name: required(1, textField),
   /** The IP address and port at which the other members call it, such as `10.0.0.7:7904` or `[fd00::7]:7904`. */
@@ -25,11 +25,11 @@ const claimFields = {
 };
 
 /** What a member says about itself. Anybody who has the edge's token can say it. */
-export type MemberClaim = RecordOf<typeof claimFields>;
-export const memberClaimField = recordField(defineRecord('claim of a member', 1, claimFields));
+export type MemberInfo = RecordOf<typeof infoFields>;
+export const memberInfoField = recordField(defineRecord('info of a member', 1, infoFields));
 
 const fields = {
-  claim: required(1, memberClaimField),
+  info: required(1, memberInfoField),
   report: required(2, recordField(edgeReportCodec)),
   /** The site has heard from other members for 30 seconds since this report. */
   isSilent: required(3, flagField),

@@ -6,7 +6,8 @@
  *
  * 1. Look at the entries, only to learn which volumes have blocks to delete.
  * 2. Take delete tokens from those volumes.
- * 3. Read the entries again. Only this read decides. If a write claims a block after it, the write's put is newer than
+ * 3. Read the entries again. Only this read decides. If a write protects a block after it, the write's put is newer
+ *    than
  *    the tokens, and the volumes refuse the delete.
  * 4. Delete the copies of the blocks that are due, and then their entries.
  *

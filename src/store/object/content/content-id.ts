@@ -6,7 +6,7 @@
 import { startHash } from '../../../base/hash.ts';
 import { isInRepository } from '../../../clients/hub/format/layout.ts';
 import type { NewVersion } from '../../catalog/versions.ts';
-import { claimedHash } from './claimed-hash.ts';
+import { declaredHash } from './declared-hash.ts';
 
 const idBytes = 16;
 
@@ -15,7 +15,7 @@ export const mayShareContent = isInRepository;
 
 /** Whether a new version with this key and these headers gets a content id. */
 export function isHubFile(version: Pick<NewVersion, 'key' | 'metadata'>): boolean {
-  return claimedHash(version) !== undefined && mayShareContent(version.key);
+  return declaredHash(version) !== undefined && mayShareContent(version.key);
 }
 
 /** Gives the file of a hub an id, unless it has one. */

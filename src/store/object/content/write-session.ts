@@ -9,7 +9,7 @@ import type { BlockName } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
-import { claimBlock } from '../../catalog/trash.ts';
+import { protectBlock } from '../../catalog/trash.ts';
 import type { PlacementGuard } from '../../catalog/versions.ts';
 import type { BlockStore, WrittenBlock } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
@@ -21,8 +21,8 @@ const maxPlacements = 16;
 export class WriteSession {
   readonly #context: ObjectContext;
   readonly #placing: WritePolicy;
-  /** The blocks that this session has claimed, which protects them from garbage collection. */
-  readonly #claimed = new Set<BlockName>();
+  /** The blocks that this session has protected from garbage collection. */
+  readonly #protected = new Set<BlockName>();
   readonly #written = new Map<BlockName, WrittenBlock>();
   /** Ends the session. Always call this function, even after a failure. */
   readonly end: () => void;
@@ -45,7 +45,7 @@ export class WriteSession {
     const { blocks } = this.#context;
     const block = blocks.seal(pieces, this.#placing.classId);
     const { name } = block.address;
-    await this.#claim(name, options);
+    await this.#protect(name, options);
     const { quorum } = this.#placing;
     const found = await blocks.write(block, { ...options, quorum });
     const isDoubtful = found.wasPresent && (await findRepair(this.#context.kv, block.address, options)) !== undefined;
@@ -74,7 +74,7 @@ export class WriteSession {
    * has the same blocks as its source, so neither is safer than the other.
    */
   async share(ref: BlockRef, options: CallOptions = {}): Promise<void> {
-    await this.#claim(ref.name, options);
+    await this.#protect(ref.name, options);
     const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId });
     if (kept === undefined) await this.adopt(ref, options);
     else this.#written.set(ref.name, kept);
@@ -83,14 +83,14 @@ export class WriteSession {
   /** Reuses a block of another record, and verifies it. Resolves when W copies of the block are durable. */
   async adopt(ref: BlockRef, options: CallOptions = {}): Promise<void> {
     const { classId, quorum } = this.#placing;
-    await this.#claim(ref.name, options);
+    await this.#protect(ref.name, options);
     this.#written.set(ref.name, await this.#context.blocks.confirm(ref, { ...options, classId, quorum }));
   }
 
-  async #claim(name: BlockName, options: CallOptions): Promise<void> {
-    if (this.#claimed.has(name)) return;
-    await claimBlock(this.#context.kv, { name, classId: this.#placing.classId }, options);
-    this.#claimed.add(name);
+  async #protect(name: BlockName, options: CallOptions): Promise<void> {
+    if (this.#protected.has(name)) return;
+    await protectBlock(this.#context.kv, { name, classId: this.#placing.classId }, options);
+    this.#protected.add(name);
   }
 
   /**

@@ -140,7 +140,7 @@ async function ensureDisk(home: string, disksLeft: readonly string[], newDisk?: 
   const lock = await openOsDisk(home).lock('lock');
   try {
     const store = await readStore(home);
-    return [(await store.claim(resolve(newDisk))).id];
+    return [(await store.makeOrRegister(resolve(newDisk))).id];
   } finally {
     await lock.release();
   }

@@ -193,11 +193,11 @@ export async function makeFirstVolumes(
 ): Promise<void> {
   if (typeof initialVolumes === 'number') {
     const found = (await discoverVolumes(volumesIn(path), clock))?.volumes ?? [];
-    for (const known of found) await directory.claim(known.path);
+    for (const known of found) await directory.makeOrRegister(known.path);
     return makeNumbered(directory, volumesIn(path), initialVolumes);
   }
   await directory.recordIdentity();
-  for (const place of initialVolumes) await directory.claim(absoluteLocation(place.path));
+  for (const place of initialVolumes) await directory.makeOrRegister(absoluteLocation(place.path));
 }
 
 async function makeNumbered(directory: StoreDirectory, volumesPath: string, count: number): Promise<void> {

@@ -122,7 +122,7 @@ describe('a data directory', () => {
     await rename(first.path, `${first.path}-away`);
     await rename(second.path, first.path);
     await rename(`${first.path}-away`, second.path);
-    await directory.claim(first.path);
+    await directory.makeOrRegister(first.path);
     await directory.close();
     const again = await open();
     expect(again.volume(first.id)).toBeDefined();

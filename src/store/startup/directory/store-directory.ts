@@ -185,7 +185,7 @@ export class StoreDirectory {
   }
 
   /** Creates a volume in an empty directory, or registers the volume at `path` if it already belongs to this store. */
-  async claim(path: string): Promise<KnownVolume> {
+  async makeOrRegister(path: string): Promise<KnownVolume> {
     // Reject an invalid `copies` parameter in the URL before anything is written to the storage engine.
     engineCopiesOf(path);
     const found = await this.identifyVolume(path, volumeAnswerTimeoutMs(path));

@@ -1,7 +1,7 @@
 /** The routes of a Xet download, with hand-made requests. clients.nightly.test.ts has the real client. */
 import { hash, randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
-import { claimOf } from '../../../../src/clients/hub/format/tokens.ts';
+import { payloadOf } from '../../../../src/clients/hub/format/tokens.ts';
 import { startTestS3Api, testKey } from '../../../support/s3-api.ts';
 import { allow, hubRequests, model, publicPolicy, secretModel, tokenOf } from '../read-requests.ts';
 import { storeRepository } from '../stored-repository.ts';
@@ -104,7 +104,7 @@ test('the Xet token and its URLs end with the token of the user, and last for ho
     const reply = await (await connect('team/secret', token))(secretHash);
     return new URL(Object.values(((await reply.json()) as Reconstruction).fetch_info)[0]?.[0].url ?? '');
   };
-  const endOf = (url: URL) => claimOf(url.searchParams.get('token') ?? '')?.expiresAtMs;
+  const endOf = (url: URL) => payloadOf(url.searchParams.get('token') ?? '')?.expiresAtMs;
   const expiresAtMs = Date.now() + 600_000;
   const limited = tokenOf({ ...testKey, expiresAtMs });
   expect(endOf(await urlFor(limited))).toBe(expiresAtMs);

@@ -1,11 +1,12 @@
 /**
- * Compares what the sites claim about a replica with the clients' records. One audit has three steps:
+ * Compares what the sites report about a replica with the clients' records. One audit has three steps:
  *
- * 1. Collect the claims: the watermark at both ends, and `x-amz-replication-status` of the latest writes.
+ * 1. Collect the assurances: the watermark at both ends, and `x-amz-replication-status` of the latest writes.
  * 2. List the replica.
- * 3. Each key must show the last change that a claim covers, or a later one. Newly covered objects are also downloaded.
+ * 3. Each key must show the last change that an assurance covers, or a later one. Newly covered objects are also
+ *    downloaded.
  *
- * A replica that keeps pulling can catch up with a false claim between the steps, and one that scans lets the home
+ * A replica that keeps pulling can catch up with a false assurance between the steps, and one that scans lets the home
  * answer. Both are impossible while it is cut off, so those audits are counted separately.
  */
 import { setTimeout as wait } from 'node:timers/promises';
@@ -16,7 +17,7 @@ import type { Site } from '../../../support/machine-sites.ts';
 import { bucket, type Change, type Writers } from './writers.ts';
 
 /** Everything that was acknowledged before `watermarkMs`, and the `completed` writes, are said to be in the replica. */
-export type Claims = { readonly watermarkMs: number; readonly completed: readonly Change[] };
+export type Assurances = { readonly watermarkMs: number; readonly completed: readonly Change[] };
 
 export type AuditCounts = {
   audits: number;
@@ -52,7 +53,7 @@ export class Auditor {
   readonly #home: Site;
   readonly #writers: Writers;
   readonly #random: Random;
-  /** A claim holds for ever, so the highest watermark and each key's last completed write are kept. */
+  /** An assurance holds for ever, so the highest watermark and each key's last completed write are kept. */
   #watermarkMs = 0;
   readonly #completed = new Map<string, Change>();
   #isEnded = false;
@@ -69,8 +70,8 @@ export class Auditor {
     this.#isEnded = true;
   }
 
-  /** Asks one node at each end. A node that is down claims nothing. */
-  async collectClaims(): Promise<Claims> {
+  /** Asks one node at each end. A node that is down reports nothing. */
+  async collectAssurances(): Promise<Assurances> {
     const [near, far] = [pick(this.#random, this.#home.nodes), pick(this.#random, this.replica.nodes)];
     const links = await Promise.all([near, far].map((node) => node.link(bucket, this.replica)));
     const watermarkMs = Math.max(...links.map((link) => link?.watermarkMs ?? 0));
@@ -83,15 +84,15 @@ export class Auditor {
   }
 
   /** Rejects if the replica does not answer. */
-  async check({ watermarkMs, completed }: Claims, { isCutOff }: { readonly isCutOff: boolean }): Promise<void> {
+  async check({ watermarkMs, completed }: Assurances, { isCutOff }: { readonly isCutOff: boolean }): Promise<void> {
     const { client } = pick(this.#random, this.replica.nodes);
     const acknowledged = [...this.#writers.acknowledged];
     const covered = acknowledged.filter(({ acknowledgedMs }) => acknowledgedMs < watermarkMs);
     const sizes = new Map((await client.list(bucket)).map(({ key, bytes }) => [key, bytes]));
     const isMissing = (change: Change) =>
       this.#changeWith(change.key, sizes.get(change.key), change.index) === undefined;
-    const report = (claim: string, change: Change) =>
-      this.violations.push(`${claim} covers ${JSON.stringify(change)}, but ${this.replica.name} lacks it.`);
+    const report = (assurance: string, change: Change) =>
+      this.violations.push(`${assurance} covers ${JSON.stringify(change)}, but ${this.replica.name} lacks it.`);
     for (const change of covered.filter(isMissing)) report(`The watermark ${watermarkMs}`, change);
     for (const change of completed.filter(isMissing)) report('COMPLETED', change);
     for (const change of covered.slice(this.counts.coveredChanges).slice(-maxDownloads)) {
@@ -107,7 +108,7 @@ export class Auditor {
 
   async #auditRepeatedly(): Promise<void> {
     while (!this.#isEnded) {
-      await this.check(await this.collectClaims(), { isCutOff: false }).catch(() => undefined); // The node is down.
+      await this.check(await this.collectAssurances(), { isCutOff: false }).catch(() => undefined); // The node is down.
       await wait(pauseMs);
     }
   }

@@ -1,7 +1,7 @@
 /**
- * Replicates a bucket to two sites, and kills Copyset processes while clients
- * work and auditors check every claim. At the end, all sites must have exactly what the clients wrote. The seed chooses
- * the settings, the victims and the requests; the timing differs from run to run.
+ * Replicates a bucket to two sites, and kills Copyset processes while clients work and auditors check every assurance.
+ * At the end, all sites must have exactly what the clients wrote. The seed chooses the settings, the victims and the
+ * requests; the timing differs from run to run.
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
@@ -83,7 +83,7 @@ async function killUnderLoad(group: Group, kills: number): Promise<AuditCounts> 
   await writers.finish();
   await untilReplicated(group);
   await whileCutOff(group, replicas, async () => {
-    for (const auditor of auditors) await auditor.check(await auditor.collectClaims(), { isCutOff: true });
+    for (const auditor of auditors) await auditor.check(await auditor.collectAssurances(), { isCutOff: true });
     await expectEqualSites(group, writers);
   });
   expect(violations()).toEqual([]);
@@ -112,15 +112,15 @@ async function killAndRestart(victims: readonly SiteNode[]): Promise<void> {
   await Promise.all(victims.map((victim) => victim.start()));
 }
 
-/** The claims must hold although the replica can fetch nothing more, and although the victims lose their memory. */
+/** The assurances must hold although the replica can fetch nothing more, and although the victims lose their memory. */
 function killWhileCutOff(group: Group, victims: readonly SiteNode[], auditor: Auditor): Promise<void> {
   const delayMs = group.random.integer(500);
   return whileCutOff(group, [auditor.replica], async () => {
     await wait(delayMs);
-    await auditor.collectClaims();
+    await auditor.collectAssurances();
     await killAndRestart(victims);
-    const claims = await auditor.collectClaims();
-    await expect.poll(() => auditor.check(claims, { isCutOff: true }), patiently).toBeUndefined();
+    const assurances = await auditor.collectAssurances();
+    await expect.poll(() => auditor.check(assurances, { isCutOff: true }), patiently).toBeUndefined();
   });
 }
 

@@ -43,7 +43,7 @@ const authorization = (startTestS3Api: StartS3Api) =>
       expect(s3Api.records).toMatchObject([{ method, status: 403, accessKeyId: undefined, code: 'AccessDenied' }]);
     });
 
-    test('logs refused requests with the claimed key, action, address and reason', async () => {
+    test('logs refused requests with the unverified key, action, address and reason', async () => {
       await using s3Api = await startTestS3Api();
       const { headers } = s3Api.sign(putHello);
       const forged = headers.map(([name, value]): [string, string] => [

@@ -109,7 +109,7 @@ export class HistoryWalk {
   /** Call this at the start of a log file. Everything up to `previous` was durable when the file was created. */
   file(previous: Point, set: JournalSet): void {
     if (this.tail === undefined) this.sets.push({ set, sequence: previous.sequence });
-    this.#claim(previous.sequence, previous);
+    this.#expectDurable(previous.sequence, previous);
     this.#sync(previous.sequence);
   }
 
@@ -119,7 +119,7 @@ export class HistoryWalk {
       return;
     }
     if (this.#extend(seen)) return;
-    this.#claim(seen.synced, seen.point);
+    this.#expectDurable(seen.synced, seen.point);
     if (this.damaged && !this.#isStale(seen.point)) this.#noteSet(seen);
   }
 
@@ -168,7 +168,7 @@ export class HistoryWalk {
    * Handles a record or file header at `by` which states that everything up to `sequence` was durable. If the readable
    * history ends earlier, the journal is damaged.
    */
-  #claim(sequence: number, by: Point): void {
+  #expectDurable(sequence: number, by: Point): void {
     if (this.#isStale(by)) return;
     if (this.tail !== undefined && sequence > this.tail.sequence) this.damaged = true;
     if (this.damaged) this.#reach(by);

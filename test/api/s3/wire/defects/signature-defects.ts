@@ -17,7 +17,7 @@ function moreQuery(target: string, pair: string): string {
   return `${target}${target.includes('?') ? '&' : '?'}${pair}`;
 }
 
-const claims: readonly Defect[] = [
+const authorizations: readonly Defect[] = [
   authorization('another mechanism', 'InvalidRequest', () => 'Bearer token'),
   authorization('Signature Version 2', 'InvalidRequest', () => 'AWS AKIA:c2lnbmF0dXJl'),
   authorization('Signature Version 4A', 'InvalidRequest', (text) => text.replace('HMAC', 'ECDSA-P256')),
@@ -148,4 +148,4 @@ const times: readonly Defect[] = [
   },
 ];
 
-export const signatureDefects: readonly Defect[] = [...claims, ...heads, ...times];
+export const signatureDefects: readonly Defect[] = [...authorizations, ...heads, ...times];

@@ -1,6 +1,5 @@
 /**
- * What a request claims about its signature, in the Authorization header or in the query. The code in this file parses
- * these claims but does not verify the signature.
+ * Parses the signature of a request, from the Authorization header or the query, but does not verify it.
  */
 
 import { BoundedMap } from '../../../base/bounded-map.ts';
@@ -10,7 +9,7 @@ import { s3Error } from '../errors.ts';
 import { parseHttpTime } from '../fields/values.ts';
 import type { RequestHead } from '../request.ts';
 
-export type Claim = {
+export type ParsedSignature = {
   readonly accessKeyId: string;
   readonly scope: Scope;
   /** The names of the signed headers: in lower case, sorted and without duplicates. */
@@ -26,7 +25,11 @@ export type Claim = {
 /** Creates the error for a malformed signature. */
 type Refuse = (why: string) => CopysetError;
 
-export function parseCredential(text: string, refuse: Refuse, expected = 's3'): Pick<Claim, 'accessKeyId' | 'scope'> {
+export function parseCredential(
+  text: string,
+  refuse: Refuse,
+  expected = 's3',
+): Pick<ParsedSignature, 'accessKeyId' | 'scope'> {
   const match = /^([^/].{0,127})\/(\d{8})\/([A-Za-z0-9_-]{1,64})\/([^/]*)\/([^/]*)$/.exec(text);
   if (match === null) throw refuse(`the Credential must be ID/YYYYMMDD/REGION/${expected}/aws4_request`);
   const [, accessKeyId, date, region, service, end] = match as unknown as [
@@ -61,7 +64,7 @@ function isDigest(text: string): boolean {
 }
 
 /** A signing key is valid for one day, so the date of the request must equal the date in the credential scope. */
-export function checkScopeDate({ amzDate, scope }: Pick<Claim, 'amzDate' | 'scope'>, refuse: Refuse): void {
+export function checkScopeDate({ amzDate, scope }: Pick<ParsedSignature, 'amzDate' | 'scope'>, refuse: Refuse): void {
   if (amzDate.slice(0, 8) !== scope.date) throw refuse('the date in the Credential is not the date of the request');
 }
 
@@ -78,10 +81,10 @@ const maxSkewMs = 15 * 60_000;
 const maxCachedHeaders = 256;
 const signatureLength = 64;
 
-type Authorization = Omit<Claim, 'payloadHash' | 'amzDate'>;
+type Authorization = Omit<ParsedSignature, 'payloadHash' | 'amzDate'>;
 
 /** Parses the Authorization header and the related headers. The part that precedes the signature is cached. */
-export class HeaderClaims {
+export class HeaderSignatureParser {
   readonly #cache = new BoundedMap<string, Omit<Authorization, 'signature'>>(maxCachedHeaders);
   /** The most recently used cache entry. Comparing a header with this entry is faster than hashing it for the map. */
   #last: { readonly before: string; readonly cached: Omit<Authorization, 'signature'> } | undefined;
@@ -94,19 +97,19 @@ export class HeaderClaims {
   }
 
   /**
-   * Reads the claim from the headers and checks its time against `nowMs`, the time on the server's clock. Requests to
-   * other services than S3 have no header with the hash of their body, so the caller passes `bodySha256`.
+   * Reads the signature from the headers and checks its time against `nowMs`, the time on the server's clock. Requests
+   * to other services than S3 have no header with the hash of their body, so the caller passes `bodySha256`.
    */
-  read(head: RequestHead, nowMs: number, bodySha256?: string): Claim {
+  read(head: RequestHead, nowMs: number, bodySha256?: string): ParsedSignature {
     const { accessKeyId, scope, signedHeaders, signature } = this.#authorization(
       head.headers.required('authorization'),
     );
     const payloadHash = bodySha256 ?? head.headers.required('x-amz-content-sha256');
     const { text: amzDate, atMs } = this.#date(head);
-    const claim = { accessKeyId, scope, signedHeaders, signature, payloadHash, amzDate };
-    checkScopeDate(claim, malformed);
+    const parsed = { accessKeyId, scope, signedHeaders, signature, payloadHash, amzDate };
+    checkScopeDate(parsed, malformed);
     if (Math.abs(nowMs - atMs) > maxSkewMs) throw s3Error('RequestTimeTooSkewed');
-    return claim;
+    return parsed;
   }
 
   #date(head: RequestHead): RequestDate {

@@ -1,4 +1,4 @@
-/** When a watermark or a backup claims an object, these checks read it there. */
+/** When a watermark or a backup covers an object, these checks read it there. */
 import { readdir, readFile } from 'node:fs/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
@@ -38,7 +38,7 @@ export async function checkWatermarks(world: World, asked: Node, status: StoreSt
         const lacksBucket = () => session.lastFailure.includes('NoSuchBucket');
         const isPresent = (await session.exists(object)) ?? (lacksBucket() ? false : undefined);
         world.timeline.count('check: object before a watermark', isPresent !== undefined);
-        if (isPresent !== undefined) session.record({ object, isPresent, asOfMs, kind: 'claim', where });
+        if (isPresent !== undefined) session.record({ object, isPresent, asOfMs, kind: 'assurance', where });
       });
   });
   await Promise.all([...reads, checkTarget(world, asked, status)]);
@@ -60,7 +60,7 @@ async function checkTarget(world: World, { name, site }: Node, { targets = [] }:
       asOfMs,
       returnedMs: now(),
       site,
-      kind: 'claim',
+      kind: 'assurance',
       isAtTarget: true,
       where,
     });
@@ -103,7 +103,7 @@ export async function checkBackup(world: World, node: Node, { backups }: StoreSt
   for (const object of objects) {
     const isPresent = await insist(20_000, () => session.exists(object));
     if (isPresent === undefined) return timeline.report('status', `${object.key} ${where}: ${session.lastFailure}`);
-    session.record({ object, isPresent, asOfMs, kind: 'claim', where });
+    session.record({ object, isPresent, asOfMs, kind: 'assurance', where });
     timeline.count('check: object in a backup');
   }
 }

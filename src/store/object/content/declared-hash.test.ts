@@ -25,14 +25,14 @@ async function start() {
   const [bucket, source] = ['bucket', { bucket: 'bucket', key: 'source' }];
   await store.createBucket(bucket);
   await store.put(bucket, source.key, { body: bodyOf(content), headers: { metadata: {} } });
-  const complete = async (key: string, claimed: string) => {
-    const headers = { metadata: { 'hub-hash': claimed } };
+  const complete = async (key: string, declared: string) => {
+    const headers = { metadata: { 'hub-hash': declared } };
     const upload = { bucket, key, id: await store.createUpload(bucket, key, { headers }) };
     const { number, etag } = await store.copyPart(source, { ...upload, number: 1 });
     return store.completeUpload(upload, { parts: [{ number, etag }] }, { requester: requesterOf(key) });
   };
-  const copy = (key: string, claimed: string, signal?: AbortSignal) => {
-    const headers = { metadata: { 'hub-hash': claimed } };
+  const copy = (key: string, declared: string, signal?: AbortSignal) => {
+    const headers = { metadata: { 'hub-hash': declared } };
     return store.copy(source, { bucket, key }, { headers, requester: requesterOf(key), signal });
   };
   return { sleeps, complete, copy };

@@ -4,23 +4,23 @@ import type { RoleTrust } from '../../clients/admin/role-service.ts';
 import { emptyContext } from '../../store/access/action.ts';
 import { matchesPattern } from '../../store/access/conditions.ts';
 
-export type Claims = Readonly<Record<string, unknown>> & { readonly sub: string };
+export type JwtClaims = Readonly<Record<string, unknown>> & { readonly sub: string };
 
 /** Whether the role is meant for this subject or one of its groups. The caller checks the issuer and the audience. */
-export function isTrusted({ subjects, groups, groupsClaim = 'groups' }: RoleTrust, claims: Claims): boolean {
+export function isTrusted({ subjects, groups, groupsClaim = 'groups' }: RoleTrust, claims: JwtClaims): boolean {
   if (subjects.some((pattern) => matchesPattern(pattern, claims.sub, emptyContext))) return true;
   const given = [claimAt(claims, groupsClaim)].flat();
   return groups.some((group) => given.includes(group));
 }
 
 /** A name with dots, such as `realm_access.roles`, is a path, unless a claim has the whole name. */
-function claimAt(claims: Claims, name: string): unknown {
-  const inside = (value: unknown, field: string) => (value as Claims | null | undefined)?.[field];
+function claimAt(claims: JwtClaims, name: string): unknown {
+  const inside = (value: unknown, field: string) => (value as JwtClaims | null | undefined)?.[field];
   return claims[name] ?? name.split('.').reduce(inside, claims);
 }
 
 /** The name for the audit log and the console. Permissions never depend on it, because users can often change it. */
-export function holderOf({ email, email_verified: isVerified, preferred_username: userName, sub }: Claims): string {
+export function holderOf({ email, email_verified: isVerified, preferred_username: userName, sub }: JwtClaims): string {
   const names = [isVerified === false || isVerified === 'false' ? undefined : email, userName];
   const name = names.find((each): each is string => typeof each === 'string' && each !== '') ?? sub;
   return name.replaceAll(/\p{C}/gu, '?').slice(0, 128).toWellFormed();

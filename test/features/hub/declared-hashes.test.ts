@@ -109,7 +109,7 @@ test('a key with s3:ReplicateObject copies a repository', async () => {
   expect(await (await hub.fetch(`/moved/model/resolve/${pinned}/weights`)).text()).toBe(files.weights);
 });
 
-test('an upload that the store cannot decrypt loses its claim, so that no copy inherits it', async () => {
+test('an upload that the store cannot decrypt loses its declared hash, so that no copy inherits it', async () => {
   const secret = { SSECustomerAlgorithm: 'AES256', SSECustomerKey: randomBytes(32).toString('base64') };
   const object = { Bucket, Key: 'own/secret' };
   const Metadata = { 'hub-hash': hash('sha256', files.weights), other: 'kept' };

@@ -17,24 +17,24 @@ type Piece = Readable & { readonly bytes: number };
 
 const bytesPerTurn = MiB;
 
-export function claimedHash({ metadata }: Pick<ObjectHeaders, 'metadata'>): string | undefined {
+export function declaredHash({ metadata }: Pick<ObjectHeaders, 'metadata'>): string | undefined {
   return metadata[hashMetadata];
 }
 
 /**
- * Reads the pieces of an object, and rejects with `request.digest_mismatch` unless `claimed` is their SHA-256 or the id
- * of their Git blob, in lower case. A value of another form is refused without reading.
+ * Reads the pieces of an object, and rejects with `request.digest_mismatch` unless `declared` is their SHA-256 or the
+ * id of their Git blob, in lower case. A value of another form is refused without reading.
  */
-export async function verifyClaimedHash(
+export async function verifyDeclaredHash(
   context: ObjectContext,
-  claimed: string,
+  declared: string,
   pieces: readonly Piece[],
   options: CallOptions,
 ): Promise<void> {
-  if (!/^(?:[0-9a-f]{40}|[0-9a-f]{64})$/.test(claimed)) throw wrongHash();
+  if (!/^(?:[0-9a-f]{40}|[0-9a-f]{64})$/.test(declared)) throw wrongHash();
   using slot = await context.acquireHashSlot?.(options);
   const size = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-  const hash = claimed.length === 40 ? startHash('sha1').update(`blob ${size}\0`) : startHash('sha256');
+  const hash = declared.length === 40 ? startHash('sha1').update(`blob ${size}\0`) : startHash('sha256');
   let hashedBytes = 0;
   try {
     for await (const slice of slicesOf(context, pieces, options)) {
@@ -45,7 +45,7 @@ export async function verifyClaimedHash(
     if (options.signal?.aborted) slot?.wasted(hashedBytes);
     throw error;
   }
-  if (hash.digest('hex') === claimed) return;
+  if (hash.digest('hex') === declared) return;
   slot?.wasted(hashedBytes);
   throw wrongHash();
 }
@@ -82,7 +82,7 @@ function wrongHash(): CopysetError {
 }
 
 /** Returns the headers of an object whose content the store cannot read. */
-export function withoutClaimedHash(headers: ObjectHeaders): ObjectHeaders {
+export function withoutDeclaredHash(headers: ObjectHeaders): ObjectHeaders {
   const { [hashMetadata]: _, ...metadata } = headers.metadata;
   return { ...headers, metadata };
 }
