@@ -66,9 +66,9 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
 /** The indented lines, and the blocks of shell code. */
 function commandsOf(page: string): readonly string[] {
   const text = pages.get(page) ?? '';
-  const fences = /^ *```(\w*)\n(.*?)^ *```$/gms;
-  const lines = text.replaceAll(fences, '').matchAll(/^ {4,}(\S.*)$/gm);
-  const blocks = text.matchAll(fences).filter(([, language = '']) => ['sh', 'bash'].includes(language));
+  const codeBlocks = /^ *```(\w*)\n(.*?)^ *```$/gms;
+  const lines = text.replaceAll(codeBlocks, '').matchAll(/^ {4,}(\S.*)$/gm);
+  const blocks = text.matchAll(codeBlocks).filter(([, language = '']) => ['sh', 'bash'].includes(language));
   return [
     ...lines.map(([, line = '']) => line.replace(/ +#.*$/, '')),
     ...blocks.map(([, , block = '']) => block.trim()),

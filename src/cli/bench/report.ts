@@ -92,7 +92,7 @@ const columns: readonly Column<Measurement>[] = [
   { head: 'CLIENT BUSY', cell: ({ clientBusy }) => `${Math.round(100 * clientBusy)} %`, right: true },
 ];
 
-/** The fence keeps the columns aligned in an issue. */
+/** The Markdown fence keeps the columns aligned in an issue. */
 export function printReport(report: ReturnType<typeof reportOf>): string {
   const { client, connection, store, bucket, sizes } = report;
   const server =

@@ -26,16 +26,16 @@ import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
 import { type KeyRange, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
-import { type FenceOptions, type RepositoryFence, raiseFence, type Source } from './fence.ts';
 import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
+import { type Source, takeWriteAccess, type WriteAccess, type WriteAccessOptions } from './write-access.ts';
 
 export type CreateOptions = WorkOptions &
-  FenceOptions & {
+  WriteAccessOptions & {
     readonly scope: Snapshot['scope'];
   };
 
@@ -58,7 +58,7 @@ const undated: Dates = { laterMs: 0, earlierMs: 0 };
 /**
  * Resolves with the snapshot, the earlier ones, and the versions whose data the store cannot read; everything else is
  * backed up.
- * Rejects as `raiseFence` does, and with the repository's error if that fails. Earlier snapshots are never harmed.
+ * Rejects as `takeWriteAccess` does, and with the repository's error if that fails. Earlier snapshots are never harmed.
  */
 export async function createSnapshot(
   repository: Repository,
@@ -70,11 +70,11 @@ export async function createSnapshot(
   readonly unreadable: readonly Damage[];
 }> {
   const call = { signal: options.signal };
-  const fence = await raiseFence(repository, source, options);
+  const access = await takeWriteAccess(repository, source, options);
   if (options.scope === 'store') await repository.keepReserve(call);
   using run = new Run(repository, source, options);
   try {
-    await run.begin(fence);
+    await run.begin(access);
     await run.copyBlocks();
     await run.surveyCatalog();
     const endWrite = source.writes.begin();
@@ -88,22 +88,22 @@ export async function createSnapshot(
   } finally {
     await run.writer.settled();
   }
-  const { snapshot, moment, unreadable } = await run.describe(fence);
+  const { snapshot, moment, unreadable } = await run.describe(access);
   const name = `snapshots/${snapshot.id}`;
   await requireFiles(repository, snapshot, call);
-  await fence.commit();
+  await access.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
-  await fence
+  await access
     .commit({ ...moment, snapshot: snapshot.id, packs: repository.packs.digest() })
     .catch(async (error: unknown) => {
       // The other job may have pruned packs that this snapshot needs.
       if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
       throw error;
     });
-  return { snapshot, earlier: fence.snapshots, unreadable };
+  return { snapshot, earlier: access.snapshots, unreadable };
 }
 
-/** Rejects with `format.damaged` if something that ignores the fence has deleted files while the backup was running. */
+/** Rejects with `format.damaged` if something without write access has deleted files while the backup was running. */
 async function requireFiles({ files, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
   const stored = await documents.list('catalog', options);
   const lost = [
@@ -139,7 +139,7 @@ class Run {
     this.writer = repository.packs.writer(this.#call);
   }
 
-  async begin({ snapshots, last }: RepositoryFence): Promise<void> {
+  async begin({ snapshots, last }: WriteAccess): Promise<void> {
     const parent = snapshots.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = last.packs === this.#repository.packs.digest();
@@ -261,7 +261,7 @@ class Run {
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
-  async describe({ snapshots }: RepositoryFence) {
+  async describe({ snapshots }: WriteAccess) {
     const { storeId, account, kv } = this.#source;
     const { scope } = this.#options;
     const parent = this.#parent;

@@ -7,8 +7,8 @@
  * 3. It deletes the packs that have no needed block. That frees space in a full repository without writing much.
  * 4. It copies the needed blocks out of packs that are mostly garbage, and deletes those.
  *
- * A pack is first listed as *retired*, and deleted only if the job's fence still holds afterwards. A backup that begins
- * later sees the list and stores those blocks again, so even a delete that arrives very late does no harm.
+ * A pack is first listed as *retired*, and deleted only if the job still has write access afterwards. A backup that
+ * begins later sees the list and stores those blocks again, so even a delete that arrives very late does no harm.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
@@ -16,7 +16,6 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { allVersions, contentDecoder } from '../../store/catalog/records/version.ts';
 import type { Put } from '../../store/kv/kv.ts';
-import { inspect, type RepositoryFence, raiseFence, type Source } from './fence.ts';
 import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, Records } from './records.ts';
 import type { Location, Pack } from './repository/block-index.ts';
@@ -25,6 +24,7 @@ import type { BlockReader } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
 import { idOfSnapshotFile, printTime, type Snapshot, shortId } from './snapshot.ts';
+import { inspect, type Source, takeWriteAccess, type WriteAccess } from './write-access.ts';
 
 export type PruneOptions = WorkOptions & {
   readonly keep: Retention;
@@ -45,10 +45,10 @@ const deletesPerStep = 500;
 export async function prune(repository: Repository, source: Source, options: PruneOptions) {
   const { keep, nowMs, dryRun, signal } = options;
   const { packs, index } = repository;
-  // A dry run raises no fence, because that would make this store the owner of an empty repository.
-  const fence = dryRun === true ? undefined : await raiseFence(repository, source, { signal });
-  const { snapshots, damaged, last } = fence ?? (await inspect(repository, source, { signal }));
-  if (fence === undefined) await packs.refresh({ signal });
+  // A dry run takes no write access, because that would make this store the owner of an empty repository.
+  const access = dryRun === true ? undefined : await takeWriteAccess(repository, source, { signal });
+  const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
+  if (access === undefined) await packs.refresh({ signal });
   const hadSamePacks = last.packs === packs.digest();
   const kept = chooseKept(snapshots, keep, nowMs);
   const removed = snapshots.filter((snapshot) => !kept.has(snapshot));
@@ -66,19 +66,19 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const victims = index.packs.filter(isSparse);
   const freedBytes = victims.reduce((sum, pack) => sum + pack.bytes - needed.bytesIn(pack), 0);
   const result = { removed, freedBytes, neededKeys: needed.keys.list };
-  if (fence === undefined) return result;
-  await deleteDocuments(repository, fence, { kept: [...kept], removed }, { signal });
+  if (access === undefined) return result;
+  await deleteDocuments(repository, access, { kept: [...kept], removed }, { signal });
   const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
   const unneeded = victims.filter((pack) => needed.bytesIn(pack) === 0).map(({ id }) => id);
   // A pack without a readable index is useless. It is deleted once a drill has found it.
   const useless = packs.unreadable.filter((id) => packs.retired.has(id) && !packs.failing.has(id));
-  await deleteInSteps(repository, fence, [...unneeded, ...useless], { signal });
+  await deleteInSteps(repository, access, [...unneeded, ...useless], { signal });
   for (let at = 0; at < sparse.length; at += packsPerStep) {
     const emptied = await copyNeeded(repository, needed, sparse.slice(at, at + packsPerStep), { signal });
-    await deletePacks(repository, fence, emptied, { signal });
+    await deletePacks(repository, access, emptied, { signal });
     options.onProgress?.({ done: Math.min(sparse.length, at + packsPerStep), total: sparse.length });
   }
-  if (hadSamePacks) await fence.commit({ ...fence.last, packs: packs.digest() });
+  if (hadSamePacks) await access.commit({ ...access.last, packs: packs.digest() });
   if (victims.length > 0) await index.compact(() => repository.pause({ signal }));
   return result;
 }
@@ -96,10 +96,10 @@ function blockedBy(ids: readonly string[], dated: readonly Snapshot[]): CopysetE
   return new CopysetError('format.damaged', problem, { details: { hint } });
 }
 
-/** Step 2. The segments are listed before the fence is checked, so none of them belongs to a later job. */
+/** Step 2. The segments are listed before write access is checked, so none of them belongs to a later job. */
 async function deleteDocuments(
   { documents }: Repository,
-  fence: RepositoryFence,
+  access: WriteAccess,
   { kept, removed }: { readonly kept: readonly Snapshot[]; readonly removed: readonly Snapshot[] },
   options: CallOptions,
 ): Promise<void> {
@@ -108,8 +108,8 @@ async function deleteDocuments(
   const needed = new Set(
     kept.flatMap(({ id, segments }) => [`snapshots/${id}`, ...segments.map((each) => `catalog/${each}`)]),
   );
-  await fence.commit();
-  for (const name of [...removed.map(({ id }) => `snapshots/${id}`), ...fence.damaged])
+  await access.commit();
+  for (const name of [...removed.map(({ id }) => `snapshots/${id}`), ...access.damaged])
     await documents.delete(name, options);
   for (const name of segments.keys()) if (!needed.has(name)) await documents.delete(name, options);
   // A crash can leave a document with one copy.
@@ -119,17 +119,17 @@ async function deleteDocuments(
 /** The list of one step fits into the reserve of a full repository. */
 async function deleteInSteps(
   repository: Repository,
-  fence: RepositoryFence,
+  access: WriteAccess,
   ids: readonly string[],
   options: CallOptions,
 ) {
   for (let at = 0; at < ids.length; at += deletesPerStep)
-    await deletePacks(repository, fence, ids.slice(at, at + deletesPerStep), options);
+    await deletePacks(repository, access, ids.slice(at, at + deletesPerStep), options);
 }
 
 async function deletePacks(
   repository: Repository,
-  fence: RepositoryFence,
+  access: WriteAccess,
   doomed: readonly string[],
   options: CallOptions,
 ) {
@@ -137,7 +137,7 @@ async function deletePacks(
   if (doomed.length === 0) return;
   const ids = new Set(doomed);
   await repository.usingReserve(() => packs.setRetired(packs.retired.union(ids), options), options);
-  await fence.commit();
+  await access.commit();
   for (const id of ids) {
     await files.delete(`packs/${id}`, options);
     index.forget(id);

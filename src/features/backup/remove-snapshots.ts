@@ -1,9 +1,9 @@
 /** Gives up snapshots that the retention would keep. The next pruning frees their data. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { inspect, raiseFence, type Source } from './fence.ts';
 import type { Repository } from './repository.ts';
 import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from './snapshot.ts';
+import { inspect, type Source, takeWriteAccess } from './write-access.ts';
 
 type RemoveOptions = CallOptions & {
   /** The beginnings of the snapshots' ids. */
@@ -25,8 +25,8 @@ export async function removeSnapshots(
 ): Promise<Removal> {
   if (!ids.every((id) => /^[0-9a-f]{8,32}$/.test(id)))
     throw new CopysetError('request.invalid', 'Name each snapshot by at least the first 8 digits of its id');
-  const fence = force ? await raiseFence(repository, source, { signal }) : undefined;
-  const { snapshots, damaged } = fence ?? (await inspect(repository, source, { signal }));
+  const access = force ? await takeWriteAccess(repository, source, { signal }) : undefined;
+  const { snapshots, damaged } = access ?? (await inspect(repository, source, { signal }));
   const isNamed = (id: string) => ids.some((given) => id.startsWith(given));
   const [removed, left] = [snapshots.filter(({ id }) => isNamed(id)), snapshots.filter(({ id }) => !isNamed(id))];
   const unreadable = damaged.map(idOfSnapshotFile).filter(isNamed);
@@ -35,7 +35,7 @@ export async function removeSnapshots(
     throw new CopysetError('not_found', `${repository.files.url} has no snapshot ${ids.join(', ')}`, {
       details: { hint: '`copyset backup ls` lists the snapshots' },
     });
-  if (fence === undefined) {
+  if (access === undefined) {
     const names = [...removed.map(describeSnapshot), ...unreadable.map((id) => `the damaged snapshot ${shortId(id)}`)];
     const newest = left.at(-1);
     const rest =
@@ -45,7 +45,7 @@ export async function removeSnapshots(
     });
   }
   // The store must not miss its last snapshot afterwards, so it forgets that one first.
-  await fence.commit(isNamed(fence.last.snapshot ?? '') ? { snapshot: left.at(-1)?.id } : undefined);
+  await access.commit(isNamed(access.last.snapshot ?? '') ? { snapshot: left.at(-1)?.id } : undefined);
   for (const id of doomed) await repository.documents.delete(`snapshots/${id}`, { signal });
   return { count: doomed.length, removed, left };
 }

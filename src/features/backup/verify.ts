@@ -9,7 +9,6 @@ import type { BlockName } from '../../base/block-name.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
 import { allVersions, contentDecoder, type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
-import { raiseFence, type Source } from './fence.ts';
 import { type KeyCheck, keyOf, NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, Records } from './records.ts';
 import type { Pack } from './repository/block-index.ts';
@@ -17,6 +16,7 @@ import { documentOf } from './repository/documents.ts';
 import { openBlock, readIndex } from './repository/pack.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
+import { type Source, takeWriteAccess } from './write-access.ts';
 
 export type VerifyOptions = WorkOptions & {
   /** The share of the packs that is read, from 0 to 1. */
@@ -169,9 +169,9 @@ export async function noteDamage(
   options: CallOptions = {},
 ) {
   const { packs, documents } = repository;
-  const fence = await raiseFence(repository, source, options);
+  const access = await takeWriteAccess(repository, source, options);
   // Without a digest of the packs, the next snapshot is a base.
-  await fence.commit({ snapshot: fence.last.snapshot });
+  await access.commit({ snapshot: access.last.snapshot });
   const damagedPacks = new Set(damagedFiles.flatMap((file) => /^packs\/(.*)/.exec(file)?.[1] ?? []));
   if (damagedPacks.size > 0) await packs.setRetired(packs.retired.union(damagedPacks), options);
   for (const name of new Set(damagedFiles.flatMap((file) => documentOf(file) ?? [])))

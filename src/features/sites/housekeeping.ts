@@ -33,8 +33,8 @@ export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<voi
   const buckets = new Map((await listBuckets(kv, options)).map((bucket) => [bucket.id, bucket]));
   const deleteUnused = async (range: KeyRange, use: Use) => {
     const listed = buckets.get(use.id);
-    const fence = listed !== undefined && use.isUser(listed) ? undefined : await planFence(kv, use, options);
-    if (fence !== undefined) await deleteRange(kv, range, fence, options);
+    const unused = listed !== undefined && use.isUser(listed) ? undefined : await expectUnused(kv, use, options);
+    if (unused !== undefined) await deleteRange(kv, range, unused, options);
   };
   for (const [kind, isUser] of recordUsers) {
     for await (const { id, range } of groupsOf(kv, kind, options)) await deleteUnused(range, { id, isUser });
@@ -54,7 +54,7 @@ type Use = { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => b
  * undefined if the bucket uses its records. Otherwise the result has the expectations that make the deletion fail if
  * that changes.
  */
-async function planFence(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
+async function expectUnused(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
   const name = (await listBuckets(kv, options)).find((bucket) => bucket.id === id)?.name;
   const stored = name === undefined ? undefined : await readRecord(kv, bucketCodec, bucketKey(name), options);
   if (stored?.record.id !== id) return [];

@@ -1,7 +1,7 @@
 /**
  * A volume whose owner can change. If a call fails because the owner has stopped or has given up the volume, it is
- * repeated on the next owner. That is safe for every call: a repeated put passes the new owner's fence like any other,
- * and the new owner refuses a delete with the old owner's token.
+ * repeated on the next owner. That is safe for every call: a repeated put passes the new owner's delete gate like any
+ * other, and the new owner refuses a delete with the old owner's token.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';

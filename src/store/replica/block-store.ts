@@ -19,7 +19,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
-import type { DeleteToken } from '../volume/delete-fence.ts';
+import type { DeleteToken } from '../volume/delete-gate.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';

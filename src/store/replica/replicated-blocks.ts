@@ -13,7 +13,7 @@ import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
-import type { DeleteToken } from '../volume/delete-fence.ts';
+import type { DeleteToken } from '../volume/delete-gate.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';

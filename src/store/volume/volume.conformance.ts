@@ -8,7 +8,7 @@ import { equalBytes } from '../../base/bytes.ts';
 import { afterTurn, systemClock } from '../../base/clock.ts';
 import { hashAlgorithms } from '../../base/hash.ts';
 import { pick, seededRandom } from '../../base/random.ts';
-import { DeleteFence, type DeleteToken } from './delete-fence.ts';
+import { DeleteGate, type DeleteToken } from './delete-gate.ts';
 import { readBlockRange, readSealed, readWholeBlock } from './read-block.ts';
 import { chunkBytes, findDamage, type SealedBlock, sealAt, sealBlock, storedBytesOf } from './stored-form.ts';
 import type { Volume } from './volume.ts';
@@ -200,7 +200,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       const { address } = blockOf(1);
       await volume.put(blockOf(1));
       const token: DeleteToken = JSON.parse(JSON.stringify(await volume.deleteToken()));
-      const foreign = { ...token, opening: new DeleteFence().issueToken().opening };
+      const foreign = { ...token, opening: new DeleteGate().issueToken().opening };
       expect(await volume.delete(address, { token: foreign })).toBe(false);
       expect(await volume.delete(address, { token })).toBe(true);
     });

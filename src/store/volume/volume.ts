@@ -31,7 +31,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { DeleteToken } from './delete-fence.ts';
+import type { DeleteToken } from './delete-gate.ts';
 import type { EngineLocation } from './direct-reader.ts';
 import type { MarkFile } from './mark-file.ts';
 import type { PageCache } from './page-cache.ts';

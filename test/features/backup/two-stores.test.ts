@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { type CreateOptions, createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { directoryFiles } from '../../../src/features/backup/drivers/directory.ts';
-import type { Source } from '../../../src/features/backup/fence.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
+import type { Source } from '../../../src/features/backup/write-access.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';

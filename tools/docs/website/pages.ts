@@ -47,15 +47,18 @@ export function collectPages(): void {
       cpSync(root + path, join(pagesFolder, path));
       writeSourcePage(path, `![${path}](/${path})`);
     } else if (statSync(root + path).isDirectory()) {
-      writeSourcePage(path, `This folder of the repository contains:\n\n${fence(readdirSync(root + path).join('\n'))}`);
+      writeSourcePage(
+        path,
+        `This folder of the repository contains:\n\n${codeBlock(readdirSync(root + path).join('\n'))}`,
+      );
     } else {
-      writeSourcePage(path, fence(readFileSync(root + path, 'utf8')));
+      writeSourcePage(path, codeBlock(readFileSync(root + path, 'utf8')));
     }
   }
 }
 
-/** The fence is longer than any fence that a source file quotes. */
-function fence(text: string): string {
+/** The Markdown fence is longer than any fence that a source file quotes. */
+function codeBlock(text: string): string {
   const marker = '`'.repeat(8);
   return `${marker}text\n${text.trimEnd()}\n${marker}`;
 }

@@ -29,8 +29,8 @@ import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
 import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
 import { createSnapshot } from '../create-snapshot.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
-import type { Source } from '../fence.ts';
 import { prune } from '../prune.ts';
+import type { Source } from '../write-access.ts';
 import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
 
 export type CatalogCopiesOptions = {

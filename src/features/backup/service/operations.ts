@@ -9,7 +9,6 @@ import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-r
 import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { createSnapshot } from '../create-snapshot.ts';
-import type { Source } from '../fence.ts';
 import { NeededKeys } from '../needed-keys.ts';
 import { findOtherOwner } from '../owner.ts';
 import { prune } from '../prune.ts';
@@ -17,6 +16,7 @@ import { removeSnapshots } from '../remove-snapshots.ts';
 import type { Repository } from '../repository.ts';
 import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
 import { noteDamage } from '../verify.ts';
+import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';

@@ -125,14 +125,14 @@ export class LinkRun {
     assertLinkChange(this.link, record);
     const next = { key, value: linkCodec.encode(record), record };
     const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
-    const fences = this.#isBeside ? [] : [asRead(key, this.#link)];
-    const expect = [...fences, unchanged(this.#bucket), ...(change.expect ?? [])];
+    const sameLink = this.#isBeside ? [] : [asRead(key, this.#link)];
+    const expect = [...sameLink, unchanged(this.#bucket), ...(change.expect ?? [])];
     const put = [...(this.#isBeside ? [] : [{ key, value: next.value }]), ...bucketPuts, ...(change.put ?? [])];
     const result = await kv.commit({ ...change, expect, put }, this.call);
     if (!result.committed) {
-      if (result.failed < fences.length) throw overtaken();
-      if (result.failed === fences.length) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
-      return result.failed - fences.length - 1;
+      if (result.failed < sameLink.length) throw overtaken();
+      if (result.failed === sameLink.length) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+      return result.failed - sameLink.length - 1;
     }
     this.#link = next;
     this.parts.signals.notify(this.bucket.id);

@@ -1,4 +1,4 @@
-/** What a store remembers about one repository of backups. See backup/fence.ts. */
+/** What a store remembers about one repository of backups. See backup/write-access.ts. */
 import { idField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -11,7 +11,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { LimitedDisk } from '../../disk/calls.ts';
 import type { DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
-import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
+import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import type { BlockPlace, OpenFileRange, PageCache } from '../page-cache.ts';
 import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
@@ -43,7 +43,7 @@ export class FileVolume implements Volume, PageCache {
   readonly pageCache: PageCache = this;
   readonly identity: VolumeIdentity;
   readonly #parts: FileVolumeParts;
-  readonly #fence = new DeleteFence();
+  readonly #deleteGate = new DeleteGate();
   #closing: Promise<void> | undefined;
 
   constructor(parts: FileVolumeParts) {
@@ -73,7 +73,7 @@ export class FileVolume implements Volume, PageCache {
     const { ledger, log, guard, disk } = this.#parts;
     const { address } = block;
     if (guard.retired !== undefined) throw guard.retired;
-    this.#fence.recordPut(address);
+    this.#deleteGate.recordPut(address);
     for (;;) {
       const pending = options.replace === true ? undefined : log.pendingOf(address);
       if (pending?.kind === 'put') {
@@ -152,7 +152,7 @@ export class FileVolume implements Volume, PageCache {
    */
   async #keep(address: BlockAddress, { signal }: CallOptions): Promise<void> {
     const { log, guard } = this.#parts;
-    this.#fence.recordPut(address);
+    this.#deleteGate.recordPut(address);
     const pending = log.pendingOf(address);
     if (pending !== undefined) await raceAbort(Promise.allSettled([pending.done]), signal);
     if (guard.retired !== undefined) throw guard.retired;
@@ -160,7 +160,7 @@ export class FileVolume implements Volume, PageCache {
 
   async deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
     this.#admit(options);
-    return this.#fence.issueToken();
+    return this.#deleteGate.issueToken();
   }
 
   /** On a retired volume nothing is written: the block is only removed from memory until the next start. */
@@ -170,7 +170,7 @@ export class FileVolume implements Volume, PageCache {
     const pending = log.pendingOf(address);
     if (pending?.kind === 'delete') await raceAbort(pending.done, options.signal);
     const isThere = pending === undefined ? this.#find(address) !== undefined : pending.kind === 'put';
-    if (!isThere || !this.#fence.allowsDelete(address, options.token)) return false;
+    if (!isThere || !this.#deleteGate.allowsDelete(address, options.token)) return false;
     if (guard.retired === undefined) await raceAbort(log.delete(address), options.signal);
     else ledger.dropped(encodeAddress(address));
     return true;

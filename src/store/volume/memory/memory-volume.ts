@@ -10,7 +10,7 @@ import { concatBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
+import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { StoredRange } from '../stored-form.ts';
 import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';
 import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
@@ -25,7 +25,7 @@ export class MemoryVolume implements Volume {
   readonly id: VolumeId;
   readonly #clock: Clock;
   readonly #held = new Map<string, Held>();
-  readonly #fence = new DeleteFence();
+  readonly #deleteGate = new DeleteGate();
   /** The sorted keys. A change resets this to undefined, and the next listing sorts them again. */
   #keys: readonly string[] | undefined;
   #liveBytes = 0;
@@ -49,7 +49,7 @@ export class MemoryVolume implements Volume {
 
   async put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
     this.#admit(options);
-    this.#fence.recordPut(block.address);
+    this.#deleteGate.recordPut(block.address);
     const key = addressKey(block.address);
     const before = this.#held.get(key);
     if (before !== undefined && options.replace !== true) return 'present';
@@ -71,19 +71,19 @@ export class MemoryVolume implements Volume {
 
   async stat(address: BlockAddress, options: StatOptions = {}): Promise<BlockStat | undefined> {
     this.#admit(options);
-    if (options.keep === true) this.#fence.recordPut(address);
+    if (options.keep === true) this.#deleteGate.recordPut(address);
     const held = this.#held.get(addressKey(address));
     return held === undefined ? undefined : statOf(held);
   }
 
   async deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
     this.#admit(options);
-    return this.#fence.issueToken();
+    return this.#deleteGate.issueToken();
   }
 
   async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     this.#admit(options);
-    if (!this.#fence.allowsDelete(address, options.token)) return false;
+    if (!this.#deleteGate.allowsDelete(address, options.token)) return false;
     return this.#set(addressKey(address), undefined) !== undefined;
   }
 

@@ -1,7 +1,7 @@
 /**
  * A volume that is open on another node, its owner. Implements volume.ts by calling the owner's volume-handlers.ts.
- * Nothing is cached and no two calls are joined: the owner's fence must see every put, or a delete could remove a block
- * that a writer relies on.
+ * Nothing is cached and no two calls are joined: the owner's delete gate must see every put, or a delete could remove a
+ * block that a writer relies on.
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
@@ -12,7 +12,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { type Log, silentLog } from '../../../base/observe/log.ts';
 import type { RpcCallOptions, RpcConnection } from '../../rpc/rpc.ts';
-import type { DeleteToken } from '../delete-fence.ts';
+import type { DeleteToken } from '../delete-gate.ts';
 import type { DirectReader } from '../direct-reader.ts';
 import { type SealedBlock, type StoredRange, toStoredForm } from '../stored-form.ts';
 import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';

@@ -9,7 +9,7 @@ import { fromHex, hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { idBytes, type VolumeId } from '../../../base/ids.ts';
 import { blockHeaderBytes, jsonOperation } from '../../rpc/rpc.ts';
-import type { DeleteToken } from '../delete-fence.ts';
+import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import { type StoredRange, storedHeaderBytes } from '../stored-form.ts';
 import type { BlockStat, VolumeUsage } from '../volume.ts';

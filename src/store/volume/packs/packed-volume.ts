@@ -12,7 +12,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
-import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
+import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { EngineCalls } from '../remote-calls.ts';
@@ -40,8 +40,8 @@ export type OpenPackedVolume = {
   readonly assertOwner: () => Promise<void>;
   /** Called at the end of `close`. */
   readonly release: () => Promise<void>;
-  /** The delete fence to use, if other parts of the same volume must use the same fence. */
-  readonly fence?: DeleteFence;
+  /** The delete gate to use, if other parts of the same volume must share it. */
+  readonly deleteGate?: DeleteGate;
   /** Maximum number of running calls; more are rejected with `busy`. */
   readonly maxCalls: number;
   readonly clock: Clock;
@@ -94,7 +94,7 @@ export class PackedVolume implements Volume {
   readonly identity: VolumeIdentity;
   readonly #parts: Parts;
   readonly #lanes = new AddressLanes();
-  readonly #fence: DeleteFence;
+  readonly #deleteGate: DeleteGate;
   readonly #calls: EngineCalls;
   /**
    * The copies that the engine could not read. They are remembered because HDFS takes many seconds to report such a
@@ -106,7 +106,7 @@ export class PackedVolume implements Volume {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.identity = parts.identity;
-    this.#fence = parts.fence ?? new DeleteFence();
+    this.#deleteGate = parts.deleteGate ?? new DeleteGate();
     this.#calls = new EngineCalls(parts);
     this.#nextSequence = parts.nextSequence;
     parts.capacity.include(() => parts.ledger.usedBytes);
@@ -134,7 +134,7 @@ export class PackedVolume implements Volume {
     const { address } = block;
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
-        this.#fence.recordPut(address);
+        this.#deleteGate.recordPut(address);
         if (options.replace !== true && (await this.#confirm(address)) !== undefined) return 'present';
         const storedBytes = storedBytesOf(block.payloadBytes);
         await this.#parts.capacity.write(storedBytes, () =>
@@ -168,13 +168,13 @@ export class PackedVolume implements Volume {
   }
 
   deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
-    return this.#calls.run(options, async () => this.#fence.issueToken());
+    return this.#calls.run(options, async () => this.#deleteGate.issueToken());
   }
 
   delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
-        if (!this.#fence.allowsDelete(address, options.token) || this.#find(address) === undefined) return false;
+        if (!this.#deleteGate.allowsDelete(address, options.token) || this.#find(address) === undefined) return false;
         await this.#append({ kind: 'tombstone', address, storedBytes: 0 }, []);
         return true;
       }),
@@ -219,13 +219,14 @@ export class PackedVolume implements Volume {
 
   #keep(address: BlockAddress): Promise<IndexRecord | undefined> {
     return this.#lanes.run(addressKey(address), () => {
-      this.#fence.recordPut(address);
+      this.#deleteGate.recordPut(address);
       return this.#confirm(address);
     });
   }
 
   /**
-   * Finds a copy that a writer may rely on. A later owner could delete it, because its fence has not seen the writer.
+   * Finds a copy that a writer may rely on. A later owner could delete it, because its delete gate has not seen the
+   * writer.
    */
   async #confirm(address: BlockAddress): Promise<IndexRecord | undefined> {
     if (this.#find(address) === undefined) return undefined;

@@ -13,7 +13,7 @@ import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { S3ListedObject, S3ListQuery, S3Range } from '../../../clients/s3/client.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
-import type { DeleteFence, DeleteToken } from '../delete-fence.ts';
+import type { DeleteGate, DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import { encodeIdentity, type VolumeIdentity } from '../identity.ts';
 import { EngineCalls } from '../remote-calls.ts';
@@ -54,7 +54,7 @@ export type ObjectVolumeParts = {
   readonly countAll: (options: CallOptions) => Promise<BlockCount>;
   readonly known: KnownBlocks;
   readonly capacity: Capacity;
-  readonly fence: DeleteFence;
+  readonly deleteGate: DeleteGate;
   readonly lateDeletes: LateDeletes;
   /** The pool of read buffers. */
   readonly memory?: ReadBufferPool | undefined;
@@ -71,7 +71,7 @@ export class ObjectVolume implements Volume {
   readonly identity: VolumeIdentity;
   readonly #parts: ObjectVolumeParts;
   readonly #lanes = new AddressLanes();
-  readonly #fence: DeleteFence;
+  readonly #deleteGate: DeleteGate;
   readonly #calls: EngineCalls;
   #blocks: number;
   #liveBytes: number;
@@ -84,7 +84,7 @@ export class ObjectVolume implements Volume {
     this.#parts = parts;
     this.target = parts.target;
     this.identity = parts.identity;
-    this.#fence = parts.fence;
+    this.#deleteGate = parts.deleteGate;
     this.#calls = new EngineCalls({ ...parts, maxCalls: parts.limits.maxCalls });
     this.#blocks = parts.count.blocks;
     this.#liveBytes = parts.count.liveBytes;
@@ -110,13 +110,13 @@ export class ObjectVolume implements Volume {
     const { address } = block;
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
-        this.#fence.recordPut(address);
+        this.#deleteGate.recordPut(address);
         this.#parts.lateDeletes.assertNone(address);
         const mayExist = !this.#isCounted || this.#parts.known.mayHave(address);
         const before = mayExist ? await this.#sizeOf(address) : undefined;
         const isPresent = before !== undefined && options.replace !== true;
         if (!isPresent) await this.#write(block, before);
-        await this.#parts.owner.ensureFresh(); // The fence of a later owner has not seen this put.
+        await this.#parts.owner.ensureFresh(); // The delete gate of a later owner has not seen this put.
         return isPresent ? 'present' : 'stored';
       }),
     );
@@ -143,7 +143,7 @@ export class ObjectVolume implements Volume {
     if (options.keep !== true) return this.#calls.run(options, () => this.#stat(address, options));
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
-        this.#fence.recordPut(address);
+        this.#deleteGate.recordPut(address);
         this.#parts.lateDeletes.assertNone(address);
         // Some endpoints still list an object shortly after its deletion, so this asks for the object itself, too.
         const stat = await this.#stat(address, options);
@@ -155,13 +155,13 @@ export class ObjectVolume implements Volume {
   }
 
   deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
-    return this.#calls.run(options, async () => this.#fence.issueToken());
+    return this.#calls.run(options, async () => this.#deleteGate.issueToken());
   }
 
   delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
-        if (!this.#fence.allowsDelete(address, options.token)) return false;
+        if (!this.#deleteGate.allowsDelete(address, options.token)) return false;
         const before = await this.#sizeOf(address);
         if (before === undefined) {
           await this.#assertThere({});

@@ -14,7 +14,7 @@ import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { Capacity } from '../capacity.ts';
-import { DeleteFence } from '../delete-fence.ts';
+import { DeleteGate } from '../delete-gate.ts';
 import {
   assertIdentity,
   decodeIdentity,
@@ -163,7 +163,7 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
   try {
     const where = `volume ${identity.volumeId} at ${placeText(place)}`;
     const capacity = new Capacity({ where, limitBytes: capacityBytes, clock });
-    const shared = { identity, where, owner, capacity, fence: new DeleteFence(), memory, clock };
+    const shared = { identity, where, owner, capacity, deleteGate: new DeleteGate(), memory, clock };
     const known = new KnownBlocks();
     const [count, lateDeletes] = await allDone([
       countIn(place, blocksFolder, { ...options, known, maxPages: 1 }),

@@ -2,7 +2,7 @@
  * Ensures that only one process uses an S3 volume. S3 has no locks, so the owner object serves as a lease. Its holder
  * renews it while the volume is open, and another process can take over once it has expired. With conditional writes,
  * only one process can take the lease. Without them, the loser of a race notices at its next renewal. The lease
- * protects a process's in-memory state of the volume. That includes the delete fence, which works only if one process
+ * protects a process's in-memory state of the volume. That includes the delete gate, which works only if one process
  * sees all puts.
  *
  *   absent or expired -> (put, read back) -> held -> (renew ...) -> released

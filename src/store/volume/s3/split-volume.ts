@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import type { DeleteToken } from '../delete-fence.ts';
+import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import type { PackedVolume } from '../packs/packed-volume.ts';
@@ -73,7 +73,7 @@ export class SplitVolume implements Volume {
   }
 
   deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
-    return this.#packs.deleteToken(options); // The packs and the objects use the same fence.
+    return this.#packs.deleteToken(options); // The packs and the objects use the same delete gate.
   }
 
   /** Tries both the packs and the objects, because a put of the block may still be in flight to either of them. */

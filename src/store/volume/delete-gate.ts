@@ -1,4 +1,4 @@
-/** Fencing tokens for deletes; volume.ts describes the guarantee. Each open volume has one fence. */
+/** Fencing tokens for deletes; volume.ts describes the guarantee. Each open volume has one delete gate. */
 import type { BlockAddress } from '../../base/block-address.ts';
 import { newId } from '../../base/ids.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -17,7 +17,7 @@ export type DeleteToken = {
  */
 const slotBits = 14;
 
-export class DeleteFence {
+export class DeleteGate {
   /**
    * The id is only ever compared, so simulations stay repeatable. A seeded generator could repeat it after a restart.
    */

@@ -1,8 +1,8 @@
 /**
- * Only one job at a time may change a repository, and its storage has no locks. So a job raises a *fence* by writing a
- * new token to the store's catalog, and an owner file (owner.ts) to the repository. It checks both before it publishes
- * a snapshot or deletes a file. The token stops a job that was paused while another node became the coordinator. The
- * owner file stops the jobs of other stores.
+ * Only one job at a time may change a repository, and its storage has no locks. So a job takes *write access* by
+ * writing a new token to the store's catalog, and an owner file (owner.ts) to the repository. It checks both before it
+ * publishes a snapshot or deletes a file. The token stops a job that was paused while another node became the
+ * coordinator. The owner file stops the jobs of other stores.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
@@ -23,16 +23,19 @@ export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> 
   readonly account?: Account | undefined;
 };
 
-export type RepositoryFence = {
-  /** The repository's snapshots when the fence was raised, oldest first, and the names of those that cannot be read. */
+export type WriteAccess = {
+  /**
+   * The repository's snapshots when the job took write access, oldest first, and the names of those that cannot be
+   * read.
+   */
   readonly snapshots: readonly Snapshot[];
   readonly damaged: readonly string[];
   readonly last: Omit<RepositoryRecord, 'token'>;
-  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has raised its fence. */
+  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has taken write access. */
   commit(last?: Omit<RepositoryRecord, 'token'>): Promise<void>;
 };
 
-export type FenceOptions = CallOptions & {
+export type WriteAccessOptions = CallOptions & {
   /** Takes the repository over from another store. */
   readonly adopts?: boolean | undefined;
   /** Accepts that all snapshots have disappeared. */
@@ -40,16 +43,16 @@ export type FenceOptions = CallOptions & {
 };
 
 /**
- * Reads what `raiseFence` would find, and changes nothing. Rejects with `precondition_failed` if the repository belongs
- * to another store, or if all snapshots that this store has made are gone.
+ * Reads what `takeWriteAccess` would find, and changes nothing. Rejects with `precondition_failed` if the repository
+ * belongs to another store, or if all snapshots that this store has made are gone.
  */
 export async function inspect(
   repository: Repository,
   source: Source,
-  { adopts = false, startsAnew = adopts, signal }: FenceOptions,
-): Promise<Omit<RepositoryFence, 'commit'>> {
+  { adopts = false, startsAnew = adopts, signal }: WriteAccessOptions,
+): Promise<Omit<WriteAccess, 'commit'>> {
   const { url } = repository.files;
-  const last: RepositoryFence['last'] =
+  const last: WriteAccess['last'] =
     (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
   const { snapshots, damaged } = await repository.snapshots({ signal });
   if (!adopts) {
@@ -82,11 +85,11 @@ function belongsToOther(url: string, { other, own, snapshots }: Dispute): Copyse
 }
 
 /** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */
-export async function raiseFence(
+export async function takeWriteAccess(
   repository: Repository,
   source: Source,
-  options: FenceOptions,
-): Promise<RepositoryFence> {
+  options: WriteAccessOptions,
+): Promise<WriteAccess> {
   const { kv } = source;
   const { adopts = false, signal } = options;
   const { url } = repository.files;
@@ -107,7 +110,7 @@ export async function raiseFence(
   const { snapshots, damaged } = await inspect(repository, source, options);
   await repository.packs.refresh({ signal });
   let record: RepositoryRecord = first;
-  const commit: RepositoryFence['commit'] = async (last = record) => {
+  const commit: WriteAccess['commit'] = async (last = record) => {
     if (ownerFile !== undefined && !(await isStillOwner(repository, ownerFile, { signal }))) throw fencedOut();
     const next = { ...last, token: first.token };
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
