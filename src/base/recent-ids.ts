@@ -1,21 +1,21 @@
 import { BoundedMap } from './bounded-map.ts';
 
-/** Remembers the latest ids of each owner, in bounded memory. One owner cannot push out the ids of the others. */
+/** Remembers the latest ids of each scope, in bounded memory. One scope cannot push out the ids of the others. */
 export class RecentIds {
-  readonly #idsPerOwner: number;
-  readonly #byOwner: BoundedMap<string, BoundedMap<string, true>>;
+  readonly #idsPerScope: number;
+  readonly #byScope: BoundedMap<string, BoundedMap<string, true>>;
 
-  constructor(limits: { readonly idsPerOwner: number; readonly owners: number }) {
-    this.#idsPerOwner = limits.idsPerOwner;
-    this.#byOwner = new BoundedMap(limits.owners);
+  constructor(limits: { readonly idsPerScope: number; readonly scopes: number }) {
+    this.#idsPerScope = limits.idsPerScope;
+    this.#byScope = new BoundedMap(limits.scopes);
   }
 
-  has(owner: string, id: string): boolean {
-    return this.#byOwner.get(owner)?.has(id) === true;
+  has(scope: string, id: string): boolean {
+    return this.#byScope.get(scope)?.has(id) === true;
   }
 
-  add(owner: string, id: string): void {
-    const ids = this.#byOwner.get(owner) ?? new BoundedMap<string, true>(this.#idsPerOwner);
-    this.#byOwner.set(owner, ids.set(id, true));
+  add(scope: string, id: string): void {
+    const ids = this.#byScope.get(scope) ?? new BoundedMap<string, true>(this.#idsPerScope);
+    this.#byScope.set(scope, ids.set(id, true));
   }
 }

@@ -83,8 +83,8 @@ const service: AdminService = {
   placeBucket: recordedJob([
     progress({ kind: 'move', volume: undefined, bucket: 'models', state: 'done', unit: 'bytes' }),
   ]),
-  listHubOwners: async () => ({ entries: [] }),
-  setHubOwners: async () => ({ entries: [] }),
+  listHubNamespaces: async () => ({ entries: [] }),
+  setHubNamespaces: async () => ({ entries: [] }),
   setQuota: async (input) => {
     calls.push(input);
     return { ...bucket, objects: 2, usedBytes: 2 ** 20, quotaBytes: input.bytes };

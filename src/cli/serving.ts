@@ -10,7 +10,7 @@ import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../server/running-server.ts';
 import { listenerNames, readAddresses } from '../store/startup/dev-group.ts';
-import { refuseOtherOwner } from '../store/startup/directory/store-owner.ts';
+import { refuseOtherFileOwner } from '../store/startup/directory/file-owner.ts';
 import { reportError } from './report-error.ts';
 
 export type ServerRun = {
@@ -35,7 +35,7 @@ export async function runServer(
 ): Promise<ExitCode> {
   const { startServer } = await import('../server/start.ts');
   const stopping = given ?? stopSignal();
-  await refuseOtherOwner(configured.directory);
+  await refuseOtherFileOwner(configured.directory);
   const options = await unlessStopped(withPeers(configured, stopping), stopping);
   if (options === undefined) return stoppedEarly(terminal);
   await using stack = new AsyncDisposableStack();

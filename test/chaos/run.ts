@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
 import { Network } from '../store/cluster/machines/network.ts';
 import { until } from '../support/until.ts';
-import { checkWatermarks, targetOwner } from './checks/assurances.ts';
+import { checkWatermarks, targetHostingSite } from './checks/assurances.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
 import { History } from './checks/history.ts';
@@ -49,7 +49,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
     unfinished: [],
     lastFaultMs: 0,
   };
-  history.target.owners.add(await targetOwner(world, (deployment.sites[0] as Site).name));
+  history.target.hostingSites.add(await targetHostingSite(world, (deployment.sites[0] as Site).name));
 
   const stopClients = new AbortController();
   const clients = runClients(world, seededRandom(plan.seed), stopClients.signal);

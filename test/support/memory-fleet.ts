@@ -21,7 +21,7 @@ import { SimTime } from './sim-clock.ts';
 
 const bytes = 100;
 
-/** The contents are fixed, so every run has the same owners. */
+/** The contents are fixed, so every run has the same seeders. */
 export const blocks = Array.from({ length: 48 }, (_, at) => {
   const content = new Uint8Array(bytes).fill(at);
   return { name: nameBlock([content], 'sha256'), bytes, content };

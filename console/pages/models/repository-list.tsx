@@ -17,7 +17,7 @@ import { Page, Section } from '../../ui/page.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';
 import { exportLines, hrefOf } from './address.ts';
 import { maxRepositories, usePlaces, useSummary } from './data.ts';
-import { Owners } from './owners.tsx';
+import { Namespaces } from './namespaces.tsx';
 import { Saving } from './saving.tsx';
 import { Traits } from './traits.tsx';
 
@@ -45,7 +45,7 @@ export function RepositoryList({ bucket }: { readonly bucket: string }) {
             <>
               <Repositories bucket={bucket} places={places} />
               <Saving bucket={bucket} prefix="" />
-              <Owners bucket={bucket} />
+              <Namespaces bucket={bucket} />
             </>
           )
         }

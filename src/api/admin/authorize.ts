@@ -33,10 +33,10 @@ type Call = Pick<AdminCall, 'name' | 'input'>;
 /** Returns the rights of a sender whose credentials have been checked. */
 export function rightsOf(sender: Sender): Authenticated {
   const isAdministrator = isFullAdministrator(sender.identity, sender.context);
-  const owner = ownerOf(sender.identity);
+  const topKey = topKeyOf(sender.identity);
   if (isAdministrator) {
     return {
-      owner,
+      topKey,
       authorize: async (call) => {
         refuseRenewal(call, sender);
         return call.input;
@@ -44,7 +44,7 @@ export function rightsOf(sender: Sender): Authenticated {
     };
   }
   return {
-    owner,
+    topKey,
     authorize: async (call, options) => {
       await requirePermissions(call, sender, options);
       return keyChanges.includes(call.name) ? confineToOwnKeys(call, sender, options) : call.input;
@@ -112,14 +112,14 @@ async function confineToOwnKeys({ name, input }: Call, sender: Sender, options: 
     throw denied(name, 'this key may change only the keys that were created under it');
   }
   if (parent !== own && !isUnder(parent, own)) throw denied(name, 'this key may create keys only under itself');
-  const owner = ownerOf(sender.identity);
-  if (keys.filter((key) => isUnder(key.accessKeyId, owner)).length < maxKeysUnderOne) return { ...input, parent };
+  const topKey = topKeyOf(sender.identity);
+  if (keys.filter((key) => isUnder(key.accessKeyId, topKey)).length < maxKeysUnderOne) return { ...input, parent };
   const hint = 'remove some with `copyset key rm`, or use temporary credentials';
-  throw denied(name, `key ${owner} has ${maxKeysUnderOne} keys under it already`, hint);
+  throw denied(name, `key ${topKey} has ${maxKeysUnderOne} keys under it already`, hint);
 }
 
 /** The key whose limits apply. It is the topmost parent, because a key can create child keys. */
-export function ownerOf(identity: Sender['identity']): string {
+export function topKeyOf(identity: Sender['identity']): string {
   return ((identity.kind === 'user' ? identity.users.at(-1) : undefined) ?? identity).accessKeyId;
 }
 

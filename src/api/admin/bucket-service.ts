@@ -4,7 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketService, BucketStatus } from '../../clients/admin/contract.ts';
-import { type Declaration, noOwners } from '../../clients/hub/format/owners.ts';
+import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
@@ -66,10 +66,11 @@ export function bucketService(
       await setQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
       return read(bucket, options);
     },
-    listHubOwners: async ({ bucket }, options) => (await findBucket(kv, bucket, options)).record.hubOwners ?? noOwners,
-    setHubOwners: async ({ bucket, ...declare }, options) => {
-      await refuseUselessOwners(storage, { ...declare, bucket, mirrored: mirroredBucket }, options);
-      return (await store.changeBucket(bucket, { hubOwners: { declare } }, options)).hubOwners ?? noOwners;
+    listHubNamespaces: async ({ bucket }, options) =>
+      (await findBucket(kv, bucket, options)).record.hubNamespaces ?? noNamespaces,
+    setHubNamespaces: async ({ bucket, ...declare }, options) => {
+      await refuseUselessNamespaces(storage, { ...declare, bucket, mirrored: mirroredBucket }, options);
+      return (await store.changeBucket(bucket, { hubNamespaces: { declare } }, options)).hubNamespaces ?? noNamespaces;
     },
     removeBucket: async ({ bucket }, options) => {
       const status = await read(bucket, options);
@@ -84,8 +85,8 @@ function withoutUndefined<T extends object>(set: T): T {
   return Object.fromEntries(Object.entries(set).filter(([, value]) => value !== undefined)) as T;
 }
 
-/** In a bucket that neither mirrors nor restricts its users, local owners would only seem to be protected. */
-async function refuseUselessOwners(
+/** In a bucket that neither mirrors nor restricts its users, local namespaces would only seem to be protected. */
+async function refuseUselessNamespaces(
   { context }: Storage,
   declaration: Declaration & { readonly bucket: string; readonly mirrored: string | undefined },
   options?: CallOptions,
@@ -94,8 +95,8 @@ async function refuseUselessOwners(
   if (mirrored === bucket || local === undefined || force === true) return;
   const unlessMissing = (error: unknown) => (isCopysetError(error, 'not_found') ? undefined : Promise.reject(error));
   const stored = await findBucket(context.kv, bucket, options).catch(unlessMissing);
-  if (isRestricted ?? stored?.record.hubOwners?.isRestricted) return;
-  const problem = `The mirror is bucket ${mirrored}, so local owners of bucket ${bucket} would protect nothing`;
+  if (isRestricted ?? stored?.record.hubNamespaces?.isRestricted) return;
+  const problem = `The mirror is bucket ${mirrored}, so local namespaces of bucket ${bucket} would protect nothing`;
   throw new CopysetError('precondition_failed', problem, {
     details: { hint: `use --bucket ${mirrored}, or add --force if you mean ${bucket}` },
   });

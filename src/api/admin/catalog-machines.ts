@@ -69,9 +69,9 @@ async function nodesAt(
   const names = hosts.filter((host) => !isLocalhost(host)).map((host) => host.toLowerCase());
   const addressesOfOne = async (name: string) => {
     const addresses = (await resolve(name)).filter((address) => !isLocalhost(address));
-    const owners = addresses.map((address) => having((host) => host === address).join()).filter(Boolean);
+    const nodesAtAddresses = addresses.map((address) => having((host) => host === address).join()).filter(Boolean);
     // A name that leads to several machines says nothing about one member.
-    return new Set(owners).size > 1 ? [] : addresses;
+    return new Set(nodesAtAddresses).size > 1 ? [] : addresses;
   };
   const resolved = (await Promise.all(names.map(addressesOfOne))).flat();
   const exact = having((host) => names.includes(host) || resolved.includes(host));

@@ -31,7 +31,7 @@ export type KeyGateOptions = {
 };
 
 /** The number of signatures that are remembered for each key, and the number of such keys. */
-const remembered = { idsPerOwner: 1_000, owners: 100 };
+const remembered = { idsPerScope: 1_000, scopes: 100 };
 
 export function keyGate(options: KeyGateOptions): Gate {
   const proxies = new TrustedProxies(options.trustedProxies);

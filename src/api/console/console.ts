@@ -5,7 +5,7 @@ import { type CopysetError, toCopysetError, toWire } from '../../base/errors.ts'
 import type { Gate } from '../../clients/admin/caller.ts';
 import { consolePaths } from '../../clients/admin/console-contract.ts';
 import { pathPrefix, statusOf } from '../../clients/admin/wire.ts';
-import { ownerOf, rightsOf } from '../admin/authorize.ts';
+import { rightsOf, topKeyOf } from '../admin/authorize.ts';
 import { takeSlot } from '../admin/http/handle.ts';
 import type { BrowserServer } from '../admin/http/server.ts';
 import { contextOf } from '../s3/sender-context.ts';
@@ -57,7 +57,7 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
     if (url.pathname === consolePaths.s3) {
       requireOwnOrigin(visit);
       const user = await sessions.require(visit, options);
-      using _ = takeSlot(parts.running, ownerOf(user.sender.identity));
+      using _ = takeSlot(parts.running, topKeyOf(user.sender.identity));
       return await transfers.serve(user, response);
     }
     if (request.method === 'GET' || request.method === 'HEAD') return pages.serve(visit, response);

@@ -124,5 +124,5 @@ export class Sessions {
 }
 
 function tokenOf({ sender, credentials: { accessKeyId, expiresAtMs } }: User): Token {
-  return { owner: `sessions of ${sender.identity.accessKeyId}`, id: accessKeyId, expiresAtMs };
+  return { scope: `sessions of ${sender.identity.accessKeyId}`, id: accessKeyId, expiresAtMs };
 }

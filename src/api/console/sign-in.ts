@@ -55,7 +55,7 @@ export class SignIns {
 
   async #useLink(token: string, options: CallOptions): Promise<string> {
     const link = readLink(this.#parts, token);
-    if (link === undefined || !(await this.#parts.endedTokens.end({ ...link, owner: 'links' }, options)))
+    if (link === undefined || !(await this.#parts.endedTokens.end({ ...link, scope: 'links' }, options)))
       throw refused('This link has expired or was used before', '`copyset console` prints a new one');
     return link.accessKeyId;
   }

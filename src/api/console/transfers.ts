@@ -9,7 +9,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { idBytes, type RequestId } from '../../base/ids.ts';
 import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/canonical.ts';
 import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
-import { ownerOf } from '../admin/authorize.ts';
+import { topKeyOf } from '../admin/authorize.ts';
 import { takeSlot } from '../admin/http/handle.ts';
 import { allowSlowBody } from '../admin/http/listener.ts';
 import { newQueues } from '../s3/http/admission.ts';
@@ -27,7 +27,7 @@ import type { Sessions, User } from './sessions.ts';
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
 const maxTransfers = 128;
 /** A single user must not occupy all transfers. */
-const maxTransfersPerOwner = maxTransfers / 2;
+const maxTransfersPerTopKey = maxTransfers / 2;
 
 const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
 const limits = { ...defaultS3Limits, heldChunkBytes, heldDocumentBytes };
@@ -48,7 +48,7 @@ export class Transfers {
   readonly #context: ExchangeContext;
   readonly #sessions: Sessions;
   readonly #running = new Set<Promise<void>>();
-  readonly #runningByOwner = new Map<string, number>();
+  readonly #runningByTopKey = new Map<string, number>();
 
   constructor(parts: ConsoleParts, sessions: Sessions) {
     const { clock, random, credentials, accountId, accessOf, s3 } = parts;
@@ -71,7 +71,7 @@ export class Transfers {
     const { request } = user;
     const target = targetOf(user);
     if (this.#running.size >= maxTransfers) throw new CopysetError('busy', 'The console has too many transfers');
-    using _ = takeSlot(this.#runningByOwner, ownerOf(user.sender.identity), maxTransfersPerOwner);
+    using _ = takeSlot(this.#runningByTopKey, topKeyOf(user.sender.identity), maxTransfersPerTopKey);
     // The browser may have left while its session was checked, and the transport would never notice.
     if (response.closed) return;
     const headers = Object.entries(request.headers)

@@ -84,7 +84,7 @@ test('a session policy limits a role and what a bucket policy grants', async () 
   expect(await send(await issue(nobody, { policy }), 'PUT', '/open/a')).toBe('AccessDenied');
 });
 
-test('the owner of a key cannot make the server evaluate a policy by forging a token', async () => {
+test('the holder of a key cannot make the server evaluate a policy by forging a token', async () => {
   const key = await s3.createKey('forger', [allow('s3:GetObject')]);
   expect(await send(await issue(key))).toBe('ok');
   expect(await send(await issue(key, { policy: policyOf(allow('s3:*')) }))).toBe('InvalidToken');

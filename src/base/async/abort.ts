@@ -1,6 +1,6 @@
 /**
  * Cancellation. Every asynchronous call checks its `signal` before it starts, rejects as soon as the signal aborts, and
- * removes its listener afterwards. The underlying work still runs to completion, and its owner must not free resources
+ * removes its listener afterwards. The underlying work still runs to completion, and the caller must not free resources
  * before then.
  */
 import { CopysetError } from '../errors.ts';
@@ -32,7 +32,7 @@ export function raceAbort<T>(work: Promise<T>, signal: AbortSignal | undefined):
       },
       (error) => {
         signal.removeEventListener('abort', onAbort);
-        // After an abort this has no effect, and the owner of `work` must handle the error.
+        // After an abort this has no effect, and the code that started `work` must handle the error.
         reject(error);
       },
     );

@@ -7,7 +7,7 @@ import { abortedError, type CallOptions, throwIfAborted } from './abort.ts';
 
 type Waiter = { readonly team: string; readonly amount: number; readonly grant: () => void };
 
-/** The owner chooses the unit of the amounts, such as requests or bytes. It must also bound the number of waiters. */
+/** The caller chooses the unit of the amounts, such as requests or bytes. It must also bound the number of waiters. */
 export class TeamQueue {
   readonly #fits: (team: string, amount: number) => boolean;
   readonly #heldByTeam = new Map<string, number>();
@@ -80,7 +80,7 @@ export class TeamQueue {
     this.serve();
   }
 
-  /** Starts the waiters that fit. The owner calls this if `fits` has changed for another reason than a release. */
+  /** Starts the waiters that fit. Call this if `fits` has changed for another reason than a release. */
   serve(): void {
     for (let next = this.#next(); next !== undefined && this.#fits(next.team, next.amount); next = this.#next()) {
       this.#remove(next);

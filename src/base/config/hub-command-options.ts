@@ -2,7 +2,7 @@
 import { option, optional } from './option.ts';
 import { anyText, duration, integer, list, oneOf, switchValue } from './value.ts';
 
-const owners = list(anyText('OWNER'));
+const namespaces = list(anyText('NAMESPACE'));
 
 const day = 86_400_000;
 
@@ -16,15 +16,21 @@ export const hubCommandOptions = {
     ...option(integer(0, 1_000_000), 10, 'number of newest commits to keep, besides those of branches and tags'),
     flag: 'keep',
   },
-  localOwners: {
-    ...optional(owners, 'owners whose names are never asked for upstream; each may have one `*`'),
+  localNamespaces: {
+    ...optional(namespaces, 'namespaces whose names are never asked for upstream; each may have one `*`'),
     flag: 'local',
   },
-  upstreamOwners: {
-    ...optional(owners, 'owners that are mirrored, even if users create repositories for them'),
+  upstreamNamespaces: {
+    ...optional(namespaces, 'namespaces that are mirrored, even if users create repositories in them'),
     flag: 'upstream',
   },
-  forgottenOwners: { ...optional(owners, 'entries to remove, so that the repositories decide again'), flag: 'forget' },
-  newOwners: optional(oneOf('allow', 'refuse'), 'with `refuse`, users can create repositories only for local owners'),
+  forgottenNamespaces: {
+    ...optional(namespaces, 'entries to remove, so that the repositories decide again'),
+    flag: 'forget',
+  },
+  newNamespaces: optional(
+    oneOf('allow', 'refuse'),
+    'with `refuse`, users can create repositories only in local namespaces',
+  ),
   export: option(switchValue, false, 'print a line for the shell that sets HF_ENDPOINT and HF_TOKEN'),
 } as const;

@@ -11,8 +11,9 @@ const hubUrl: ValueType<string> = {
 };
 
 const repositoryPattern: ValueType<string> = {
-  form: 'OWNER/NAME',
-  advice: 'write OWNER/NAME for models, datasets/OWNER/NAME or kernels/OWNER/NAME, where each part may have one *',
+  form: 'NAMESPACE/NAME',
+  advice:
+    'write NAMESPACE/NAME for models, datasets/NAMESPACE/NAME or kernels/NAMESPACE/NAME, where each part may have one *',
   read: (text) => (/^(?!.*\*[^/]*\*)(?:datasets\/|kernels\/)?[\w.*-]+\/[\w.*-]+$/.test(text) ? text : undefined),
   print: String,
 };

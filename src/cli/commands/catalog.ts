@@ -6,7 +6,7 @@ import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
-import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
+import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
@@ -80,7 +80,7 @@ const catalogAcceptLoss = defineCommand({
     const { output } = context;
     const { acceptJournalLoss, findJournalLoss } = await import('../../store/startup/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);
-    await becomeOwner(directory);
+    await becomeFileOwner(directory);
     const loss = await findJournalLoss(directory);
     if (loss === undefined) {
       output.value({ accepted: false, loss: null }, () => 'The store can start with its journals. Nothing is lost.\n');
@@ -149,7 +149,7 @@ async function openCatalog(directory: string, { connect, adminUrls }: CommandCon
 
 /** Prepares this process to work on a stopped store. */
 async function loadOffline(directory: string) {
-  await becomeOwner(directory);
+  await becomeFileOwner(directory);
   return import('../../store/startup/catalog/offline-catalog.ts');
 }
 

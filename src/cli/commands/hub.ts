@@ -17,7 +17,7 @@ import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
 import { revisionForm } from '../hub/hub-location.ts';
 import { listRepositories, listRevision } from '../hub/list-repositories.ts';
-import { ownersCommand } from '../hub/owners.ts';
+import { namespacesCommand } from '../hub/namespaces.ts';
 import { readerOf, requireRevision } from '../hub/stored-hub.ts';
 import { parseBucket, printS3Location } from '../s3-location.ts';
 
@@ -44,7 +44,7 @@ const revisionArgument = { name: 'repository', text: `${revisionForm}; the defau
 const ls = defineCommand({
   name: 'hub ls',
   text: 'list the repositories, or the branches, tags and files of one',
-  arguments: [{ name: 'repository', text: `${revisionForm}, or OWNER/ to list only those`, optional: true }],
+  arguments: [{ name: 'repository', text: `${revisionForm}, or NAMESPACE/ to list only those`, optional: true }],
   options: hubOptionNames,
   run: async (call, context) => {
     const name = (call.args[0] ?? '').replace(/^hf:\/\//, '');
@@ -87,7 +87,7 @@ const pull = defineCommand({
   run: async (call, context) => (await import('../hub/pull.ts')).pullRevision(call, context),
 });
 
-const repositoryArgument = { name: 'repository', text: '[datasets/|kernels/]OWNER/NAME' };
+const repositoryArgument = { name: 'repository', text: '[datasets/|kernels/]NAMESPACE/NAME' };
 
 const prune = defineCommand({
   name: 'hub prune',
@@ -114,4 +114,4 @@ function printForShell(text: string, value: object, { options }: Call<'json'>, {
   terminal.out(`${options.json ? JSON.stringify(value) : text}\n`);
 }
 
-export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm, ownersCommand];
+export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm, namespacesCommand];

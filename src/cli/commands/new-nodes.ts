@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { keptOptionNames } from '../../base/config/node-file.ts';
 import { systemRandom } from '../../base/random.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
-import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
+import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { readSiteFile } from '../../store/startup/site/site-file.ts';
 import { findNextSiteKey, newSiteKey, parseSiteKey, saveNextSiteKey } from '../../store/startup/site/site-key.ts';
 import { refuseRemote } from '../connect-admin.ts';
@@ -80,7 +80,7 @@ const nodeRekey = defineCommand({
     refuseRemote(context, 'node rekey');
     const directory = resolve(options.dir);
     const entered = given === undefined ? undefined : parseSiteKey(await secretFrom(given, context), 'This');
-    await becomeOwner(directory);
+    await becomeFileOwner(directory);
     const { self, record } = await readSiteFile(directory);
     const siteKey = entered ?? (await findNextSiteKey(directory)) ?? newSiteKey(systemRandom);
     await saveNextSiteKey(directory, siteKey);

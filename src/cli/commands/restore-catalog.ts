@@ -7,8 +7,8 @@ import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
 import type { RestoredCatalog } from '../../store/startup/catalog/restore-catalog.ts';
+import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
-import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 
 const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
@@ -38,7 +38,7 @@ export const catalogRestore = defineCommand({
     const { restoreCatalog } = await import('../../store/startup/catalog/restore-catalog.ts');
     const { refuseRunningNodes } = await import('../../store/managed-etcd/recovery/running-nodes.ts');
     await makeDirectory(directory);
-    await becomeOwner(directory);
+    await becomeFileOwner(directory);
     await using stack = new AsyncDisposableStack();
     const workDir = await mkdtemp(join(directory, 'restore-'));
     stack.defer(() => rm(workDir, { recursive: true }));

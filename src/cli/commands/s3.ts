@@ -141,7 +141,7 @@ const cp = defineCommand({
   name: 'cp',
   text: 'copy files to a bucket, objects to files, or objects to other objects; -r copies only what changed',
   arguments: [
-    { name: 'from', text: `hf://[datasets/]OWNER/NAME[@REVISION][/PATH], ${fromAndTo[0].text}` },
+    { name: 'from', text: `hf://[datasets/]NAMESPACE/NAME[@REVISION][/PATH], ${fromAndTo[0].text}` },
     fromAndTo[1],
   ],
   options: [...transferOptionNames, 'versionId', 'force', 'dryRun', 'exclude', 'include'],

@@ -9,7 +9,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openDevGroup, readAddresses, saveAddresses } from '../../store/startup/dev-group.ts';
-import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
+import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { createSharedMasterKey } from '../../store/startup/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import { connectSites } from './connect-sites.ts';
@@ -32,7 +32,7 @@ export async function runGroup(options: ServerOptions, run: GroupRun): Promise<v
   const planned = optionsOfSites(options, run.siteCount);
   const stop = new AbortController();
   const stopping = anySignal(stop.signal, stopSignal());
-  await refuseOtherOwner(options.directory);
+  await refuseOtherFileOwner(options.directory);
   await using stack = new AsyncDisposableStack();
   await openDevGroup(stack, options.directory, run.siteCount);
   await createSharedMasterKey(options);

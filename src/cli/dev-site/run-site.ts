@@ -12,7 +12,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes } from '../../clients/admin/dev-site.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openDevSite } from '../../store/startup/dev-site.ts';
-import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
+import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { createSharedMasterKey } from '../../store/startup/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import type { ReadyNode } from './messages.ts';
@@ -37,7 +37,7 @@ export async function runSite(options: ServerOptions, run: SiteRun): Promise<voi
   const perNode = optionsOfNodes(options, run.nodeCount);
   const stop = new AbortController();
   const stopping = anySignal(stop.signal, stopSignal());
-  await refuseOtherOwner(options.directory);
+  await refuseOtherFileOwner(options.directory);
   const isNew = countDevNodes(options.directory) === 0;
   await using stack = new AsyncDisposableStack();
   const shared = await openDevSite(stack, { ...options, nodeCount: run.nodeCount });

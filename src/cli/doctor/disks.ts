@@ -50,7 +50,7 @@ export async function checkDisks(options: Options): Promise<readonly Diagnosis[]
   const user = await serviceUser(home);
   // Check the owner only of volumes outside the data directory, because the server creates those inside it.
   const separate = locations.filter(({ path }) => !path.startsWith(`${directory}/`));
-  const owners = await Promise.all(separate.map((location) => checkOwner(location, user)));
+  const owners = await Promise.all(separate.map((location) => checkFileOwner(location, user)));
   const single = await Promise.all([home, ...locations].map(checkLocation));
   const found = [
     ...missing.map(missingVolume),
@@ -153,7 +153,7 @@ async function serviceUser(home: Location): Promise<User | undefined> {
   return uid === undefined ? undefined : { uid: Number(uid), gid: Number(gid) };
 }
 
-async function checkOwner({ path, directory }: Location, user: User | undefined): Promise<Diagnosis | undefined> {
+async function checkFileOwner({ path, directory }: Location, user: User | undefined): Promise<Diagnosis | undefined> {
   if (user === undefined) return undefined;
   const { uid, mode } = await stat(directory);
   if (uid === user.uid || (directory !== path && (mode & 0o002) !== 0)) return undefined;

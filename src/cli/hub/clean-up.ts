@@ -16,7 +16,7 @@ import { connectHub, type HubOptionName } from './connect-hub.ts';
 import { parseRevisionName } from './hub-location.ts';
 import { readerOf, requireRepository } from './stored-hub.ts';
 
-/** Looks up a name without an owner, because the server would take it for a repository of the sender. */
+/** Looks up a name without a namespace, because the server would take it for a repository of the sender. */
 async function wholeRepository(call: Call<HubOptionName>, context: CommandContext): Promise<RepositoryName> {
   const { revision, ...name } = parseRevisionName(call.args[0] ?? '');
   if (revision !== undefined)
@@ -25,8 +25,8 @@ async function wholeRepository(call: Call<HubOptionName>, context: CommandContex
   using client = await connectS3(call, context);
   const found = await findRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), name);
   if (found?.id.includes('/')) return found;
-  const problem = new CopysetError('not_found', `the bucket knows no owner for ${name.id}`);
-  throw withHint(problem, 'write OWNER/NAME, as `copyset hub ls` shows it');
+  const problem = new CopysetError('not_found', `the bucket knows no namespace for ${name.id}`);
+  throw withHint(problem, 'write NAMESPACE/NAME, as `copyset hub ls` shows it');
 }
 
 const columns: readonly Column<PruneResult['removed'][number]>[] = [

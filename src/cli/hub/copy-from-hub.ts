@@ -53,7 +53,10 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
   const { args, options } = call;
   const { recursive, force } = options;
   if (options.versionId !== undefined)
-    throw new CopysetError('request.invalid', 'a hub has no version ids; name a revision, as in hf://OWNER/NAME@v1');
+    throw new CopysetError(
+      'request.invalid',
+      'a hub has no version ids; name a revision, as in hf://NAMESPACE/NAME@v1',
+    );
   if (args[1] === '-') throw new CopysetError('request.invalid', 'the target must be s3://BUCKET/KEY or a local path');
   const [from, to] = [parseHubLocation(args[0] ?? ''), parseLocation(args[1] ?? '')];
   const filter = filterOf({ recursive, ...onlyIncluded(options) });

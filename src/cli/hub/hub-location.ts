@@ -5,7 +5,7 @@ import type { RepositoryName } from '../../clients/hub/format/layout.ts';
 
 export type HubLocation = RepositoryName & { readonly revision: string | undefined; readonly path: string };
 
-export const revisionForm = '[datasets/|kernels/]OWNER/NAME[@REVISION]';
+export const revisionForm = '[datasets/|kernels/]NAMESPACE/NAME[@REVISION]';
 
 /**
  * The syntax is that of `HfFileSystem` in huggingface_hub: a slash in a revision is written as `%2F`, except in

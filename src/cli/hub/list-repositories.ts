@@ -64,9 +64,9 @@ const columns: readonly Column<Summary>[] = [
   { head: 'SAFE IN', cell: describeSites },
 ];
 
-/** Lists the default revision of each repository. `owner` is empty, or a name with a slash at its end. */
-export async function listRepositories(reader: BucketReader, owner: string, output: Output): Promise<void> {
-  const [, onlyType, name = ''] = /^(?:(datasets|kernels)\/)?(.*)$/s.exec(owner) ?? [];
+/** Lists the default revision of each repository. `namespace` is empty, or a name with a slash at its end. */
+export async function listRepositories(reader: BucketReader, namespace: string, output: Output): Promise<void> {
+  const [, onlyType, name = ''] = /^(?:(datasets|kernels)\/)?(.*)$/s.exec(namespace) ?? [];
   const roots = repositoryRoots.filter(({ type }) => type === (onlyType ?? type));
   const places: RepositoryPlace[] = [];
   for (const { root } of roots) for await (const place of findPlaces(reader, root + name)) places.push(place);
@@ -84,7 +84,7 @@ export async function listRepositories(reader: BucketReader, owner: string, outp
   const rows = (await mapBounded(places, parallelReads, (place) => rowsOf(place).catch(unlessDamaged))).flat();
   if (rows.length > 0) return output.rows(rows, columns);
   if (!output.lines)
-    output.note('There are no repositories that this key may list. A key for one owner needs `copyset hub ls OWNER/`.');
+    output.note('There are no repositories that this key may list. A limited key needs `copyset hub ls NAMESPACE/`.');
 }
 
 /** Shows the branches and tags of a repository, and the files of one revision. */

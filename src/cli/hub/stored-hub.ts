@@ -33,7 +33,7 @@ export async function requireRepository(reader: BucketReader, name: RepositoryNa
   return repository ?? missing(`the bucket has no repository ${printName(name)} that this key may read`);
 }
 
-/** Finds what `OWNER/NAME@REVISION` names. The branches of a mirror are those that it has last seen. */
+/** Finds what `NAMESPACE/NAME@REVISION` names. The branches of a mirror are those that it has last seen. */
 export async function requireRevision(reader: BucketReader, text: string) {
   const { revision, ...name } = parseRevisionName(text);
   const repository = await requireRepository(reader, name);

@@ -8,9 +8,9 @@ import { readConfigFile } from '../../base/config/file.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
-import type { Owner } from '../../store/startup/directory/store-owner.ts';
+import type { FileOwner } from '../../store/startup/directory/file-owner.ts';
 
-export type Service = { readonly config: string; readonly user: Owner; readonly canStart: boolean };
+export type Service = { readonly config: string; readonly user: FileOwner; readonly canStart: boolean };
 
 const run = promisify(execFile);
 const config = '/etc/copyset.yaml';

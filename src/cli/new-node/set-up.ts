@@ -13,8 +13,8 @@ import type { NewNode } from '../../store/managed-etcd/admission/check-machine.t
 import { initSite, type NewSite } from '../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../store/managed-etcd/admission/invitation.ts';
 import { joinSite } from '../../store/managed-etcd/admission/join-site.ts';
+import { fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
-import { makeDirectoryFor, ownerBelowRoot } from '../../store/startup/directory/store-owner.ts';
 import { checkConfiguration, writeConfiguration } from './configure.ts';
 import { type Service, serviceOf, startService } from './service.ts';
 
@@ -71,7 +71,7 @@ async function machineOf(call: Call<SharedName>): Promise<Machine> {
   const directory = resolve(call.options.dir);
   const service = await serviceOf(directory);
   await checkConfiguration(call, service?.config ?? call.options.config);
-  const owner = service?.user ?? (await ownerBelowRoot(directory));
+  const owner = service?.user ?? (await fileOwnerBelowRoot(directory));
   const configure: NewNode['configure'] = (place) => writeConfiguration(directory, call, place);
   return { ...call.options, directory, service, owner, configure };
 }

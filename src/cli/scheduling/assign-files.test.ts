@@ -33,9 +33,9 @@ function plan(files: readonly File[], workers: readonly Worker[], previous?: rea
 }
 
 function movesBetween(before: readonly PreviousShard[], after: readonly PreviousShard[]) {
-  const owners = new Map(before.flatMap(({ name, files }) => files.map(({ key }) => [key, name])));
+  const shardByKey = new Map(before.flatMap(({ name, files }) => files.map(({ key }) => [key, name])));
   return after.flatMap(({ name: to, files }) =>
-    files.map(({ key, bytes }) => ({ key, bytes, from: owners.get(key), to })).filter(({ from }) => from !== to),
+    files.map(({ key, bytes }) => ({ key, bytes, from: shardByKey.get(key), to })).filter(({ from }) => from !== to),
   );
 }
 

@@ -76,9 +76,9 @@ export function planShards(
   const bytes = sum(shards, (shard) => shard.bytes);
   const bytesPerWeight = Math.max(1, bytes) / sum(workers, (worker) => worker.weight);
   const maxFill = shards.reduce((max, shard) => Math.max(max, shard.bytes / (shard.weight * bytesPerWeight)), 0);
-  const owners = new Map(previous.flatMap((shard) => shard.files.map(({ key }) => [key, shard.name])));
+  const shardByKey = new Map(previous.flatMap((shard) => shard.files.map(({ key }) => [key, shard.name])));
   const movedFiles = sum(shards, ({ name, files }) =>
-    sum(files, ({ key }) => Number((owners.get(key) ?? name) !== name)),
+    sum(files, ({ key }) => Number((shardByKey.get(key) ?? name) !== name)),
   );
   return { files: files.length, bytes, maxFill, movedFiles, workers: shards };
 }

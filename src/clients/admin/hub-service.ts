@@ -1,13 +1,16 @@
-/** The part of the admin API (contract.ts) for the owners of a hub. clients/hub/format/owners.ts explains the terms. */
+/**
+ * The part of the admin API (contract.ts) for the namespaces of a hub. clients/hub/format/namespaces.ts explains the
+ * terms.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Declaration, HubOwners } from '../hub/format/owners.ts';
+import type { Declaration, HubNamespaces } from '../hub/format/namespaces.ts';
 
 export type HubService = {
-  listHubOwners(input: { readonly bucket: string }, options?: CallOptions): Promise<HubOwners>;
+  listHubNamespaces(input: { readonly bucket: string }, options?: CallOptions): Promise<HubNamespaces>;
   /**
-   * Changes only the owners that are named, and returns the new list. In a replicated bucket, only the home accepts
-   * this. Without `force`, it rejects with `precondition_failed` if an owner would no longer be local, or if `local`
+   * Changes only the namespaces that are named, and returns the new list. In a replicated bucket, only the home accepts
+   * this. Without `force`, it rejects with `precondition_failed` if a namespace would no longer be local, or if `local`
    * would have no effect because another bucket is the mirror.
    */
-  setHubOwners(input: { readonly bucket: string } & Declaration, options?: CallOptions): Promise<HubOwners>;
+  setHubNamespaces(input: { readonly bucket: string } & Declaration, options?: CallOptions): Promise<HubNamespaces>;
 };

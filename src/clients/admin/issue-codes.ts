@@ -230,9 +230,9 @@ export const issueCodes = {
   ),
   'cache.failed': warning('A server of a cache tier does not answer, or accepts no data.', 'Repair that server.'),
   'mirror.no_bucket': warning('The bucket for the mirror of a hub does not exist.', 'Run `copyset mb`.'),
-  'mirror.mixed_owner': warning(
-    'An owner has own repositories, but its missing names are fetched from the upstream hub.',
-    'Decide with `copyset hub owners`.',
+  'mirror.mixed_namespace': warning(
+    'A namespace has own repositories, but its missing names are fetched from the upstream hub.',
+    'Decide with `copyset hub namespaces`.',
   ),
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),
 

@@ -6,7 +6,7 @@
 import * as v from 'valibot';
 import { lowestBandwidth } from '../../base/team.ts';
 import { hasPassword } from '../../base/without-passwords.ts';
-import { ownerPattern } from '../hub/format/owners.ts';
+import { namespacePattern } from '../hub/format/namespaces.ts';
 import type { AdminService } from './contract.ts';
 import { maxPageVersions } from './locality-service.ts';
 
@@ -87,9 +87,11 @@ const bandwidth = v.optional(
 );
 const limits = { maxRequests: whole(0, 1_000_000), maxReadBytes: bandwidth, maxWriteBytes: bandwidth };
 const limitFields = ['maxRequests', 'maxReadBytes', 'maxWriteBytes'] as const;
-const owners = v.optional(
+const namespaces = v.optional(
   v.pipe(
-    v.array(v.pipe(text, v.regex(ownerPattern, 'must be an owner such as team or lab-*, without a slash or space'))),
+    v.array(
+      v.pipe(text, v.regex(namespacePattern, 'must be a namespace such as team or lab-*, without a slash or space')),
+    ),
     v.maxLength(1000),
   ),
 );
@@ -196,11 +198,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   cutTensors: { ...job, summary: 'Cut older safetensors files so that they share equal tensors', input: { bucket } },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
-  listHubOwners: { ...read, summary: 'List which owners of a hub are local', input: { bucket } },
-  setHubOwners: {
+  listHubNamespaces: { ...read, summary: 'List which namespaces of a hub are local', input: { bucket } },
+  setHubNamespaces: {
     ...change,
-    summary: 'Declare which owners of a hub are local, and whether users may add owners',
-    input: { bucket, local: owners, upstream: owners, forget: owners, isRestricted: flag, force: flag },
+    summary: 'Declare which namespaces of a hub are local, and whether users may add namespaces',
+    input: { bucket, local: namespaces, upstream: namespaces, forget: namespaces, isRestricted: flag, force: flag },
   },
   explainLifecycle: {
     ...list,

@@ -29,10 +29,10 @@ export type HubClientOptions = {
   /** Makes the connections instead of the default agent, for example with other TLS settings. `close` destroys it. */
   readonly agent?: Dispatcher | undefined;
   /**
-   * Is called before each request with the owner that its URL names, in lower case. That includes retries and
+   * Is called before each request with the namespace that its URL names, in lower case. That includes retries and
    * redirects. If it rejects, the request is not sent.
    */
-  readonly checkOwner?: ((owner: string, options: CallOptions) => Promise<void>) | undefined;
+  readonly checkNamespace?: ((namespace: string, options: CallOptions) => Promise<void>) | undefined;
   /** Is called after each attempt, with its error if it has failed. */
   readonly onAttempt?: ((error: unknown) => void) | undefined;
 };
@@ -43,17 +43,17 @@ const defaultRetries: RetryPolicy = { maxAttempts: 5, firstPauseMs: 500, maxPaus
 const maxPages = 5000;
 
 const types = repositoryTypes.join('|');
-/** The paths of the API, and those of files. The paths of a CDN name no owner. */
-const ownerPaths = [
+/** The paths of the API, and those of files. The paths of a CDN name no namespace. */
+const namespacePaths = [
   new RegExp(`^/api/(?:resolve-cache/)?(?:${types}|organizations)/([^/]+)`),
   new RegExp(`^(?:/(?:${types}))?/([^/]+)(?:/[^/]+)?/resolve/`),
 ];
 
-function ownerInUrl({ pathname }: URL, endpoint: string): string | undefined {
+function namespaceInUrl({ pathname }: URL, endpoint: string): string | undefined {
   const prefix = new URL(endpoint).pathname.replace(/\/$/, '');
   const encoded = pathname.startsWith(`${prefix}/`) ? pathname.slice(prefix.length) : pathname;
   const path = encoded.replace(/%[0-7][0-9a-f]/gi, decodeURIComponent);
-  return ownerPaths.map((pattern) => pattern.exec(path)?.[1]?.toLowerCase()).find(Boolean);
+  return namespacePaths.map((pattern) => pattern.exec(path)?.[1]?.toLowerCase()).find(Boolean);
 }
 
 export class HubClient {
@@ -69,8 +69,8 @@ export class HubClient {
     this.endpoint = url.origin + url.pathname.replace(/\/+$/, '');
     this.#options = options;
     const check = async (target: URL, call: CallOptions) => {
-      const owner = ownerInUrl(target, this.endpoint);
-      if (owner !== undefined) await options.checkOwner?.(owner, call);
+      const namespace = namespaceInUrl(target, this.endpoint);
+      if (namespace !== undefined) await options.checkNamespace?.(namespace, call);
     };
     this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs, check }, options.agent);
   }
@@ -93,10 +93,10 @@ export class HubClient {
     return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseBranches)).value;
   }
 
-  /** Whether the hub trusts the kernels of an organization. Rejects with `RepoNotFound` for any other owner. */
-  async isTrustedPublisher(owner: string, options: CallOptions = {}): Promise<boolean> {
-    const url = new URL(`${this.endpoint}/api/organizations/${owner}/overview`);
-    const what = `the organization ${owner} at ${this.endpoint}`;
+  /** Whether the hub trusts the kernels of an organization. Rejects with `RepoNotFound` for any other namespace. */
+  async isTrustedPublisher(namespace: string, options: CallOptions = {}): Promise<boolean> {
+    const url = new URL(`${this.endpoint}/api/organizations/${namespace}/overview`);
+    const what = `the organization ${namespace} at ${this.endpoint}`;
     return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseIsTrusted)).value;
   }
 

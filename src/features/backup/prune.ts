@@ -45,7 +45,7 @@ const deletesPerStep = 500;
 export async function prune(repository: Repository, source: Source, options: PruneOptions) {
   const { keep, nowMs, dryRun, signal } = options;
   const { packs, index } = repository;
-  // A dry run takes no write access, because that would make this store the owner of an empty repository.
+  // A dry run takes no write access, because that would bind an empty repository to this store.
   const access = dryRun === true ? undefined : await takeWriteAccess(repository, source, { signal });
   const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
   if (access === undefined) await packs.refresh({ signal });

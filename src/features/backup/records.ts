@@ -25,7 +25,7 @@ const recordsPerPage = 500;
 export const everything: KeyRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
 export class Records {
-  /** Each record remembers in which round it last changed. The owner starts a round by raising this number. */
+  /** Each record remembers in which round it last changed. The caller starts a round by raising this number. */
   round = 0;
   readonly #repository: Repository;
   readonly #database: DatabaseSync;

@@ -31,7 +31,7 @@ export type RepositoryOptions = {
   /** A pack is uploaded when it has this size. */
   readonly packBytes?: number;
   /**
-   * Whether this is the copy of a catalog inside a volume. The volume keeps other stores out, so it has no owner files.
+   * Whether this is the copy of a catalog inside a volume. The volume keeps other stores out, so it has no job files.
    */
   readonly isInVolume?: boolean;
 };

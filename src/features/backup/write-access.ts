@@ -1,8 +1,8 @@
 /**
  * Only one job at a time may change a repository, and its storage has no locks. So a job takes *write access* by
- * writing a new token to the store's catalog, and an owner file (owner.ts) to the repository. It checks both before it
+ * writing a new token to the store's catalog, and a job file (job-files.ts) to the repository. It checks both before it
  * publishes a snapshot or deletes a file. The token stops a job that was paused while another node became the
- * coordinator. The owner file stops the jobs of other stores.
+ * coordinator. The job file stops the jobs of other stores.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
@@ -11,7 +11,7 @@ import { newId } from '../../base/ids.ts';
 import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { becomeOwner, findOtherOwner, isStillOwner } from './owner.ts';
+import { findOtherStore, hasJobFile, writeJobFile } from './job-files.ts';
 import type { Repository } from './repository.ts';
 import type { Account, Snapshot } from './snapshot.ts';
 
@@ -56,9 +56,9 @@ export async function inspect(
     (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
   const { snapshots, damaged } = await repository.snapshots({ signal });
   if (!adopts) {
-    // Owner files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
+    // Job files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
     const maker = snapshots.at(-1)?.storeId ?? source.storeId;
-    const other = maker === source.storeId ? await findOtherOwner(repository, source, { signal }) : maker;
+    const other = maker === source.storeId ? await findOtherStore(repository, source, { signal }) : maker;
     if (other !== undefined) throw belongsToOther(url, { other, own: source.storeId, snapshots });
   }
   const isEmpty = snapshots.length + damaged.length === 0;
@@ -72,7 +72,7 @@ export async function inspect(
 type Dispute = { readonly other: string; readonly own: string; readonly snapshots: readonly Snapshot[] };
 
 function belongsToOther(url: string, { other, own, snapshots }: Dispute): CopysetError {
-  const owner =
+  const whom =
     other === own
       ? 'another copy of this store, such as a cloned machine or a newer state of its catalog'
       : `another store, ${other}`;
@@ -81,7 +81,7 @@ function belongsToOther(url: string, { other, own, snapshots }: Dispute): Copyse
   const hint =
     'choose another backup-url, or take them over with `copyset backup create --adopt --force`. ' +
     `The other one can then make no more backups there${pruned}`;
-  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${owner}`, { details: { hint } });
+  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, { details: { hint } });
 }
 
 /** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */
@@ -104,14 +104,14 @@ export async function takeWriteAccess(
     return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
   };
   const first = await transact(kv, take, { signal });
-  const ownerFile = repository.isInVolume ? undefined : await becomeOwner(repository, source, { adopts, signal });
-  if (ownerFile === undefined && !repository.isInVolume) throw fencedOut();
+  const jobFile = repository.isInVolume ? undefined : await writeJobFile(repository, source, { adopts, signal });
+  if (jobFile === undefined && !repository.isInVolume) throw fencedOut();
   // The previous job could change the repository until now.
   const { snapshots, damaged } = await inspect(repository, source, options);
   await repository.packs.refresh({ signal });
   let record: RepositoryRecord = first;
   const commit: WriteAccess['commit'] = async (last = record) => {
-    if (ownerFile !== undefined && !(await isStillOwner(repository, ownerFile, { signal }))) throw fencedOut();
+    if (jobFile !== undefined && !(await hasJobFile(repository, jobFile, { signal }))) throw fencedOut();
     const next = { ...last, token: first.token };
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
     const put = [{ key, value: repositoryCodec.encode(next) }];

@@ -110,7 +110,7 @@ export class EdgeBases {
     throw new CopysetError('block.missing', `the manifest block ${name} is not cached`);
   }
 
-  /** Nothing is loaded for a base, because two owners could then wait for each other. */
+  /** Nothing is loaded for a base, because two seeders could then wait for each other. */
   async #readCached(name: BlockName, range: ByteRange | undefined, options: CallOptions) {
     const { cache, fleet } = this.#options;
     return (await cache.read(name, range, options)) ?? (await fleet?.readRange(name, range, options));

@@ -1,7 +1,7 @@
 /**
- * The blocks that a cache may evict, and which of them goes next. A member of a fleet keeps the blocks that it owns for
- * all members, and copies of other blocks only for its own readers. Copies therefore go first while they take more than
- * their share. Within each kind, the block that was used least recently goes first. A single edge has no copies.
+ * The blocks that a cache may evict, and which of them goes next. A member of a fleet keeps the blocks that it seeds
+ * for all members, and copies of other blocks only for its own readers. Copies therefore go first while they take more
+ * than their share. Within each kind, the block that was used least recently goes first. A single edge has no copies.
  */
 import type { BlockName } from '../../base/block-name.ts';
 
@@ -12,7 +12,7 @@ type Evictable = { readonly bytes: number; readonly isCopy: boolean };
 
 export class EvictionOrder<Block extends Evictable> {
   readonly #blocks = new Map<BlockName, Block>();
-  readonly #owned = { names: new Set<BlockName>(), bytes: 0 };
+  readonly #seeded = { names: new Set<BlockName>(), bytes: 0 };
   readonly #copies = { names: new Set<BlockName>(), bytes: 0 };
 
   get(name: BlockName): Block | undefined {
@@ -44,12 +44,12 @@ export class EvictionOrder<Block extends Evictable> {
 
   /** Returns the block to evict, or undefined if there is none. */
   next(): BlockName | undefined {
-    const hasManyCopies = this.#copies.bytes > shareOfCopies * (this.#copies.bytes + this.#owned.bytes);
-    const [oldest] = (hasManyCopies ? this.#copies : this.#owned).names;
+    const hasManyCopies = this.#copies.bytes > shareOfCopies * (this.#copies.bytes + this.#seeded.bytes);
+    const [oldest] = (hasManyCopies ? this.#copies : this.#seeded).names;
     return oldest;
   }
 
   #kindOf({ isCopy }: Block) {
-    return isCopy ? this.#copies : this.#owned;
+    return isCopy ? this.#copies : this.#seeded;
   }
 }

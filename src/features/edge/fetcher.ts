@@ -82,7 +82,7 @@ export class Fetcher {
     if (this.cache.touch(block.name)) return Promise.resolve(undefined);
     const { shared } = this;
     if (shared === undefined) return this.#fromSite.join(block, { signal });
-    // Each attempt begins with the owner. Otherwise every member would ask the site at the end of an outage.
+    // Each attempt begins with the seeder. Otherwise every member would ask the site at the end of an outage.
     return patiently(this.#options, () => shared.get(block, { signal }));
   }
 

@@ -18,7 +18,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.
 import { plainAddress } from '../../base/ip-range.ts';
 import { systemRandom } from '../../base/random.ts';
 import { hubEndpoint } from '../../clients/hub/format/layout.ts';
-import { noOwners } from '../../clients/hub/format/owners.ts';
+import { noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { anonymous } from '../../store/access/credentials.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { checkBucketName } from '../../store/object/names.ts';
@@ -108,7 +108,7 @@ export class Hub implements HubApi {
         sites,
         clock,
         limits,
-        owners: sites.hubOwners ?? noOwners,
+        namespaces: sites.hubNamespaces ?? noNamespaces,
         mirror: this.#mirror?.settingsFor(name),
         source,
         signal,

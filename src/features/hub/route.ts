@@ -11,7 +11,7 @@ import type { Hold } from '../../api/s3/transfer-memory.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Random } from '../../base/random.ts';
-import type { HubOwners } from '../../clients/hub/format/owners.ts';
+import type { HubNamespaces } from '../../clients/hub/format/namespaces.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { StepBudget } from '../../store/access/step-budget.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
@@ -53,8 +53,8 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   readonly identity: Identity;
   readonly bucket: HubBucket;
   readonly sites: BucketSitesInfo;
-  /** The list of owners when the request arrived. */
-  readonly owners: HubOwners;
+  /** The list of namespaces when the request arrived. */
+  readonly namespaces: HubNamespaces;
   /** Set if this server has an upstream for the bucket. */
   readonly mirror: MirrorSettings | undefined;
   readonly clock: Clock;

@@ -20,10 +20,10 @@ import { readRecord } from '../../store/catalog/stored.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { replaceFile } from '../../store/disk/whole-file.ts';
 import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
+import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';
-import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
 import { identify } from '../../store/startup/volumes/volumes.ts';
 import type { RunningServer, ServerOptions } from '../running-server.ts';
 import { serverOptions } from '../server-options.ts';
@@ -41,7 +41,7 @@ export async function startForRestore(request: Location & SnapshotChoice, values
   const nameHash = values.nameHash ?? nameHashOf(snapshot.account?.hashAlgorithm ?? 0);
   const defaults = { ...values, ...forRestore, nameHash };
   const options = await serverOptions(resolveOptions(serverOptionNames, {}, {}, { defaults }));
-  await refuseOtherOwner(options.directory);
+  await refuseOtherFileOwner(options.directory);
   await refuseOtherStores(options, snapshot.storeId);
   const { account } = snapshot;
   if (options.rootKey !== undefined || !isShared(options.catalog) || account === undefined)
@@ -65,8 +65,8 @@ async function saveForNodes(directory: string, { accessKeyId, secretAccessKey }:
 /** A server would take over the volumes of another store, or join its site as a node. */
 async function refuseOtherStores({ directory, volumes, catalog }: ServerOptions, original: string): Promise<void> {
   const refuse = (what: string, storeId: string, option: string) => {
-    const owner = storeId === original ? 'the store that the backup was taken of' : `store ${storeId}`;
-    return new CopysetError('precondition_failed', `${what} belongs to ${owner}. Choose a new one with ${option}`);
+    const whom = storeId === original ? 'the store that the backup was taken of' : `store ${storeId}`;
+    return new CopysetError('precondition_failed', `${what} belongs to ${whom}. Choose a new one with ${option}`);
   };
   const own = (await readStoreFile(openOsDisk(directory)))?.storeId;
   if (own === original) throw refuse(directory, own, '--dir');

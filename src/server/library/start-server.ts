@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
-import { refuseOtherOwner } from '../../store/startup/directory/store-owner.ts';
+import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { serverOptions } from '../server-options.ts';
 import { resolveSettings, type StoreSettings } from './settings.ts';
 
@@ -43,7 +43,7 @@ export async function startServer({ directory, onLog, signal, ...settings }: Sta
   const values = resolveSettings(settings);
   await using starting = new AsyncDisposableStack();
   const options = await serverOptions({ ...values, dir: directory ?? (await makeTemporaryDirectory(starting)) });
-  await refuseOtherOwner(options.directory);
+  await refuseOtherFileOwner(options.directory);
   const { startServer: start } = await import('../start.ts'); // users of the admin client do not load the server
   const server = await start(
     { ...options, createsMasterKey: options.catalog === undefined, logTo: lineSink(onLog) },

@@ -15,12 +15,12 @@ import {
 import { Outbox, type Port, receiveAll, serializeError } from './messages.ts';
 import { connectStore } from './thread-store.ts';
 
-const owner = parentPort as Port;
-const reports = new Outbox<ThreadReport>(owner);
+const mainPort = parentPort as Port;
+const reports = new Outbox<ThreadReport>(mainPort);
 
 try {
   const server = await open(workerData as ThreadData);
-  receiveAll<ThreadCommand>(owner, (command) => {
+  receiveAll<ThreadCommand>(mainPort, (command) => {
     if (command.kind === 'certificate') server.setCertificate?.(command.certificate);
     else if (command.kind === 'account') server.setAccount(command.account);
     else void drain(server, command.deadlineMs);

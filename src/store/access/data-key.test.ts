@@ -90,7 +90,14 @@ test('a replaced root key takes its data key with it, and cannot be used again',
     createdAtMs: 0,
     encryptedSecret: box.encrypt(edgeId, 'the token', random),
   };
-  const value = attachmentCodec.encode({ id: edgeId, kind: 'edge', owner: edgeId, moves: 0, changedAtMs: 0, edge });
+  const value = attachmentCodec.encode({
+    id: edgeId,
+    kind: 'edge',
+    hostingSite: edgeId,
+    moves: 0,
+    changedAtMs: 0,
+    edge,
+  });
   await kv.commit({
     put: [
       { key: edgeKey(edgeId), value: edgeCodec.encode(edge) },

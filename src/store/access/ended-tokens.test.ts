@@ -10,7 +10,7 @@ import { EndedTokens } from './ended-tokens.ts';
 const newKv = () => new MemoryKv({ random: seededRandom(1) });
 const start = (kv: Kv, nowMs = 0) =>
   new EndedTokens({ kv, clock: { ...systemClock, wallMs: () => nowMs }, onFailure: () => undefined });
-const token = (number: number, owner = 'ann') => ({ owner, id: `id ${number}`, expiresAtMs: 1_000 + number });
+const token = (number: number, scope = 'ann') => ({ scope, id: `id ${number}`, expiresAtMs: 1_000 + number });
 const strict = { mustWork: false };
 
 test('of two nodes that end a token at once, one succeeds', async () => {
@@ -19,7 +19,7 @@ test('of two nodes that end a token at once, one succeeds', async () => {
   expect(results.filter(Boolean)).toHaveLength(1);
 });
 
-test('ending many tokens brings none back and ends none of another owner, and expired ones are deleted', async () => {
+test('ending many tokens brings none back and ends none of another scope, and expired ones are deleted', async () => {
   const kv = newKv();
   for (let number = 1; number <= 150; number++) await start(kv).end(token(number), {});
   const asked = [token(1), token(150), token(151), token(1, 'bob')];

@@ -18,8 +18,8 @@ import {
 import { asRead, commitEach, readRecord, transact } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 
-/** One owner cannot push out the tokens of another. */
-export type Token = { readonly owner: string; readonly id: string; readonly expiresAtMs: number };
+/** The tokens of one scope cannot push out those of another. */
+export type Token = { readonly scope: string; readonly id: string; readonly expiresAtMs: number };
 
 type Parts = {
   readonly kv: Kv;
@@ -28,13 +28,13 @@ type Parts = {
   readonly onFailure: (error: unknown) => void;
 };
 
-const maxTokensPerOwner = 100;
+const maxTokensPerScope = 100;
 const sweptRecords = 100;
 const catalogTimeoutMs = 3_000;
 
 export class EndedTokens {
   readonly #parts: Parts;
-  readonly #own = new RecentIds({ idsPerOwner: maxTokensPerOwner, owners: 1_000 });
+  readonly #own = new RecentIds({ idsPerScope: maxTokensPerScope, scopes: 1_000 });
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -42,7 +42,7 @@ export class EndedTokens {
 
   /** Rejects if the catalog does not answer, unless the token `mustWork` without it. */
   async has(token: Token, { mustWork, ...options }: CallOptions & { readonly mustWork: boolean }): Promise<boolean> {
-    if (this.#own.has(token.owner, token.id)) return true;
+    if (this.#own.has(token.scope, token.id)) return true;
     const read = async (call: CallOptions) =>
       includes((await readRecord(this.#parts.kv, endedTokensCodec, keyOf(token), call))?.record, token);
     return mustWork ? ((await this.#ifCatalogWorks(read, options)) ?? false) : read(options);
@@ -50,8 +50,8 @@ export class EndedTokens {
 
   /** Resolves with false if the token had ended before. Of several calls at the same time, only one gets true. */
   async end(token: Token, options: CallOptions): Promise<boolean> {
-    const isNewHere = !this.#own.has(token.owner, token.id);
-    this.#own.add(token.owner, token.id);
+    const isNewHere = !this.#own.has(token.scope, token.id);
+    this.#own.add(token.scope, token.id);
     const isNew = await this.#ifCatalogWorks((call) => this.#store(token, call), options);
     if (isNew === true) await this.#ifCatalogWorks((call) => this.#sweep(call), options);
     return isNewHere && isNew !== false;
@@ -95,8 +95,8 @@ export class EndedTokens {
   }
 }
 
-function keyOf({ owner }: Token): Uint8Array {
-  return endedTokensKey(sha256(utf8(owner)));
+function keyOf({ scope }: Token): Uint8Array {
+  return endedTokensKey(sha256(utf8(scope)));
 }
 
 function includes(record: EndedTokensRecord | undefined, { id, expiresAtMs }: Token): boolean {
@@ -107,6 +107,6 @@ function withToken(record: EndedTokensRecord | undefined, { id, expiresAtMs }: T
   const valid = record?.tokens.filter((each) => each.expiresAtMs >= nowMs) ?? [];
   const all = [...valid, { id, expiresAtMs: Math.ceil(expiresAtMs) }];
   all.sort((left, right) => left.expiresAtMs - right.expiresAtMs);
-  const throughMs = Math.max(record?.throughMs ?? 0, all.at(-maxTokensPerOwner - 1)?.expiresAtMs ?? 0);
-  return { tokens: all.slice(-maxTokensPerOwner), throughMs };
+  const throughMs = Math.max(record?.throughMs ?? 0, all.at(-maxTokensPerScope - 1)?.expiresAtMs ?? 0);
+  return { tokens: all.slice(-maxTokensPerScope), throughMs };
 }

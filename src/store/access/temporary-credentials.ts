@@ -8,7 +8,7 @@
  * Each request reads the sources again. So a token works on every node and at every site that knows them, has their
  * current permissions, and stops working when one of them is disabled, is removed or gets another secret.
  *
- * The owner of an access key can forge tokens whose only source is that key. They are worth no more than the key,
+ * The holder of an access key can forge tokens whose only source is that key. They are worth no more than the key,
  * because the permissions and the name in the audit log come from the key, and never from the token.
  */
 import { assert } from '../../base/assert.ts';
@@ -176,7 +176,7 @@ function open(accessKeyId: string, sealed: string, sources: Sources): Opened {
   if (bytes === undefined) throw invalidToken();
   try {
     const { policy, ...record } = sessionCodec.decode(bytes);
-    // The owner of a key can forge its tokens, and must not be able to make the server parse and evaluate a policy.
+    // The holder of a key can forge its tokens, and must not be able to make the server parse and evaluate a policy.
     if (policy !== undefined && sources[0].identity.kind !== 'role') throw invalidToken();
     const parsed = policy === undefined ? undefined : parseKeyPolicy(policy, { isStored: true });
     return { ...record, accessKeyId, policy: parsed };

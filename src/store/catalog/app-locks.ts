@@ -36,7 +36,7 @@ export type LockCatalog = { readonly kv: Kv; readonly wallMs: Clock['wallMs'] };
 
 export type LockRequest = Pick<AppLockRecord, 'name' | 'ttlMs' | 'holder'> & {
   readonly bucket: string;
-  readonly owner: string;
+  readonly accessKey: string;
   readonly maxLocks: number;
 };
 
@@ -46,13 +46,13 @@ const wholeBucket = '';
 /** Rejects with `conflict` if the lock is held. A holder that asks again gets its own grant, renewed. */
 export async function acquireLock(catalog: LockCatalog, request: LockRequest, options: CallOptions) {
   const { kv } = catalog;
-  const { name, ttlMs, owner, holder } = request;
+  const { name, ttlMs, accessKey, holder } = request;
   const attempt = async () => {
     const { bucket, term, state } = await readInTerm(catalog, request, options);
     const expect = [unchanged(bucket), ...state.expect];
     const held = state.lock?.record;
     if (held !== undefined) {
-      const isOwn = holder !== undefined && held.holder === holder && held.owner === owner;
+      const isOwn = holder !== undefined && held.holder === holder && held.accessKey === accessKey;
       if (!isOwn || !isInForce(held, bucket.record, state.store)) throw heldBy(held);
       return renewal(held, expect);
     }
@@ -60,11 +60,20 @@ export async function acquireLock(catalog: LockCatalog, request: LockRequest, op
     refuseAtLimit(ledger.record, request);
     const wallMs = Math.floor(catalog.wallMs());
     const token = 1 + Math.max(ledger.record.lastToken, state.store?.tokenBase ?? 0, term.reached, tokenAt(wallMs));
-    const lock = { bucketId: bucket.record.id, name, token, ttlMs, renewals: 0, acquiredAtMs: wallMs, owner, holder };
+    const lock = {
+      bucketId: bucket.record.id,
+      name,
+      token,
+      ttlMs,
+      renewals: 0,
+      acquiredAtMs: wallMs,
+      accessKey,
+      holder,
+    };
     const after = termAfter(term, { token, ttlMs, wallMs });
     const put = [
       lockPut(lock),
-      ledgerPut({ ...counted(ledger.record, owner, 1), lastToken: token }),
+      ledgerPut({ ...counted(ledger.record, accessKey, 1), lastToken: token }),
       ...(after === term ? [] : [termPut(bucket, after)]),
     ];
     return { commit: { expect: [...expect, ledger.expectation], put }, value: lock };
@@ -173,10 +182,10 @@ function renewal(held: AppLockRecord, expect: Commit['expect'] = []) {
 
 async function planRemoval(kv: Kv, locks: readonly Stored<AppLockRecord>[], options: CallOptions) {
   const ledger = await readLedger(kv, options);
-  const owners = locks.flatMap(({ record }) => record.owner ?? []);
+  const accessKeys = locks.flatMap(({ record }) => record.accessKey ?? []);
   return {
     expect: [...locks.map(unchanged), ledger.expectation],
-    put: [ledgerPut(owners.reduce((sofar, owner) => counted(sofar, owner, -1), ledger.record))],
+    put: [ledgerPut(accessKeys.reduce((sofar, accessKey) => counted(sofar, accessKey, -1), ledger.record))],
     delete: locks.map(({ key }) => key),
   };
 }
@@ -187,14 +196,14 @@ async function readLedger(kv: Kv, options: CallOptions) {
   return { record, expectation: asRead(lockLedgerKey, stored) };
 }
 
-function countOf({ held }: LockLedger, owner: string): number {
-  return held.find((each) => each.owner === owner)?.count ?? 0;
+function countOf({ held }: LockLedger, accessKey: string): number {
+  return held.find((each) => each.accessKey === accessKey)?.count ?? 0;
 }
 
-function counted(ledger: LockLedger, owner: string, change: number): LockLedger {
-  const count = countOf(ledger, owner) + change;
-  const others = ledger.held.filter((each) => each.owner !== owner);
-  return { ...ledger, held: count > 0 ? [...others, { owner, count }] : others };
+function counted(ledger: LockLedger, accessKey: string, change: number): LockLedger {
+  const count = countOf(ledger, accessKey) + change;
+  const others = ledger.held.filter((each) => each.accessKey !== accessKey);
+  return { ...ledger, held: count > 0 ? [...others, { accessKey, count }] : others };
 }
 
 function ledgerPut(ledger: LockLedger): Put {
@@ -223,8 +232,8 @@ async function refuseIfClosed(kv: Kv, { id, name }: BucketRecord, options: CallO
   throw new CopysetError('conflict', message, { details: { what: 'lock' } });
 }
 
-function refuseAtLimit(ledger: LockLedger, { owner, maxLocks }: LockRequest): void {
-  if (countOf(ledger, owner) < maxLocks) return;
+function refuseAtLimit(ledger: LockLedger, { accessKey, maxLocks }: LockRequest): void {
+  if (countOf(ledger, accessKey) < maxLocks) return;
   const message = `This access key holds ${maxLocks} locks, which is the limit; release some, or use another key`;
   throw new CopysetError('request.too_large', message, { details: { what: 'lock' } });
 }

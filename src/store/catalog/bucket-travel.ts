@@ -49,7 +49,7 @@ const travel = {
   encryption: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   notifications: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
   checkpointRules: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
-  hubOwners: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  hubNamespaces: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
 
   // What Copyset records for itself. The roles in `sites` have their own protocol.
   settingsCount: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },

@@ -1,6 +1,6 @@
 /**
  * An in-memory cache of the records that nearly every request reads and that seldom change. It saves round trips to the
- * database. The cache follows the commits of its own process; its owner calls `clear` after those of other processes.
+ * database. The cache follows the commits of its own process; call `clear` after those of other processes.
  */
 
 import { BoundedMap } from '../../base/bounded-map.ts';

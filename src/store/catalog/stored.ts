@@ -156,8 +156,8 @@ export async function commitEach<C extends Commit>(
       committed.push(...batch);
       left = left.slice(batch.length);
     } else {
-      const owners = batch.flatMap((change) => (change.expect ?? []).map(() => change));
-      left = left.filter((change) => change !== owners[result.failed]);
+      const changeByExpectation = batch.flatMap((change) => (change.expect ?? []).map(() => change));
+      left = left.filter((change) => change !== changeByExpectation[result.failed]);
     }
   }
   return committed;

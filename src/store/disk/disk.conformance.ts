@@ -299,7 +299,7 @@ export function diskConformance(
       expect(await readFile('a')).toBe('after');
     });
 
-    test('grants a lock to one owner at a time', async () => {
+    test('grants a lock to one holder at a time', async () => {
       const lock = await disk.lock('lock');
       await expect(disk.lock('lock')).rejects.toMatchObject({ code: 'volume.locked' });
       const other = await disk.lock('other');

@@ -18,7 +18,7 @@ import { type EtcdExit, type EtcdHost, hasMemberData, newMemberFolder, runEtcd }
  */
 export type MemberState = 'none' | 'stopped' | 'running' | 'empty' | 'failing';
 
-type Owner = EtcdHost & {
+type MemberHost = EtcdHost & {
   readonly file: SiteFile;
   update(change: (file: SiteFile) => SiteFile): Promise<void>;
 };
@@ -34,7 +34,7 @@ export class LocalMember {
   failure: string | undefined;
   /** Why the latest new member has failed. It outlasts that member, until another one has run for a while. */
   joinFailure: string | undefined;
-  readonly #node: Owner;
+  readonly #node: MemberHost;
   readonly #turn = new Semaphore("changes of this node's member", 1, 64);
   #supervision: { readonly stopping: AbortController; readonly done: Promise<void> } | undefined;
   #failures = 0;
@@ -42,7 +42,7 @@ export class LocalMember {
   #isJoining = false;
   #isClosed = false;
 
-  constructor(node: Owner) {
+  constructor(node: MemberHost) {
     this.#node = node;
   }
 

@@ -12,7 +12,7 @@ export type LockInfo = Pick<AppLockRecord, 'name' | 'token' | 'ttlMs' | 'acquire
 export type NewLock = Pick<LockInfo, 'name' | 'ttlMs' | 'holder'> & { readonly bucket: string };
 
 /** The access key of the request, which is empty for an anonymous one. */
-export type ByOwner = CallOptions & { readonly owner: string };
+export type ByAccessKey = CallOptions & { readonly accessKey: string };
 
 /**
  * A lock ends when it is released, or after it has not been renewed for its TTL. Each grant has a higher token than all
@@ -20,13 +20,13 @@ export type ByOwner = CallOptions & { readonly owner: string };
  */
 export type AppLocks = {
   /**
-   * Rejects with `conflict` if the lock is held, and with `request.too_large` if the owner holds too many. If the same
-   * owner and holder ask again, their lock is renewed.
+   * Rejects with `conflict` if the lock is held, and with `request.too_large` if the access key holds too many. If the
+   * same access key and holder ask again, their lock is renewed.
    */
-  acquireLock(lock: NewLock, options: ByOwner): Promise<LockInfo>;
+  acquireLock(lock: NewLock, options: ByAccessKey): Promise<LockInfo>;
   /** Rejects with `precondition_failed` if the lock was lost. */
   renewLock(lock: HeldLock, options?: CallOptions): Promise<LockInfo>;
   /** Rejects with `precondition_failed` if the lock was lost. */
-  releaseLock(lock: HeldLock, options: ByOwner): Promise<void>;
+  releaseLock(lock: HeldLock, options: ByAccessKey): Promise<void>;
   listLocks(bucket: string, query: LockQuery, options?: CallOptions): Promise<readonly LockInfo[]>;
 };

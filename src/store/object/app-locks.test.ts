@@ -15,7 +15,7 @@ import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import type { Fence } from './app-lock-contract.ts';
 import { LockExpiry } from './app-locks.ts';
 
-const ann = { owner: 'ann' };
+const ann = { accessKey: 'ann' };
 const job = { bucket: 'bucket', name: 'job', ttlMs: 5_000 };
 
 /** A store whose clocks only the test moves. `beforeCommit` runs once, between a decision and its commit. */
@@ -91,7 +91,7 @@ test('a key that reaches its limit does not affect others, and the locks of a de
   const burst = Array.from({ length: 310 }, (_, at) => store.acquireLock({ ...job, name: `job-${at}` }, ann));
   const refusals = (await Promise.allSettled(burst)).filter((each) => each.status === 'rejected');
   expect(refusals.map(({ reason }) => reason.code)).toEqual(Array(10).fill('request.too_large'));
-  await store.acquireLock(job, { owner: 'bob' });
+  await store.acquireLock(job, { accessKey: 'bob' });
   await store.deleteBucket('bucket');
   await pass(5_000);
   expect([await countLocks(kv, {}), await kv.get(appLockKey(id, 'job'))]).toEqual([0, undefined]);

@@ -9,31 +9,32 @@ import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
 import { type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import type { AppLocks, ByOwner, LockInfo, NewLock } from './app-lock-contract.ts';
+import type { AppLocks, ByAccessKey, LockInfo, NewLock } from './app-lock-contract.ts';
 import type { ObjectContext } from './context.ts';
 import { checkKey } from './names.ts';
 
 /** After a failover, a bucket grants no lock for the longest TTL that it has seen. */
 const maxTtlSeconds = 60;
 const maxHolderBytes = 256;
-const maxWaitingPerOwner = 2_000;
+const maxWaitingPerAccessKey = 2_000;
 
 export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
   const catalog = { kv, wallMs: () => stamps.next().modifiedAtMs };
-  // All grants and releases change the ledger. Those of one owner take turns, so a burst does not starve the others.
+  // All grants and releases change the ledger. Those of one access key take turns, so a burst does not starve the
+  // others.
   const queues = new Map<string, Semaphore>();
-  const inTurn = async <T>({ owner, signal }: ByOwner, work: (call: CallOptions) => Promise<T>) => {
-    const queue = getOrCreate(queues, owner, () => new Semaphore('requests for locks', 1, maxWaitingPerOwner));
+  const inTurn = async <T>({ accessKey, signal }: ByAccessKey, work: (call: CallOptions) => Promise<T>) => {
+    const queue = getOrCreate(queues, accessKey, () => new Semaphore('requests for locks', 1, maxWaitingPerAccessKey));
     try {
       return await queue.use(1, () => work({ signal }), { signal });
     } finally {
-      if (queue.inUse + queue.waiting === 0) queues.delete(owner);
+      if (queue.inUse + queue.waiting === 0) queues.delete(accessKey);
     }
   };
   return {
     acquireLock: async (lock, options) => {
       checkNewLock(lock);
-      const request = { ...lock, owner: options.owner, maxLocks: limits.maxLocksPerKey };
+      const request = { ...lock, accessKey: options.accessKey, maxLocks: limits.maxLocksPerKey };
       return infoOf(await inTurn(options, (call) => acquireLock(catalog, request, call)));
     },
     renewLock: async (lock, options = {}) => infoOf(await renewLock(catalog, lock, options)),

@@ -9,7 +9,7 @@ import { codeOfClass, isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import type { BucketChangeOptions } from '../../base/notifications.ts';
-import { changedOwners, noOwners } from '../../clients/hub/format/owners.ts';
+import { changedNamespaces, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { changedRules } from '../catalog/checkpoints.ts';
@@ -80,7 +80,7 @@ export async function changeBucket(
   name: string,
   request: BucketChangeOptions & { readonly change: BucketChange },
 ): Promise<BucketInfo> {
-  const { options: set, hubOwners, checkpointRules, ...rest } = request.change;
+  const { options: set, hubNamespaces, checkpointRules, ...rest } = request.change;
   checkDocuments(rest);
   checkLifecycleSize(rest);
   if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
@@ -88,10 +88,12 @@ export async function changeBucket(
   const change = (bucket: BucketRecord) => {
     // Setting a quota fails if the bucket changes meanwhile, so a client could otherwise prevent it.
     refuseIfPaused(bucket, context.stamps.nowMs());
-    const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
+    const namespaces = hubNamespaces && {
+      hubNamespaces: changedNamespaces(bucket.hubNamespaces ?? noNamespaces, hubNamespaces),
+    };
     const rules = checkpointRules && { checkpointRules: changedRules(bucket, checkpointRules) };
-    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners, ...rules });
-    const named = { ...rest, ...owners, ...rules };
+    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...namespaces, ...rules });
+    const named = { ...rest, ...namespaces, ...rules };
     // An option counts only if its value changes, so that a replica accepts a request which repeats a shared option.
     const isShared = sharedFields.some(
       (field) => field in named || (field in (set ?? {}) && changed[field] !== bucket[field]),

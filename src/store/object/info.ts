@@ -41,7 +41,7 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     objectLock: bucket.objectLock,
     removesOnlyAtHome: removesOnlyAtHome(bucket) || undefined,
     notifications: bucket.notifications,
-    hubOwners: bucket.hubOwners,
+    hubNamespaces: bucket.hubNamespaces,
     ...bucketSitesInfo(bucket),
   };
 }

@@ -42,7 +42,7 @@ import type { ChecksumKind, ObjectChecksum } from '../../base/checksum.ts';
 import type { UploadId } from '../../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
-import type { HubOwners, OwnersChange } from '../../clients/hub/format/owners.ts';
+import type { HubNamespaces, NamespacesChange } from '../../clients/hub/format/namespaces.ts';
 import type { BucketPage } from '../catalog/buckets.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { Announced } from './announcement.ts';
@@ -109,7 +109,7 @@ export type BucketInfo = BucketSitesInfo & {
   /** Whether only the bucket's home may delete versions by their ids, because of object lock. */
   readonly removesOnlyAtHome?: boolean | undefined;
   readonly notifications?: readonly NotificationRule[] | undefined;
-  readonly hubOwners?: HubOwners | undefined;
+  readonly hubNamespaces?: HubNamespaces | undefined;
 };
 
 /** Each document has at most 64 KiB of UTF-8. */
@@ -145,7 +145,7 @@ export type BucketChange = WithLifecycle & {
   readonly objectLock?: ObjectLockSetting;
   readonly encryption?: BucketEncryption | undefined;
   readonly notifications?: readonly NotificationRule[] | undefined;
-  readonly hubOwners?: OwnersChange;
+  readonly hubNamespaces?: NamespacesChange;
   readonly checkpointRules?: CheckpointRuleChange;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };

@@ -44,7 +44,7 @@ type Outgoing = {
 };
 
 export class FramedSocket {
-  /** The owner of the connection replaces these two when the connection moves from the handshake to a session. */
+  /** The user of the connection replaces these two when the connection moves from the handshake to a session. */
   onFrame: FrameReceiver = () => undefined;
   onClose: (reason: CopysetError) => void = () => undefined;
   readonly #socket: Socket;

@@ -34,7 +34,7 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     await page.getByLabel('Search the repositories').fill('TEAM');
     expect(await visit.section('Repositories').getByRole('row').count()).toBe(2);
     await visit
-      .section('Owners')
+      .section('Namespaces')
       .getByRole('row', { name: /team.*local/ })
       .waitFor();
     await page.getByRole('link', { name: 'team/model' }).click();

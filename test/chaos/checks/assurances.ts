@@ -69,17 +69,19 @@ async function checkTarget(world: World, { name, site }: Node, { targets = [] }:
 }
 
 /** Each move gives the target a new id, which names a directory there. So a move away and back is noticed, too. */
-export async function targetOwner({ deployment }: World, site: string): Promise<string> {
+export async function targetHostingSite({ deployment }: World, site: string): Promise<string> {
   return [site, ...(await readdir(deployment.shared('target', '.copyset-target'))).sort()].join(' ');
 }
 
-/** Deletes before the previous watermark were not pending, and a new owner has no watermark until its scan ends. */
+/**
+ * Deletes before the previous watermark were not pending, and a new hosting site has no watermark until its scan ends.
+ */
 async function excuseTargetMove(world: World, site: string, watermarkMs: number): Promise<void> {
   const { target, excuses } = world.history;
-  const owner = await targetOwner(world, site);
-  if (!target.owners.has(owner))
+  const hostingSite = await targetHostingSite(world, site);
+  if (!target.hostingSites.has(hostingSite))
     excuses.push({ limit: 'moved target', bucket: publishedBucket, fromMs: target.watermarkMs, toMs: now() });
-  target.owners.add(owner);
+  target.hostingSites.add(hostingSite);
   target.watermarkMs = watermarkMs;
 }
 

@@ -1,7 +1,7 @@
 /**
  * After the faults, every machine of the edge must serve the tenants again, and hold no plaintext of encrypted objects.
  */
-import { ownerOf, publishedPlan, sessionAtEdge } from '../clients/edge.ts';
+import { publishedPlan, sessionAtEdge, tenantOf } from '../clients/edge.ts';
 import { weightsBytes } from '../clients/trainer.ts';
 import { systemDisk } from '../deployment/host.ts';
 import type { Node } from '../deployment/node.ts';
@@ -23,7 +23,7 @@ export async function checkEdge(world: World): Promise<void> {
 async function checkReads(world: World, node: Node): Promise<void> {
   const all = objectsOf(world, publishedBucket);
   for (const object of all.filter(({ bytes }, at) => bytes === weightsBytes || at >= all.length - recentObjects)) {
-    const session = sessionAtEdge(world, node, ownerOf(world, object));
+    const session = sessionAtEdge(world, node, tenantOf(world, object));
     const isPresent = await insist(patienceMs, () => session.exists(object));
     world.timeline.count('check: object at the edge', isPresent === true);
     if (isPresent === undefined)

@@ -52,8 +52,11 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
-  /** The owners that the target is known to have had (see assurances.ts), and the last watermark that was checked. */
-  readonly target = { owners: new Set<string>(), watermarkMs: 0 };
+  /**
+   * The hosting sites that the target is known to have had (see assurances.ts), and the last watermark that was
+   * checked.
+   */
+  readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };
   /** The buckets that have been multi-primary at some time. */
   readonly multiPrimary = new Set<string>();
   /** The dropped copies that the operator has made independent, as `BUCKET SITE`. Clients leave them alone. */

@@ -9,7 +9,7 @@ import type { World } from '../world.ts';
 import { describeAnswer, type Endpoint, isSuccess, send, type Tenant } from './endpoints.ts';
 
 /**
- * The content begins with the name of its owner. Labels that differ only after `#` give contents that are 99 % equal.
+ * The content begins with the name of its tenant. Labels that differ only after `#` give contents that are 99 % equal.
  */
 export function contentOf({ tenant, label, bytes }: StoredObject): Buffer {
   const [family = '', step] = label.split('#');

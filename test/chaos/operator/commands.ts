@@ -88,7 +88,7 @@ export const commandTopics = {
     'bucket quota': (choose) => `${choose.bucket()} ${choose.oneOf('10GiB', 'none')}`,
     'bucket versioning': (choose) => `${choose.bucket()} ${choose.oneOf('on', 'off')}`,
     'hub prune': () => 'alice/model --keep 1 --yes',
-    'hub owners': () => '--local alice',
+    'hub namespaces': () => '--local alice',
   },
   backups: {
     'backup create': (choose) => choose.maybe(`${choose.backupUrl()} ${choose.maybe('--adopt')}`),

@@ -63,7 +63,7 @@ test.skipIf(missing)(`a restored catalog outranks the lost one${missing ? `, ski
   const settings = { createdAtMs: 0, copies: 1, writeQuorum: 1, blockBytes: 2 ** 20, md5Etags: true };
   await addBucket(lost, { id: '02'.repeat(8) as BucketId, name: 'models', ...settings });
   const acquire = (kv: Kv, name: string, aheadMs = 0) => {
-    const request = { bucket: 'models', name, ttlMs: 1_000, owner: '', maxLocks: 10 };
+    const request = { bucket: 'models', name, ttlMs: 1_000, accessKey: '', maxLocks: 10 };
     return acquireLock({ kv, wallMs: () => Date.now() + aheadMs }, request, {});
   };
   await acquire(lost, 'other');

@@ -66,13 +66,13 @@ test('a store and its clone never continue the same backups in turns', async () 
   await expect(backups.backUp()).rejects.toThrow('another copy of this store');
 });
 
-test('a dry run does not make a store the owner', async () => {
+test('a dry run does not bind the repository to a store', async () => {
   const { backups, pruneOther } = await twoStores();
   await pruneOther(true);
   expect((await backups.backUp()).versions).toBe(1);
 });
 
-test('a backup fails if something that ignores owners deletes its packs', async () => {
+test('a backup fails if something that ignores job files deletes its packs', async () => {
   const { backups, backUpWith } = await twoStores();
   const deletePacks = async () => {
     for (const name of (await backups.fileSizes()).keys()) await backups.files.delete(name, {});

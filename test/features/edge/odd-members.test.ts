@@ -44,7 +44,7 @@ test.for(['silent', 'slow', 'unreachable'] as const)(
   },
 );
 
-test('owners stop asking a member that is slow to say that it lacks a block', async () => {
+test('seeders stop asking a member that is slow to say that it lacks a block', async () => {
   const world = await MemoryFleet.start('abc');
   world.member('a').interference = (answer) => world.clock.sleep(14_000).then(answer);
   const { fleet } = world.member('b');
@@ -52,7 +52,7 @@ test('owners stop asking a member that is slow to say that it lacks a block', as
   expect(fleet.members.map(({ state }) => state)).toEqual(['slow', 'up', 'up']);
 });
 
-test("a false size in a member's load does not keep a reader from the former owner's copy", async () => {
+test("a false size in a member's load does not keep a reader from the former seeder's copy", async () => {
   const world = await MemoryFleet.start('ab');
   const { fleet, shared, upstream } = world.member('b');
   const wanted = blocks.filter(({ name }) => fleet.ranksFirst(name));

@@ -39,7 +39,7 @@ test('the ranks are those that other releases compute', async () => {
   );
 });
 
-test('two members that take each other for the owner do not wait for each other', async () => {
+test('two members that take each other for the seeder do not wait for each other', async () => {
   const world = await MemoryFleet.start('ab');
   world.list('b', { to: 'a' });
   world.list('a', { to: 'b' });
@@ -48,14 +48,14 @@ test('two members that take each other for the owner do not wait for each other'
   expect(world.member('a').cache.usedBytes).toBe(world.member('a').cache.budgetBytes);
 });
 
-test('owners that wait minutes for a slow site are not skipped', async () => {
+test('seeders that wait minutes for a slow site are not skipped', async () => {
   const world = await MemoryFleet.start('abcd');
   world.msPerBlock = 5_000;
   await world.read('abcd');
   expect(world.sentBlocks).toBe(blocks.length);
 });
 
-test('a member that owns nothing learns from the other owners that the site is slow', async () => {
+test('a member that seeds nothing learns from the other seeders that the site is slow', async () => {
   const world = await MemoryFleet.start('abcd');
   world.list('abc', { to: 'abcd' });
   world.msPerBlock = 5_000;
@@ -63,7 +63,7 @@ test('a member that owns nothing learns from the other owners that the site is s
   expect(world.sentBlocks).toBe(blocks.length);
 });
 
-test('an owner that is busy for a while is waited for', async () => {
+test('a seeder that is busy for a while is waited for', async () => {
   const world = await MemoryFleet.start('abcd');
   const wanted = ownedBy(world, 'a');
   await world.read('a', { wanted });
@@ -76,7 +76,7 @@ test.for<[string, Interference]>([
   ['unreachable', failWith('node.unreachable')],
   ['slow', () => new Promise(() => undefined)],
   ['wrong-bytes', async () => new Uint8Array(100).fill(255)],
-])('the next member takes the place of an owner in the state %s', async ([state, interference]) => {
+])('the next member takes the place of a seeder in the state %s', async ([state, interference]) => {
   const world = await MemoryFleet.start('abcd');
   world.member('a').interference = interference;
   await world.read('bcd');
@@ -111,7 +111,7 @@ test('a member is called at its new address', async () => {
   expect(world.member('c').fleet.receivedBytes).toBe(100);
 });
 
-test('an owner with a full disk fetches for one caller only, still reads, and owns blocks again later', async () => {
+test('a seeder with a full disk fetches for one caller only, still reads, and seeds blocks again later', async () => {
   const world = await MemoryFleet.start('abcde');
   const owned = ownedBy(world, 'a');
   world.member('a').disk.setCapacity(0);
@@ -132,7 +132,7 @@ test('the fleet holds twice as much as one member', async () => {
   expect(world.sentBlocks).toBe(blocks.length);
 });
 
-test('members serve each other during an outage, and blame no owner for what the site does not send', async () => {
+test('members serve each other during an outage, and blame no seeder for what the site does not send', async () => {
   const world = await MemoryFleet.start('abcd');
   const { shared } = world.member('b');
   const wanted = blocks.slice(8);

@@ -65,7 +65,7 @@ test('a member does not receive an answer that is longer than the block', async 
   await expect.poll(() => honest.status.fleet?.members).toHaveLength(2);
   const Body = randomBytes(100 * KiB);
   await root.putObject({ Bucket, Key: 'small', Body });
-  // The thief is asked either as the owner or as the former owner.
+  // The thief is asked either as the seeder or as the former seeder.
   expect((await download(app, Bucket, 'small')).equals(Body)).toBe(true);
   expect(read).toHaveBeenCalled();
   expect(honest.status.bytesFrom?.members).toBe(0);

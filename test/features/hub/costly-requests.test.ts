@@ -4,7 +4,7 @@ import { newId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { commitKey, commitsPrefix, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
-import { surveyOwner } from '../../../src/features/hub/owners.ts';
+import { surveyNamespace } from '../../../src/features/hub/namespaces.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
 import { allow, model } from './read-requests.ts';
 import { bucketOf } from './stored-state.ts';
@@ -196,11 +196,11 @@ test.each([
   expect(read.keys.size).toBeLessThanOrEqual(maxKeys);
 });
 
-test('the search for an owner lets the thread serve others between its folders', async () => {
+test('the search for a namespace lets the thread serve others between its folders', async () => {
   await using hub = await startWithModel();
   for (const name of ['a', 'b', 'c']) await hub.api.put(`/bucket/models/eve/${name}/x`, '');
   const read = countReads(hub);
-  const search = surveyOwner(bucketOf(hub.store), 'eve');
+  const search = surveyNamespace(bucketOf(hub.store), 'eve');
   await new Promise(setImmediate);
   expect(read.keys.size).toBeLessThan(3);
   await search;

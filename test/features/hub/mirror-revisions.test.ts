@@ -71,7 +71,7 @@ test("a revision's first file brings 100 of its small files along", async () => 
     expect(await reader.text(`acme/many/resolve/main/${path}`)).toBe(files[path]);
 });
 
-test('a kernel is mirrored with its versions, and with the trust in its owner', async () => {
+test('a kernel is mirrored with its versions, and with the trust in its namespace', async () => {
   const commit = await upstream.add('kernels/makers/fast@v1', { 'build/code.py': 'code' });
   relay.publishers.add('makers');
   const load = async () => [

@@ -244,10 +244,10 @@ test('the cleanup removes the parts of a fetch that nobody has continued, but on
     await bucketOf(store).writeRepository({ type: 'models', id, isPrivate: false }, document);
     await store.createUpload('bucket', `models/${id}/${'c'.repeat(40)}/w.bin`, { headers: { metadata: {} } });
   }
-  const owners = async () =>
+  const namespaces = async () =>
     (await Array.fromAsync(uploadsBelow(bucketOf(store), ''))).map(({ key }) => key.split('/')[2]);
   await cleanUp(store, 0);
-  expect(await owners()).toEqual(['local', 'mirrored']);
+  expect(await namespaces()).toEqual(['local', 'mirrored']);
   await cleanUp(store);
-  expect(await owners()).toEqual(['local']);
+  expect(await namespaces()).toEqual(['local']);
 });

@@ -8,7 +8,7 @@ import { lines, startWithModel, Uploader } from './uploader.ts';
 const rename = (hub: Uploader, toRepo: string, fromRepo = 'team/model') =>
   hub.send('POST', '/api/repos/move', { fromRepo, toRepo, type: 'model' });
 
-test('a renamed repository keeps its commits and tags, and its new owner becomes local', async () => {
+test('a renamed repository keeps its commits and tags, and its new namespace becomes local', async () => {
   await using hub = await startWithModel();
   const { commitOid } = (await hub.commit([lines.file('a', '1')])).body;
   await hub.send('POST', 'tag/main', { tag: 'v1' });
@@ -26,7 +26,10 @@ test('a renamed repository keeps its commits and tags, and its new owner becomes
     sha: commitOid,
   });
   expect((await hub.api.keys()).filter((key) => key.startsWith('models/team/'))).toEqual([]);
-  expect((await hub.store.headBucket('bucket')).hubOwners?.entries).toMatchObject([{ name: 'team' }, { name: 'lab' }]);
+  expect((await hub.store.headBucket('bucket')).hubNamespaces?.entries).toMatchObject([
+    { name: 'team' },
+    { name: 'lab' },
+  ]);
 
   await hub.create();
   expect((await rename(hub, 'lab/new')).status).toBe(409);
@@ -67,16 +70,16 @@ test.for([
   expect([(await rename(mover, 'team/new')).status, await hub.api.keys()]).toEqual([403, before]);
 });
 
-test('a mirror cannot be moved, and a restriction of the owners applies', async () => {
+test('a mirror cannot be moved, and a restriction of the namespaces applies', async () => {
   await using hub = await startWithModel();
-  await hub.store.changeBucket('bucket', { hubOwners: { declare: { isRestricted: true } } });
-  expect((await rename(hub, 'other/model')).body.error).toContain('not a local owner');
+  await hub.store.changeBucket('bucket', { hubNamespaces: { declare: { isRestricted: true } } });
+  expect((await rename(hub, 'other/model')).body.error).toContain('not a local namespace');
   await hub.changeDocument({ upstream: 'https://example.com' });
   for (const reply of [rename(hub, 'team/new'), hub.send('PUT', 'settings', { private: true })])
     expect((await reply).body.error).toContain('is a mirror');
 });
 
-test('a move brings no forged commit to another owner', async () => {
+test('a move brings no forged commit to another namespace', async () => {
   await using hub = await startWithModel();
   const { commitOid } = (await hub.commit([lines.file('code.py', 'good')])).body;
   const ofTeam = ['Get', 'Put', 'Delete'].map((verb) => allow(`s3:${verb}Object`, 'models/team/*'));

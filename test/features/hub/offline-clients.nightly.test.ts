@@ -91,7 +91,7 @@ test('after from_pretrained, pipelines, snapshots and uploads work without the u
     'text-generation True False',
   ]);
   expect(await python(datasets, pushDataSet)).toBe('good');
-  // Only the question before the first repository of an owner that nobody has declared leaves the store.
+  // Only the question before the first repository of a namespace that nobody has declared leaves the store.
   const named = upstream.relay.requests.map(({ path }) => path).filter((path) => /\/(?:lab|team)\//.test(path));
   expect(new Set(named)).toEqual(new Set(['/api/datasets/team/reviews/revision/main']));
 });

@@ -167,7 +167,7 @@ test('a key needs the permission for every key that its request reads, writes or
   expect(await hub.api.keys()).toEqual(before);
 });
 
-test('a private repository without an owner belongs to the sender', async () => {
+test('a private repository without a namespace belongs to the sender', async () => {
   await using hub = await startWithModel();
   const key = await hub.api.createKey('ann@example.com', [allow('s3:*', 'private/datasets/ann-example.com/*')]);
   const created = await Uploader.of(hub.api, key).create({ organization: null, type: 'dataset', private: true });

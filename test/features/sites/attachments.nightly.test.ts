@@ -54,10 +54,10 @@ async function put(site: TestSite, Key: string, Body: string | Buffer = Key): Pr
   await vi.waitFor(async () => expect(await status()).toBe('COMPLETED'), patiently);
 }
 
-/** Waits until the site knows that `owner` has the target or edge. */
-function known(site: TestSite, name: string, owner: string) {
-  const find = async () => (await at(site).list()).find((each) => each.name === name && each.site === owner);
-  return vi.waitFor(async () => present(await find(), `${name} of ${owner} at ${site.name}`), patiently);
+/** Waits until the site knows that `hostingSite` has the target or edge. */
+function known(site: TestSite, name: string, hostingSite: string) {
+  const find = async () => (await at(site).list()).find((each) => each.name === name && each.site === hostingSite);
+  return vi.waitFor(async () => present(await find(), `${name} of ${hostingSite} at ${site.name}`), patiently);
 }
 
 test.concurrent('targets follow a forced failover and return, and the old site stops when it is back', async ({

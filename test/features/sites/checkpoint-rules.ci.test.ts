@@ -71,7 +71,7 @@ test('a site that is cut off names no latest checkpoint, and acknowledges no rep
   await a.stop();
   expect(await run(b, 'checkpoint latest s3://runs/a')).toMatchObject({ code: 3, lines: [] });
   const unreachable = { code: 'site.unreachable' };
-  await expect(b.admin.setHubOwners({ bucket: 'own', local: ['team'] })).rejects.toMatchObject(unreachable);
+  await expect(b.admin.setHubNamespaces({ bucket: 'own', local: ['team'] })).rejects.toMatchObject(unreachable);
   await expect(b.admin.setBucket({ bucket: 'own', md5Etags: false })).rejects.toMatchObject(unreachable);
   expect(await b.admin.setBucket({ bucket: 'own', writeQuorum: 1 })).toMatchObject({ writeQuorum: 1 });
 }, 120_000);

@@ -87,10 +87,10 @@ async function killActiveDirector(left: Director, right: Director, nodes: readon
   const agent = new Agent({ keepAlive: true });
   onTestFinished(() => agent.destroy());
   await read({ agent });
-  const owners = await Promise.all([left, right].map((director) => director.hasAddress(shared)));
-  expect(owners.filter(Boolean)).toHaveLength(1);
+  const holders = await Promise.all([left, right].map((director) => director.hasAddress(shared)));
+  expect(holders.filter(Boolean)).toHaveLength(1);
   await percentages(nodes, 100);
-  await (owners[0] ? left : right)[Symbol.asyncDispose]();
+  await (holders[0] ? left : right)[Symbol.asyncDispose]();
   const failedAtMs = performance.now();
   await expect.poll(() => read({ timeoutMs: 500 }), patiently).toMatchObject({ status: 200 });
   const failoverMs = performance.now() - failedAtMs;

@@ -63,8 +63,8 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
   outgoing.once('close', () => hungUp.abort());
   const { signal } = hungUp;
   try {
-    const { owner, authorize, show } = await caller.authenticate({ signal });
-    using _ = takeSlot(server.running, owner);
+    const { topKey, authorize, show } = await caller.authenticate({ signal });
+    using _ = takeSlot(server.running, topKey);
     const body = await readBody(incoming);
     audit.input = parseInput(name, body);
     const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });

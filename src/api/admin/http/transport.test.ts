@@ -98,8 +98,8 @@ function farEnd(): FarEnd {
     setBucket: refuse,
     placeBucket: jobs,
     setQuota: refuse,
-    listHubOwners: refuse,
-    setHubOwners: refuse,
+    listHubNamespaces: refuse,
+    setHubNamespaces: refuse,
     removeBucket: refuse,
     verifyCatalog: jobs,
     rebuildCatalog: async function* () {

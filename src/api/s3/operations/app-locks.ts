@@ -29,7 +29,7 @@ const acquireLock = {
   async handle({ target: { bucket, key: name }, query, store, requester, signal }) {
     const ttlMs = 1000 * countField(query, 'ttl', ttlSeconds);
     const lock = { bucket, name, ttlMs, holder: query.get('holder') || undefined };
-    return jsonReply(describe(await store.acquireLock(lock, { signal, owner: requester.key })));
+    return jsonReply(describe(await store.acquireLock(lock, { signal, accessKey: requester.key })));
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -51,7 +51,7 @@ const releaseLock = {
   query: ['token'],
   isUrgent: true,
   async handle(call) {
-    await call.store.releaseLock(heldLock(call), { signal: call.signal, owner: call.requester.key });
+    await call.store.releaseLock(heldLock(call), { signal: call.signal, accessKey: call.requester.key });
     return emptyReply(204);
   },
 } as const satisfies Operation<ObjectTarget>;

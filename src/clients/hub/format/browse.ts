@@ -15,7 +15,7 @@ import {
   commitKey,
   commitsPrefix,
   isRepositoryId,
-  noOwner,
+  noNamespace,
   type RepositoryName,
   type RepositoryPlace,
   repositoryKey,
@@ -37,7 +37,7 @@ export type BucketReader = {
 
 export type StoredRepository = RepositoryPlace & { readonly document: RepositoryDocument };
 
-/** Returns `OWNER/NAME` for a model, and otherwise `TYPE/OWNER/NAME`, as in the URLs of the Hub. */
+/** Returns `NAMESPACE/NAME` for a model, and otherwise `TYPE/NAMESPACE/NAME`, as in the URLs of the Hub. */
 export function printName({ type, id }: RepositoryName): string {
   return type === 'models' ? id : `${type}/${id}`;
 }
@@ -65,8 +65,8 @@ export async function* findPlaces(reader: Lister, prefix: string): AsyncGenerato
 }
 
 async function* idsBelow(reader: Lister, root: string, path: string): AsyncGenerator<string> {
-  const [owner, name = '', ...rest] = path.split('/');
-  if (rest.length > 0) return yield owner === noOwner ? name : `${owner}/${name}`;
+  const [namespace, name = '', ...rest] = path.split('/');
+  if (rest.length > 0) return yield namespace === noNamespace ? name : `${namespace}/${name}`;
   for await (const { folders } of reader.list(root + path, false))
     for (const folder of folders) yield* idsBelow(reader, root, folder.slice(root.length));
 }

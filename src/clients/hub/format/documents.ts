@@ -64,7 +64,9 @@ const repositorySchema = v.looseObject({
   isMoving: v.optional(v.boolean()),
   /** For a mirrored kernel: all branches of the upstream, because clients choose a version among them. */
   upstreamBranches: v.optional(refsSchema),
-  /** For a mirrored kernel: whether the upstream trusts its owner. Clients refuse the kernels of other owners. */
+  /**
+   * For a mirrored kernel: whether the upstream trusts its namespace. Clients refuse the kernels of other namespaces.
+   */
   isTrustedPublisher: v.optional(v.boolean()),
   branches: refsSchema,
   tags: refsSchema,

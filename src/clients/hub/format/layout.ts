@@ -1,10 +1,10 @@
 /**
  * The names of repositories, and the keys under which a bucket holds them. See docs/formats/hub.md.
  *
- *     models/OWNER/NAME/.hub/repository.json         settings, branches and tags
- *     models/OWNER/NAME/.hub/commits/COMMIT.json     the files of a commit, with their hashes
- *     models/OWNER/NAME/.hub/incoming/…              files that were uploaded, but not committed yet
- *     models/OWNER/NAME/COMMIT/config.json           the files of a commit, under their own names
+ *     models/NAMESPACE/NAME/.hub/repository.json         settings, branches and tags
+ *     models/NAMESPACE/NAME/.hub/commits/COMMIT.json     the files of a commit, with their hashes
+ *     models/NAMESPACE/NAME/.hub/incoming/…              files that were uploaded, but not committed yet
+ *     models/NAMESPACE/NAME/COMMIT/config.json           the files of a commit, under their own names
  *
  * Data sets begin with `datasets/`, and kernels with `kernels/`. Private and gated repositories have `private/` in
  * front of that, so that one policy protects them for the Hub API and for the S3 API alike.
@@ -14,7 +14,7 @@ export const repositoryTypes = ['models', 'datasets', 'kernels'] as const;
 
 export type RepositoryType = (typeof repositoryTypes)[number];
 
-/** `id` is `OWNER/NAME`. Some old repositories of the public Hub are also known by a name without an owner. */
+/** `id` is `NAMESPACE/NAME`. Some old repositories of the public Hub are also known by a name without a namespace. */
 export type RepositoryName = { readonly type: RepositoryType; readonly id: string };
 
 export type RepositoryPlace = RepositoryName & { readonly isPrivate: boolean };
@@ -49,12 +49,12 @@ export function isFilePath(path: string): boolean {
   return !/\/(?:|\.|\.\.|\.git)\//.test(`/${path}/`);
 }
 
-/** The folder of names without an owner. No owner can have this name. */
-export const noOwner = '-';
+/** The folder of names without a namespace. No namespace can have this name. */
+export const noNamespace = '-';
 
 /** The prefix of all keys of the repository. It ends with a slash. */
 export function repositoryPrefix({ type, id, isPrivate }: RepositoryPlace): string {
-  return `${isPrivate ? 'private/' : ''}${type}/${id.includes('/') ? id : `${noOwner}/${id}`}/`;
+  return `${isPrivate ? 'private/' : ''}${type}/${id.includes('/') ? id : `${noNamespace}/${id}`}/`;
 }
 
 export function repositoryKey(place: RepositoryPlace): string {

@@ -1,4 +1,4 @@
-/** The request and the reply of `POST /api/TYPE/OWNER/NAME/prune`. The public Hub has no such route. */
+/** The request and the reply of `POST /api/TYPE/NAMESPACE/NAME/prune`. The public Hub has no such route. */
 import * as v from 'valibot';
 
 export const pruneRequestSchema = v.strictObject({

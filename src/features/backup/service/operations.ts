@@ -9,8 +9,8 @@ import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-r
 import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { createSnapshot } from '../create-snapshot.ts';
+import { findOtherStore } from '../job-files.ts';
 import { NeededKeys } from '../needed-keys.ts';
-import { findOtherOwner } from '../owner.ts';
 import { prune } from '../prune.ts';
 import { removeSnapshots } from '../remove-snapshots.ts';
 import type { Repository } from '../repository.ts';
@@ -162,7 +162,7 @@ async function requireOwnBackups({ context, storeId }: BackupParts, repository: 
     const hint = 'find out what deletes files there, and run `copyset backup create`';
     throw new CopysetError('not_found', problem, { details: { hint } });
   }
-  const other = await findOtherOwner(repository, { kv: context.kv, storeId }, job);
+  const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
   if (snapshots.at(-1)?.storeId !== storeId || other !== undefined)
     throw new CopysetError(
       'precondition_failed',

@@ -16,7 +16,7 @@ type Parts = {
 
 /** `memory` is the pool from which the cache takes its buffers. */
 export function memberHandlers({ cache, shared }: Parts, memory?: ReadBufferPool): RpcHandlers {
-  const owner = present(shared, 'the shared cache of a member');
+  const seeder = present(shared, 'the shared cache of a member');
   return {
     [readCall.name]: async (message, { signal, reserve, afterResponse }) => {
       const { name, ...range } = decode(readCall.request, message);
@@ -37,7 +37,7 @@ export function memberHandlers({ cache, shared }: Parts, memory?: ReadBufferPool
       const { name, bytes, of } = decode(loadCall.request, message);
       // An impossible key would fail the whole request to the site, with the blocks of other readers.
       if (of !== undefined) checkKey(of.key);
-      await owner.loadForOther({ name, bytes, of }, { signal });
+      await seeder.loadForOther({ name, bytes, of }, { signal });
       return [];
     },
   };

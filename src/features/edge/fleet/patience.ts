@@ -1,7 +1,7 @@
 /**
- * Decides how long a member waits for another one. An owner that waits for a slow site is healthy, and if its callers
+ * Decides how long a member waits for another one. A seeder that waits for a slow site is healthy, and if its callers
  * gave up, they would all ask the site and make it slower still. So the limit follows how long the site has recently
- * taken, for this member and for the other owners. An owner's own times never raise the limit for that owner.
+ * taken, for this member and for the other seeders. A seeder's own times never raise the limit for that seeder.
  */
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
 import type { Clock, Deadline } from '../../../base/clock.ts';
@@ -17,7 +17,7 @@ export type WaitOptions = CallOptions & { readonly share?: number };
 
 export class Patience {
   readonly #clock: Clock;
-  /** The slowest recent fetch of each owner. This member's own has the key undefined. */
+  /** The slowest recent fetch of each seeder. This member's own has the key undefined. */
   readonly #slowest = new Map<string | undefined, { readonly tookMs: number; readonly atMs: number }>();
   /** This member's running fetches from the site, oldest first. */
   readonly #running = new Set<{ readonly startedMs: number }>();
@@ -26,16 +26,16 @@ export class Patience {
     this.#clock = clock;
   }
 
-  /** Measures a fetch from the site, which `owner` makes, or by default this member. */
-  async measure<T>(fetch: () => Promise<T>, owner?: string): Promise<T> {
+  /** Measures a fetch from the site, which `seeder` makes, or by default this member. */
+  async measure<T>(fetch: () => Promise<T>, seeder?: string): Promise<T> {
     const running = { startedMs: this.#clock.monotonicMs() };
-    if (owner === undefined) this.#running.add(running);
+    if (seeder === undefined) this.#running.add(running);
     const result = await fetch().finally(() => this.#running.delete(running));
     const atMs = this.#clock.monotonicMs();
     const tookMs = atMs - running.startedMs;
-    const known = this.#slowest.get(owner);
+    const known = this.#slowest.get(seeder);
     if (known === undefined || tookMs >= known.tookMs || atMs - known.atMs > recentMs)
-      this.#slowest.set(owner, { tookMs, atMs });
+      this.#slowest.set(seeder, { tookMs, atMs });
     return result;
   }
 
@@ -61,8 +61,8 @@ export class Patience {
     const nowMs = this.#clock.monotonicMs();
     const [oldest] = this.#running;
     let slowestMs = nowMs - (oldest?.startedMs ?? nowMs);
-    for (const [owner, { tookMs, atMs }] of this.#slowest) {
-      if (owner !== member && nowMs - atMs <= recentMs) slowestMs = Math.max(slowestMs, tookMs);
+    for (const [seeder, { tookMs, atMs }] of this.#slowest) {
+      if (seeder !== member && nowMs - atMs <= recentMs) slowestMs = Math.max(slowestMs, tookMs);
     }
     return Math.min(maxWaitMs, Math.max(minWaitMs, slowestFactor * slowestMs));
   }

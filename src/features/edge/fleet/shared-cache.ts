@@ -1,14 +1,15 @@
 /**
- * Many members want the same block at once, and the site should send it once. So each block has an owner: the member
+ * Many members want the same block at once, and the site should send it once. So each block has a seeder: the member
  * that ranks best for it and is not being skipped. A member that lacks a block takes these steps:
  *
- * 1. It calls `read` at the owner. If the owner lacks the block, it calls `load` and then `read` again.
+ * 1. It calls `read` at the seeder. If the seeder lacks the block, it calls `load` and then `read` again.
  * 2. It verifies the bytes against the block's name, and keeps a copy.
- * 3. If the owner fails, it turns to the next member. When its own turn comes, or three have failed, it acts as owner.
+ * 3. If the seeder fails, it turns to the next member. When its own turn comes, or three have failed, it acts as
+ *    seeder.
  *
- * An owner tries `read` at the best other member, which may be the former owner, and then asks the site.
+ * A seeder tries `read` at the best other member, which may be the former seeder, and then asks the site.
  *
- * Members may have different lists, so two can take each other for the owner. They cannot deadlock, because an owner
+ * Members may have different lists, so two can take each other for the seeder. They cannot deadlock, because a seeder
  * never calls `load`, and shares neither fetches nor memory with step 1.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -41,21 +42,21 @@ export type SharedCacheOptions = CallOptions & {
 
 const maxWaiting = 16_384;
 const minChargedBytes = 32 * KiB;
-/** After a block could not be stored, the member owns nothing for this long, unless another block can be stored. */
+/** After a block could not be stored, the member seeds nothing for this long, unless another block can be stored. */
 const refuseForMs = 60_000;
 const probeBounds = { atOnce: 64, maxBytes: 64, bytesOf: () => 1 };
 
 export class SharedCache {
   readonly #options: SharedCacheOptions;
-  readonly #fromOwners = new RunningFetches((block) => this.#askOwners(block));
-  readonly #fromFormerOwners = new RunningFetches(async (block) => ({
+  readonly #fromSeeders = new RunningFetches((block) => this.#askSeeders(block));
+  readonly #fromFormerSeeders = new RunningFetches(async (block) => ({
     askedBytes: block.bytes,
-    received: await this.#askFormerOwners(block),
+    received: await this.#askFormerSeeders(block),
   }));
-  /** An owner has half the usual patience, so that its callers do not blame it for a slow former owner. */
+  /** A seeder has half the usual patience, so that its callers do not blame it for a slow former seeder. */
   readonly #roles = {
-    reader: { isCopy: true, share: 1, memory: new Semaphore('blocks from owners', 64 * MiB, maxWaiting) },
-    owner: { isCopy: false, share: 1 / 2, memory: new Semaphore('blocks from former owners', 32 * MiB, maxWaiting) },
+    reader: { isCopy: true, share: 1, memory: new Semaphore('blocks from seeders', 64 * MiB, maxWaiting) },
+    seeder: { isCopy: false, share: 1 / 2, memory: new Semaphore('blocks from former seeders', 32 * MiB, maxWaiting) },
   };
   #refusesUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -68,13 +69,13 @@ export class SharedCache {
    * down. The signal ends only this caller's wait.
    */
   async get(block: Block, options: CallOptions = {}): Promise<Unstored> {
-    return this.#options.cache.touch(block.name) ? undefined : await this.#fromOwners.join(block, options);
+    return this.#options.cache.touch(block.name) ? undefined : await this.#fromSeeders.join(block, options);
   }
 
-  /** Answers `load`. An owner that cannot store blocks refuses, because it would fetch one again for each caller. */
+  /** Answers `load`. A seeder that cannot store blocks refuses, because it would fetch one again for each caller. */
   async loadForOther(block: Block, options: CallOptions): Promise<void> {
     if (this.#options.cache.touch(block.name)) return;
-    if (!this.#canStore || (await this.#actAsOwner(block, options)) !== undefined)
+    if (!this.#canStore || (await this.#actAsSeeder(block, options)) !== undefined)
       throw new CopysetError('disk.full', `member ${this.#options.fleet.name} cannot store blocks`);
   }
 
@@ -90,40 +91,40 @@ export class SharedCache {
 
   /** Resolves when all running fetches have ended. Abort the signal of the options first. */
   async settled(): Promise<void> {
-    await Promise.all([this.#fromOwners.settled(), this.#fromFormerOwners.settled()]);
+    await Promise.all([this.#fromSeeders.settled(), this.#fromFormerSeeders.settled()]);
   }
 
   get #canStore(): boolean {
     return this.#options.clock.monotonicMs() >= this.#refusesUntilMs;
   }
 
-  async #askOwners(block: Block): Promise<Unstored> {
+  async #askSeeders(block: Block): Promise<Unstored> {
     const { fleet, signal } = this.#options;
     let failures = 0;
     for (const member of fleet.rank(block.name)) {
       const isSelf = member.name === fleet.name;
       if (failures === maxAsked || (isSelf && this.#canStore)) break;
       if (isSelf || !member.mayLoad) continue;
-      const received = await this.#askOwner(member, block);
+      const received = await this.#askSeeder(member, block);
       if (received !== undefined) return received.unstored;
       failures += 1;
     }
-    return await this.#actAsOwner(block, { signal });
+    return await this.#actAsSeeder(block, { signal });
   }
 
-  async #askOwner(owner: Member, block: Block): Promise<Received | undefined> {
-    const cached = await this.#receive(owner, block, 'reader');
-    if (cached !== undefined || !(await owner.load(block, this.#options))) return cached;
-    const loaded = await this.#receive(owner, block, 'reader');
-    // An owner that loses a block so soon would fetch it again for each caller.
-    if (loaded === undefined) owner.skip('failing');
+  async #askSeeder(seeder: Member, block: Block): Promise<Received | undefined> {
+    const cached = await this.#receive(seeder, block, 'reader');
+    if (cached !== undefined || !(await seeder.load(block, this.#options))) return cached;
+    const loaded = await this.#receive(seeder, block, 'reader');
+    // A seeder that loses a block so soon would fetch it again for each caller.
+    if (loaded === undefined) seeder.skip('failing');
     return loaded;
   }
 
-  async #actAsOwner(block: Block, options: CallOptions): Promise<Unstored> {
+  async #actAsSeeder(block: Block, options: CallOptions): Promise<Unstored> {
     const { fleet, cache, upstream, fromSite } = this.#options;
     const isArriving = fromSite.has(block.name) && !upstream.isDown;
-    const received = isArriving ? undefined : await this.#joinFormerOwners(block, options);
+    const received = isArriving ? undefined : await this.#joinFormerSeeders(block, options);
     if (received !== undefined || cache.touch(block.name)) return received?.unstored;
     const fetch = () => upstream.whileUp((call) => fromSite.join(block, call), options);
     const unstored = await fleet.patience.measure(fetch);
@@ -132,30 +133,30 @@ export class SharedCache {
   }
 
   /** A false size in another member's `load` makes a read fail, so only a failure with the caller's size counts. */
-  async #joinFormerOwners(block: Block, options: CallOptions): Promise<Received | undefined> {
+  async #joinFormerSeeders(block: Block, options: CallOptions): Promise<Received | undefined> {
     for (;;) {
-      const { askedBytes, received } = await this.#fromFormerOwners.join(block, options);
+      const { askedBytes, received } = await this.#fromFormerSeeders.join(block, options);
       if (received !== undefined || askedBytes === block.bytes) return received;
     }
   }
 
-  async #askFormerOwners(block: Block): Promise<Received | undefined> {
+  async #askFormerSeeders(block: Block): Promise<Received | undefined> {
     const { fleet, upstream } = this.#options;
     for (const member of upstream.isDown ? fleet.lastResorts(block.name) : fleet.likelyHolders(block.name, 1)) {
-      const received = await this.#receive(member, block, 'owner');
+      const received = await this.#receive(member, block, 'seeder');
       if (received !== undefined) return received;
     }
     return undefined;
   }
 
   /** Reads, verifies and stores a block. Resolves with undefined if the member does not send the right bytes. */
-  async #receive(member: Member, block: Block, role: 'reader' | 'owner'): Promise<Received | undefined> {
+  async #receive(member: Member, block: Block, role: 'reader' | 'seeder'): Promise<Received | undefined> {
     const { cache, upstream, signal } = this.#options;
     const { name, bytes = maxManifestBytes } = block;
     const { memory, share, isCopy } = this.#roles[role];
     using _ = await memory.acquire(Math.min(memory.capacity, Math.max(minChargedBytes, bytes)), { signal });
     if (cache.touch(name)) return { unstored: undefined };
-    const isLastResort = role === 'owner' && upstream.isDown;
+    const isLastResort = role === 'seeder' && upstream.isDown;
     const content = await member.read({ name }, { maxResponseBytes: bytes, signal, share, isLastResort });
     if (content === undefined) return undefined;
     if (nameBlock([content], knownNameHash(name)) !== name) {

@@ -20,7 +20,7 @@ import type { PruneResult } from '../../../clients/hub/format/prune.ts';
 import { isHubError } from '../errors.ts';
 import { type HubBucket, type Repository, unlessDamaged } from '../hub-bucket.ts';
 import { commitIds, foldersBelow, objectsBelow, uploadsBelow } from '../listings.ts';
-import { rememberOwner } from '../owners.ts';
+import { rememberNamespace } from '../namespaces.ts';
 import { isQuotaError } from '../quota.ts';
 import { commit } from './commit.ts';
 import { abortUpload, deleteBelow, finishRemovals, purgeBelow, removeCommit } from './removal.ts';
@@ -73,7 +73,7 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace, e
   await writer.require('s3:PutObject', repositoryKey(place));
   await requireDeletion(writer, repositoryPrefix(place));
   const stored = await bucket.readRepository(place).catch(unlessDamaged);
-  if (stored !== undefined && stored.document.upstream === undefined) await rememberOwner(bucket, place);
+  if (stored !== undefined && stored.document.upstream === undefined) await rememberNamespace(bucket, place);
   const all = async ({ etag, document: { unlisted = [] } }: Repository) => {
     if (etag !== (expectedEtag ?? etag)) throw new CopysetError('precondition_failed', `${place.id} has changed`);
     return [...new Set([...(await storedCommits(bucket, place)), ...unlisted.map((each) => each.commit)])];

@@ -1,7 +1,8 @@
 /**
- * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use
- * the same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
- * unlisted, and the open uploads of a mirror. It also enters the owners of own repositories into the list of owners.
+ * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use the
+ * same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
+ * unlisted, and the open uploads of a mirror. It also enters the namespaces of own repositories into the list of
+ * namespaces.
  */
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -9,7 +10,7 @@ import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
 import {
   incomingPrefix,
   isRepositoryId,
-  noOwner,
+  noNamespace,
   type RepositoryPlace,
   repositoryPrefix,
 } from '../../../clients/hub/format/layout.ts';
@@ -17,7 +18,7 @@ import type { BucketInfo, ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { HubBucket } from '../hub-bucket.ts';
 import { foldersBelow, uploadsBelow } from '../listings.ts';
-import { rememberOwner } from '../owners.ts';
+import { rememberNamespace } from '../namespaces.ts';
 import { abortUpload, type Cleaner, finishRemovals, purgeBelow } from './removal.ts';
 import { changeRepository } from './repository.ts';
 
@@ -72,10 +73,10 @@ async function abortOldUploads(bucket: HubBucket, beforeMs: number): Promise<voi
 
 async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
   for (const { type, isPrivate, root: prefix } of repositoryRoots) {
-    for await (const owner of foldersBelow(bucket, prefix)) {
-      if (owner !== noOwner && !isRepositoryId(owner)) continue;
-      for await (const name of foldersBelow(bucket, `${prefix}${owner}/`)) {
-        const id = owner === noOwner ? name : `${owner}/${name}`;
+    for await (const namespace of foldersBelow(bucket, prefix)) {
+      if (namespace !== noNamespace && !isRepositoryId(namespace)) continue;
+      for await (const name of foldersBelow(bucket, `${prefix}${namespace}/`)) {
+        const id = namespace === noNamespace ? name : `${namespace}/${name}`;
         if (isRepositoryId(id)) yield { type, isPrivate, id };
       }
     }
@@ -87,7 +88,7 @@ async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeM
   const repository = await cleaner.bucket.readRepository(place);
   if (repository === undefined) return;
   const { unlisted = [], isDeleted, upstream, movedFrom } = repository.document;
-  if (upstream === undefined) await rememberOwner(cleaner.bucket, place);
+  if (upstream === undefined) await rememberNamespace(cleaner.bucket, place);
   if (upstream !== undefined) {
     for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
       if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);

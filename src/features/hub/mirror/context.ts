@@ -2,13 +2,13 @@
 import type { Clock } from '../../../base/clock.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorSettings } from './contract.ts';
-import type { LocalOwners } from './local-owners.ts';
+import type { LocalNamespaces } from './local-namespaces.ts';
 import type { Upstream } from './upstream.ts';
 
 export type MirrorContext = {
   readonly settings: MirrorSettings;
   readonly upstream: Upstream;
-  readonly localOwners: LocalOwners;
+  readonly localNamespaces: LocalNamespaces;
   readonly clock: Clock;
   /** Names this process as the holder of a lock. */
   readonly holder: string;

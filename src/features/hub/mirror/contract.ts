@@ -12,7 +12,7 @@ import type { RepositoryName, RepositoryPlace } from '../../../clients/hub/forma
 import type { HubBucket, Repository } from '../hub-bucket.ts';
 
 export type MirrorSettings = {
-  /** Only this bucket mirrors, so that the owners of other buckets cannot use the operator's token. */
+  /** Only this bucket mirrors, so that the users of other buckets cannot use the operator's token. */
   readonly bucket: string;
   /** The patterns of the repositories that may be fetched. An empty list allows all. */
   readonly repositories: readonly string[];
@@ -44,8 +44,8 @@ export type Progress = { readonly id: UploadId; readonly partBytes: number; read
 export type MirrorCalls = {
   /** Asks the upstream about a revision, and stores nothing. */
   describe(request: RevisionName): RevisionInfo;
-  /** Asks the upstream whether it trusts the kernels of an owner, and stores nothing. */
-  isTrustedPublisher(request: { readonly owner: string }): boolean;
+  /** Asks the upstream whether it trusts the kernels of a namespace, and stores nothing. */
+  isTrustedPublisher(request: { readonly namespace: string }): boolean;
   /** Stores the upstream's current commit of a revision, without its files. */
   update(request: Update): undefined;
   /** Starts to fetch a file if necessary. Returns when the progress differs from `knownBytes`, or after a while. */
@@ -81,10 +81,10 @@ export function isAllowed({ repositories }: MirrorSettings, { type, id }: Reposi
   return repositories.length === 0 || repositories.some((pattern) => toRegExp(pattern).test(name));
 }
 
-/** Whether the operator allows to fetch any kernel of the owner. */
-export function isPublisherAllowed(settings: MirrorSettings, owner: string): boolean {
+/** Whether the operator allows to fetch any kernel of the namespace. */
+export function isPublisherAllowed(settings: MirrorSettings, namespace: string): boolean {
   const repositories = settings.repositories.map((pattern) => pattern.replace(/[^/]+$/, '*'));
-  return isAllowed({ ...settings, repositories }, { type: 'kernels', id: `${owner}/any` });
+  return isAllowed({ ...settings, repositories }, { type: 'kernels', id: `${namespace}/any` });
 }
 
 /** The dot is the only character in a pattern that has a meaning in a regular expression. */

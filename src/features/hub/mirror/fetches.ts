@@ -37,7 +37,7 @@ const keptFailureMs = 2000;
  */
 const refusedMs = 60_000;
 /** No access key has this id. */
-const owner = 'hub mirror';
+const accessKey = 'hub mirror';
 
 class Fetch {
   state: Progress | 'waiting' | 'stored' = 'waiting';
@@ -179,7 +179,7 @@ export class Fetches {
       using limit = deadline(this.#context.clock, renewEveryMs, 'releasing a lock');
       // If this fails, the lock expires.
       await bucket.store
-        .releaseLock({ ...fence, bucket: bucket.name }, { owner, signal: limit.signal })
+        .releaseLock({ ...fence, bucket: bucket.name }, { accessKey, signal: limit.signal })
         .catch(throwIfBug);
     }
   }
@@ -187,7 +187,7 @@ export class Fetches {
   async #lock({ store, name: bucket, options }: HubBucket, name: string, ttlMs: number): Promise<Fence | undefined> {
     try {
       const { holder } = this.#context;
-      const { token } = await store.acquireLock({ bucket, name, ttlMs, holder }, { owner, signal: options.signal });
+      const { token } = await store.acquireLock({ bucket, name, ttlMs, holder }, { accessKey, signal: options.signal });
       return { name, token };
     } catch (error) {
       if (isCopysetError(error, 'conflict')) return undefined;

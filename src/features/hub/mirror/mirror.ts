@@ -13,7 +13,7 @@ import { hubError } from '../errors.ts';
 import { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
 import { Fetches } from './fetches.ts';
-import { LocalOwners } from './local-owners.ts';
+import { LocalNamespaces } from './local-namespaces.ts';
 import { Prefetches } from './prefetches.ts';
 import { Revisions } from './revisions.ts';
 import { Upstream, type UpstreamOptions } from './upstream.ts';
@@ -39,12 +39,12 @@ export class Mirror {
     const { settings, clock, random } = options;
     this.settings = settings;
     this.#options = options;
-    const localOwners = new LocalOwners(clock);
-    this.#upstream = new Upstream(options, (owner, { signal = this.#stopping.signal }) =>
-      localOwners.refuse(this.#bucket({ signal }), owner),
+    const localNamespaces = new LocalNamespaces(clock);
+    this.#upstream = new Upstream(options, (namespace, { signal = this.#stopping.signal }) =>
+      localNamespaces.refuse(this.#bucket({ signal }), namespace),
     );
     const holder = `hub mirror ${newId(random)}`;
-    const context = { settings, clock, holder, localOwners, upstream: this.#upstream, run: this.#run.bind(this) };
+    const context = { settings, clock, holder, localNamespaces, upstream: this.#upstream, run: this.#run.bind(this) };
     this.#revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
     this.#fetches = new Fetches(context, this.#revisions);
     this.#prefetches = new Prefetches(context, this.#fetches);
@@ -56,7 +56,8 @@ export class Mirror {
     throwIfAborted(this.#stopping.signal);
     try {
       if (verb === 'describe') return await this.#revisions.describe(request, cause, options);
-      if (verb === 'isTrustedPublisher') return await this.#revisions.isTrustedPublisher(request.owner, cause, options);
+      if (verb === 'isTrustedPublisher')
+        return await this.#revisions.isTrustedPublisher(request.namespace, cause, options);
       if (verb === 'update') return await this.#revisions.update(request, cause, options);
       const state = await this.#fetches.follow(request, cause, options);
       this.#prefetches.start(request, cause);

@@ -6,11 +6,11 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { abbreviates, isCommitId, type RepositoryName, repositoryKey } from '../../../clients/hub/format/layout.ts';
-import { ownerOf, stateOf } from '../../../clients/hub/format/owners.ts';
+import { namespaceOf, stateOf } from '../../../clients/hub/format/namespaces.ts';
 import { hubError, isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { followAlias, mayRead, nameOf, readEither, readRevision, unreadable } from '../lookup.ts';
-import { surveyOwner } from '../owners.ts';
+import { surveyNamespace } from '../namespaces.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
@@ -62,7 +62,7 @@ export class MirroredReads {
   async #mayFetch(call: HubCall, name: RepositoryName, stored: Repository | undefined): Promise<boolean> {
     if (stored !== undefined)
       return isMirror(stored) && isAllowed(this.#settings, name) && (await mayRead(call, stored));
-    // Only the upstream knows to whom a name without an owner belongs.
+    // Only the upstream knows to whom a name without a namespace belongs.
     if (name.id.includes('/') && !isAllowed(this.#settings, name)) return false;
     const may = (isPrivate: boolean) => call.may('s3:GetObject', repositoryKey({ ...name, isPrivate }));
     return (await may(false)) || (await may(true));
@@ -94,24 +94,25 @@ export class MirroredReads {
 }
 
 /**
- * Whether only the bucket may answer, because the owner is local. A repository that was mirrored before is then served
- * as it is. A replica still asks the home about a repository that it lacks, which may just have been created.
+ * Whether only the bucket may answer, because the namespace is local. A repository that was mirrored before is then
+ * served as it is. A replica still asks the home about a repository that it lacks, which may just have been created.
  */
-function staysLocal({ owners, sites }: HubCall, name: RepositoryName, stored: Repository | undefined): boolean {
-  const isLocal = (each: RepositoryName) => stateOf(owners, ownerOf(each)) === 'local';
+function staysLocal({ namespaces, sites }: HubCall, name: RepositoryName, stored: Repository | undefined): boolean {
+  const isLocal = (each: RepositoryName) => stateOf(namespaces, namespaceOf(each)) === 'local';
   if (stored === undefined) return sites.replicaOf === undefined && isLocal(name);
   return isLocal(stored) || (name.id.includes('/') && isLocal(name));
 }
 
 /**
  * `Dataset.push_to_hub` asks for its repository, and creates it only if that request fails with status 404. This must
- * work without the upstream if the repository would make its owner local. Downloads send other requests.
+ * work without the upstream if the repository would make its namespace local. Downloads send other requests.
  */
 async function mayBeFirstUpload(call: HubCall, name: RepositoryName): Promise<boolean> {
-  const { path, owners, bucket } = call;
-  if (path !== `/api/datasets/${name.id}` || owners.isRestricted || stateOf(owners, ownerOf(name))) return false;
+  const { path, namespaces, bucket } = call;
+  if (path !== `/api/datasets/${name.id}` || namespaces.isRestricted || stateOf(namespaces, namespaceOf(name)))
+    return false;
   const may = (isPrivate: boolean) => call.may('s3:PutObject', repositoryKey({ ...name, isPrivate }));
-  return ((await may(false)) || (await may(true))) && (await surveyOwner(bucket, ownerOf(name))) !== 'mirrored';
+  return ((await may(false)) || (await may(true))) && (await surveyNamespace(bucket, namespaceOf(name))) !== 'mirrored';
 }
 
 /** Returns the repository that the path names. Xet downloads have it in a single segment. */

@@ -7,7 +7,7 @@ import { BoundedMap } from '../../../base/bounded-map.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import { ownerOf } from '../../../clients/hub/format/owners.ts';
+import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
@@ -54,12 +54,12 @@ export class Revisions {
     return raceAbort(question.answer, signal);
   }
 
-  isTrustedPublisher(owner: string, cause: Cause, { signal }: CallOptions): Promise<boolean> {
+  isTrustedPublisher(namespace: string, cause: Cause, { signal }: CallOptions): Promise<boolean> {
     const { upstream } = this.#context;
-    const asking = { key: owner, cause, keptMs: { ...keptMs, success: keptMs.refusal } };
+    const asking = { key: namespace, cause, keptMs: { ...keptMs, success: keptMs.refusal } };
     const question = this.#ask(this.#publishers, asking, async ({ options }) => {
       upstream.throwIfPaused();
-      return await upstream.metadata.isTrustedPublisher(owner, { signal: options.signal });
+      return await upstream.metadata.isTrustedPublisher(namespace, { signal: options.signal });
     });
     return raceAbort(question.answer, signal);
   }
@@ -116,9 +116,9 @@ export class Revisions {
   }
 
   async #describe({ name, revision }: RevisionName, bucket: HubBucket): Promise<RevisionInfo> {
-    const { upstream, clock, localOwners } = this.#context;
-    // The answer for a local owner must not depend on the health of the upstream.
-    await localOwners.refuse(bucket, ownerOf(name));
+    const { upstream, clock, localNamespaces } = this.#context;
+    // The answer for a local namespace must not depend on the health of the upstream.
+    await localNamespaces.refuse(bucket, namespaceOf(name));
     upstream.throwIfPaused();
     using limit = deadline(clock, describeTimeoutMs, 'the request to the upstream hub', bucket.options);
     return await upstream.metadata.describe(name, revision, { signal: limit.signal });

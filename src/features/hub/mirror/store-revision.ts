@@ -9,7 +9,7 @@ import {
   type RepositoryName,
   type RepositoryPlace,
 } from '../../../clients/hub/format/layout.ts';
-import { ownerOf } from '../../../clients/hub/format/owners.ts';
+import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
@@ -32,9 +32,10 @@ export async function storeRevision(
   const named = await readEither({ bucket }, name);
   // A repository that is stored keeps its name after a rename, because S3 clients use its keys.
   const target = named === undefined || named.document.aliasOf !== undefined ? { ...name, id: info.id } : name;
-  // The upstream chooses `info.id`, and an owner may have become local while the upstream was answering.
+  // The upstream chooses `info.id`, and a namespace may have become local while the upstream was answering.
   const refuseLocal = async () => {
-    for (const owner of new Set([name, target].map(ownerOf))) await context.localOwners.refuse(bucket, owner);
+    for (const namespace of new Set([name, target].map(namespaceOf)))
+      await context.localNamespaces.refuse(bucket, namespace);
   };
   await refuseLocal();
   if (info.isPrivate || info.isGated) await makePrivate(bucket, target, info);
@@ -88,8 +89,8 @@ async function listCommit(
 async function describeKernel({ upstream: { metadata } }: MirrorContext, { options }: HubBucket, name: RepositoryName) {
   const unlessRefused = (error: unknown) => (refusalOf(error) === undefined ? throwIfBug(error) : false);
   const branches = await metadata.listBranches(name, { signal: options.signal }).catch(throwIfBug);
-  const [owner = ''] = name.id.split('/');
-  const isTrusted = await metadata.isTrustedPublisher(owner, { signal: options.signal }).catch(unlessRefused);
+  const [namespace = ''] = name.id.split('/');
+  const isTrusted = await metadata.isTrustedPublisher(namespace, { signal: options.signal }).catch(unlessRefused);
   return {
     ...(branches && { upstreamBranches: branches.slice(0, maxRefs) }),
     ...(typeof isTrusted === 'boolean' && { isTrustedPublisher: isTrusted }),

@@ -5,7 +5,7 @@ import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import type { Random } from '../../../base/random.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
 import { HubClient, type HubClientOptions } from '../../../clients/hub/hub-client.ts';
-import { isLocalOwnerError } from './local-owners.ts';
+import { isLocalNamespaceError } from './local-namespaces.ts';
 
 export type MirrorCounters = Readonly<Record<'requests' | 'fetchedBytes' | 'mismatches', Counter>>;
 
@@ -33,10 +33,17 @@ export class Upstream {
 
   constructor(
     { url: endpoint, token, clock, random, counters }: UpstreamOptions,
-    checkOwner: HubClientOptions['checkOwner'],
+    checkNamespace: HubClientOptions['checkNamespace'],
   ) {
     this.#clock = clock;
-    const common = { endpoint, token, clock, random, checkOwner, onAttempt: (error: unknown) => this.#count(error) };
+    const common = {
+      endpoint,
+      token,
+      clock,
+      random,
+      checkNamespace,
+      onAttempt: (error: unknown) => this.#count(error),
+    };
     const retries = { maxAttempts: 2, firstPauseMs: 200, maxPauseMs: 2000 };
     this.metadata = new HubClient({ ...common, retries, silenceMs: 15_000 });
     this.files = new HubClient(common);
@@ -54,7 +61,7 @@ export class Upstream {
   }
 
   #count(thrown: unknown): void {
-    if (isLocalOwnerError(thrown)) return;
+    if (isLocalNamespaceError(thrown)) return;
     const error = isCopysetError(thrown, 'hub.unreachable') ? thrown : undefined;
     const isRefused = refusalOf(thrown) !== undefined;
     // An aborted request says nothing about the upstream.

@@ -7,7 +7,7 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 
 export function mirrorWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
   const mirrored = buckets.filter(({ name }) => name === mirror.bucket);
-  return [...outageWarnings(mirror, buckets), ...mirrored.flatMap(mixedOwnerWarnings)];
+  return [...outageWarnings(mirror, buckets), ...mirrored.flatMap(mixedNamespaceWarnings)];
 }
 
 function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
@@ -24,18 +24,18 @@ function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]):
   return [issue('mirror.upstream_failed', about, message)];
 }
 
-/** Each owner has its own warning, because one command for several would decide the same for all of them. */
-const maxOwnerWarnings = 5;
+/** Each namespace has its own warning, because one command for several would decide the same for all of them. */
+const maxNamespaceWarnings = 5;
 
-function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): Issue[] {
-  const mixed = hubOwners?.entries.filter(({ state }) => state === 'mixed').slice(0, maxOwnerWarnings) ?? [];
+function mixedNamespaceWarnings({ name: bucket, hubNamespaces, sites }: BucketRecord): Issue[] {
+  const mixed = hubNamespaces?.entries.filter(({ state }) => state === 'mixed').slice(0, maxNamespaceWarnings) ?? [];
   const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
   return mixed.map(({ name }) => {
-    const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(name)} --bucket ${bucket}`;
+    const command = (flag: string) => `copyset hub namespaces --${flag} ${shellWord(name)} --bucket ${bucket}`;
     const message = (offer: Offer) =>
       `Bucket ${bucket} has both own and mirrored repositories of ${name}, so a job that asks for a ` +
-      `missing name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
+      `missing name gets the files of whoever has that namespace in the upstream hub. If it is yours, run ` +
       `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
-    return issue('mirror.mixed_owner', { buckets: [bucket] }, message);
+    return issue('mirror.mixed_namespace', { buckets: [bucket] }, message);
   });
 }

@@ -80,7 +80,7 @@ export async function readFile(call: HubCall, found: FoundFile, range: RangeRequ
     const problem = `${file.path} of ${id} has not been fetched, and this server may not fetch it`;
     throw hubError(
       'FileDamaged',
-      `${problem}. Its options hub-upstream and hub-repositories decide that, and whether the owner is local`,
+      `${problem}. Its options hub-upstream and hub-repositories decide that, and whether the namespace is local`,
     );
   }
   if (reader === undefined) {

@@ -1,22 +1,23 @@
 /**
- * Before the library `kernels` loads code, it asks whether the hub trusts the owner. Only the upstream of a mirror can
- * say so. Its answer is stored with each mirrored kernel, so that those also load while the upstream is unreachable.
+ * Before the library `kernels` loads code, it asks whether the hub trusts the namespace. Only the upstream of a mirror
+ * can say so. Its answer is stored with each mirrored kernel, so that those also load while the upstream is
+ * unreachable.
  */
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { maxRepositoryBytes } from '../../../clients/hub/format/documents.ts';
 import { isRepositoryId, repositoryKey } from '../../../clients/hub/format/layout.ts';
-import { ownerOf } from '../../../clients/hub/format/owners.ts';
+import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
 import { hubError } from '../errors.ts';
 import { askMirror, isPublisherAllowed } from '../mirror/contract.ts';
-import { repositoriesOf } from '../owners.ts';
+import { repositoriesOf } from '../namespaces.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 
 const maxReadKernels = 200;
 
 async function describePublisher(call: HubCall): Promise<Reply> {
-  const { owner: name = '' } = call.params;
+  const { namespace: name = '' } = call.params;
   const { bucket, mirror } = call;
   const place = { type: 'kernels', id: `${name}/any`, isPrivate: false } as const;
   const missing = hubError(
@@ -25,16 +26,16 @@ async function describePublisher(call: HubCall): Promise<Reply> {
   );
   if (!isRepositoryId(place.id) || !(await call.may('s3:GetObject', repositoryKey(place)))) throw missing;
   const reply = (trustedKernelPublisher: boolean) => jsonReply({ name, fullname: name, trustedKernelPublisher });
-  if (await isStoredAsTrusted(call, ownerOf(place))) return reply(true);
+  if (await isStoredAsTrusted(call, namespaceOf(place))) return reply(true);
   if (mirror === undefined || !isPublisherAllowed(mirror, name)) throw missing;
   call.stopCountingAsLoad();
-  return await (call.forwardToHome() ?? askMirror(bucket, 'isTrustedPublisher', { owner: name }).then(reply));
+  return await (call.forwardToHome() ?? askMirror(bucket, 'isTrustedPublisher', { namespace: name }).then(reply));
 }
 
 /** A kernel's document is updated when clients read it. So one that says "not trusted" may be newer than all others. */
-async function isStoredAsTrusted({ bucket }: HubCall, owner: string): Promise<boolean> {
+async function isStoredAsTrusted({ bucket }: HubCall, namespace: string): Promise<boolean> {
   const answers: (boolean | undefined)[] = [];
-  for await (const kernel of repositoriesOf(bucket, owner, 'kernels')) {
+  for await (const kernel of repositoriesOf(bucket, namespace, 'kernels')) {
     answers.push(kernel?.document.isTrustedPublisher);
     if (answers.length === maxReadKernels || bucket.documentBytes > maxRepositoryBytes) break;
   }
@@ -44,6 +45,6 @@ async function isStoredAsTrusted({ bucket }: HubCall, owner: string): Promise<bo
 export const publisherRoute: Route = {
   name: 'HubDescribePublisher',
   methods: ['GET'],
-  path: '/api/organizations/:owner/overview',
+  path: '/api/organizations/:namespace/overview',
   handle: describePublisher,
 };

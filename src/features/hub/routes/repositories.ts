@@ -16,7 +16,7 @@ import { createRepository, refuseMirror } from '../changes/repository.ts';
 import { hubError, isHubError } from '../errors.ts';
 import { orMissing, type Repository } from '../hub-bucket.ts';
 import { mayRead, readEither, unreadable } from '../lookup.ts';
-import { admitOwner } from '../owners.ts';
+import { admitNamespace } from '../namespaces.ts';
 import { jsonReply } from '../replies.ts';
 import { readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -38,25 +38,25 @@ function wantsPrivate(body: v.InferOutput<typeof visibilitySchema>): boolean | u
   return body.visibility ? body.visibility === 'private' : (body.private ?? undefined);
 }
 
-/** A name without an owner belongs to the sender. */
+/** A name without a namespace belongs to the sender. */
 function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): RepositoryName {
   const type = repositoryTypes.find((each) => each === `${body.type ?? 'model'}s`);
   if (type === undefined)
     throw hubError('BadRequest', 'Copyset stores only repositories of the types model, dataset and kernel');
   const id = `${body.organization ?? userName(call.identity)}/${body.name}`;
   if (isRepositoryId(id)) return { type, id };
-  const rule = 'Use OWNER/NAME, each with 1 to 96 letters, digits, "_", "-" and ".", and without "--" or ".."';
+  const rule = 'Use NAMESPACE/NAME, each with 1 to 96 letters, digits, "_", "-" and ".", and without "--" or ".."';
   throw hubError('BadRequest', `${id.slice(0, 200)} is not a valid name for a repository. ${rule}`);
 }
 
-/** The URLs of these owners' models would be those of other routes. */
-const reservedOwners = ['api', 'datasets', 'kernels', 'models', 'spaces'];
+/** The URLs of the models in these namespaces would be those of other routes. */
+const reservedNamespaces = ['api', 'datasets', 'kernels', 'models', 'spaces'];
 
 function refuseReserved({ type, id }: RepositoryName): void {
   if (type === 'kernels') throw hubError('BadRequest', 'Copyset only mirrors kernels; it cannot create one');
-  const [owner = ''] = id.split('/');
-  if (reservedOwners.includes(owner))
-    throw hubError('BadRequest', `The owner ${owner} is reserved. Choose another one`);
+  const [namespace = ''] = id.split('/');
+  if (reservedNamespaces.includes(namespace))
+    throw hubError('BadRequest', `The namespace ${namespace} is reserved. Choose another one`);
 }
 
 async function create(call: HubCall): Promise<Reply> {
@@ -72,7 +72,7 @@ async function create(call: HubCall): Promise<Reply> {
   // Clients ignore status 409, and would go on to upload private files to the public repository.
   if (place.isPrivate && existing?.isPrivate === false)
     throw hubError('BadRequest', `${name.id} exists and is not private. Choose another name, or make it private first`);
-  if (existing === undefined) await admitOwner(call, name);
+  if (existing === undefined) await admitNamespace(call, name);
   if (existing === undefined && (await createRepository(call, place, userName(call.identity))))
     return jsonReply({ url, name: name.id, id: name.id });
   return { ...jsonReply({ error: `${name.id} already exists`, url }), status: 409 };
@@ -83,7 +83,7 @@ async function remove(call: HubCall): Promise<Reply> {
   const { store, name: bucket, options } = call.bucket;
   const body = await readJson(call, nameSchema, maxNameBytes);
   const name = nameInBody(call, body);
-  // A mirror may have a name without an owner.
+  // A mirror may have a name without a namespace.
   for (const id of typeof body.organization === 'string' ? [name.id] : [name.id, body.name]) {
     // A change of visibility that is running or was interrupted has the repository in both places.
     const places: RepositoryPlace[] = [];
@@ -141,11 +141,11 @@ async function rename(call: HubCall): Promise<Reply> {
   ] as const;
   await call.require('s3:PutObject', ...places.map(repositoryKey));
   await call.require('s3:DeleteObject', repositoryKey(places[0]));
-  // The documents may have been forged over S3, which a key can be allowed to do for one owner and not for another.
+  // The documents may have been forged over S3, which a key can be allowed to do for one namespace and not for another.
   if (from.id.split('/')[0] !== to.id.split('/')[0]) await call.require('s3:ReplicateObject', repositoryKey(places[1]));
   const target = await readEither(call, to);
   if (target !== undefined && !wasMovedFrom(target, places[0])) throw targetExists(target);
-  if (target === undefined) await admitOwner(call, to);
+  if (target === undefined) await admitNamespace(call, to);
   return await moveAndReply(call, ...places);
 }
 

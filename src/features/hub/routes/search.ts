@@ -57,13 +57,13 @@ async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
   const isAnonymous = call.identity.kind === 'anonymous';
   // Otherwise anyone could make the server search a bucket that is not public.
   if (isAnonymous) await call.require('s3:ListBucket', prefix);
-  const ownerOfCursor = cursor.replace(/(?<=^|\/)[^/]+\/$/, '');
+  const namespaceOfCursor = cursor.replace(/(?<=^|\/)[^/]+\/$/, '');
   let examined = 0;
   async function* list(folder: string): AsyncGenerator<ListedPage> {
-    // A listing that begins inside the folder of an owner would skip the rest of that folder.
-    const isAbove = ownerOfCursor !== folder && ownerOfCursor.startsWith(folder);
-    if (isAbove) yield { folders: [ownerOfCursor], objects: [] };
-    for await (const page of pagesOf(call.bucket, folder, '/', isAbove ? ownerOfCursor : cursor)) {
+    // A listing that begins inside the folder of a namespace would skip the rest of that folder.
+    const isAbove = namespaceOfCursor !== folder && namespaceOfCursor.startsWith(folder);
+    if (isAbove) yield { folders: [namespaceOfCursor], objects: [] };
+    for await (const page of pagesOf(call.bucket, folder, '/', isAbove ? namespaceOfCursor : cursor)) {
       examined += page.commonPrefixes.length + page.objects.length;
       if (examined > maxExamined)
         throw hubError('BadRequest', `The search has passed ${maxExamined} folders; name an \`author\``);

@@ -11,7 +11,7 @@ const refreshMs = 1800_000;
 
 type Access = 'read' | 'write';
 
-/** An id never contains two hyphens, and its slash must not let the scope of `owner` cover `owner/name`. */
+/** An id never contains two hyphens, and its slash must not let the scope of `namespace` cover `namespace/name`. */
 export function xetScope(access: Access, { type, id }: RepositoryName): string {
   return `/xet/${access}/${type}/${id.replace('/', '--')}`;
 }

@@ -1,13 +1,14 @@
 /**
  * Moves targets and edges, which are called *attachments* here, between the sites of a group. Every site keeps a copy
- * of the definitions of all of them, so that it can take them over when their owner is down.
+ * of the definitions of all of them, so that it can take them over when their hosting site is down.
  * docs/decisions/attachments.md explains the design.
  *
  * Guarantees
- * - Sites that reach each other, directly or through others, agree on the owner and the definition within seconds.
- * - Without `force`, the previous owner has stopped before the next one begins.
- * - After a forced move, the previous owner stops when it hears of the move. What it has changed meanwhile is lost,
- *   except that an edge which any site has removed stays removed.
+ * - Sites that reach each other, directly or through others, agree on the hosting site and the definition within
+ *   seconds.
+ * - Without `force`, the previous hosting site has stopped before the next one begins.
+ * - After a forced move, the previous hosting site stops when it hears of the move. What it has changed meanwhile is
+ *   lost, except that an edge which any site has removed stays removed.
  */
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
@@ -51,15 +52,16 @@ type Parts = Pick<
   readonly peers: Peers;
 };
 
-type Found = { readonly group: GroupRecord; readonly record: AttachmentRecord; readonly owner: SiteEntry };
+type Found = { readonly group: GroupRecord; readonly record: AttachmentRecord; readonly hostingSite: SiteEntry };
 
 const pauseMs = 1_000;
 /** After a start, targets and edges wait this long for the other sites. */
 const startWaitMs = 3_000;
-/** An owner that has not answered within this time counts as down. */
-const ownerWaitMs = 5_000;
+/** A hosting site that has not answered within this time counts as down. */
+const hostingSiteWaitMs = 5_000;
 /**
- * A forced move does not call an owner that was found down this recently, so that only the first of many moves waits.
+ * A forced move does not call a hosting site that was found down this recently, so that only the first of many moves
+ * waits.
  */
 const downForMs = 30_000;
 /** A refused call makes the client drop its idle connections, so a site of an older release is asked less often. */
@@ -75,7 +77,8 @@ export class Attachments {
   readonly #stopping = new AbortController();
   readonly #started = Promise.withResolvers<void>();
   /**
-   * The exchanges that are running, and when each owner was last found down. Both are keyed by the name of the site.
+   * The exchanges that are running, and when each hosting site was last found down. Both are keyed by the name of the
+   * site.
    */
   readonly #exchanges = new Map<string, Promise<void>>();
   readonly #downAtMs = new Map<string, number>();
@@ -125,7 +128,7 @@ export class Attachments {
 
   /** Asks these sites for the latest moves. A site that fails is left out. */
   async learnFrom(sites: Iterable<string>, options: CallOptions): Promise<void> {
-    using limit = deadline(this.#parts.clock, ownerWaitMs, 'The exchange of targets and edges', options);
+    using limit = deadline(this.#parts.clock, hostingSiteWaitMs, 'The exchange of targets and edges', options);
     await Promise.all([...sites].map((site) => learnFrom(this.#parts, site, limit).catch(throwIfBug)));
   }
 
@@ -147,64 +150,70 @@ export class Attachments {
   }
 
   /**
-   * Makes this site the owner. The call does nothing if it is the owner already, or if the attachment was removed.
-   * Rejects with `precondition_failed` if `whyNot` has a reason, or if the owner does not answer and `force` is not
-   * set. Rejects with `conflict` if a third site has taken the attachment since it was listed.
+   * Makes this site the hosting site. The call does nothing if it is that already, or if the attachment was removed.
+   * Rejects with `precondition_failed` if `whyNot` has a reason, or if the hosting site does not answer and `force` is
+   * not set. Rejects with `conflict` if a third site has taken the attachment since it was listed.
    */
   async take(item: Attachment, options: ForcedOptions = {}): Promise<void> {
     const targetId = newId<string>(this.#parts.random);
     const learn = (call: CallOptions) => learnFrom(this.#parts, item.site, call).then(() => true);
     const before = await this.#find(item, options);
-    if (before === undefined || before.owner.id === before.group.self) return;
+    if (before === undefined || before.hostingSite.id === before.group.self) return;
     for (let attempts = 0; attempts < maxAttempts; attempts++) {
-      const isOwnerUp = await this.#callOwner(item, learn, options);
+      const isHostingSiteUp = await this.#callHostingSite(item, learn, options);
       const found = await this.#find(item, options);
-      if (found === undefined || found.owner.id === found.group.self) return;
-      const { group, record, owner } = found;
-      if (owner.name !== item.site)
-        throw new CopysetError('conflict', `Site ${owner.name} has taken over ${item.kind} ${item.name} meanwhile`);
-      const moved = movedTo(record, { from: owner, to: selfOf(group), targetId });
+      if (found === undefined || found.hostingSite.id === found.group.self) return;
+      const { group, record, hostingSite } = found;
+      if (hostingSite.name !== item.site)
+        throw new CopysetError(
+          'conflict',
+          `Site ${hostingSite.name} has taken over ${item.kind} ${item.name} meanwhile`,
+        );
+      const moved = movedTo(record, { from: hostingSite, to: selfOf(group), targetId });
       const obstacle = (await this.#findObstacle(found, options)) ?? (await this.#tryPlace('prepare', moved, options));
       if (obstacle !== undefined)
         throw new CopysetError('precondition_failed', `This site cannot take ${item.kind} ${item.name}. ${obstacle}`);
-      const to = { peers: this.#parts.peers, site: owner.name };
+      const to = { peers: this.#parts.peers, site: hostingSite.name };
       const request = { id: record.id, changedAtMs: record.changedAtMs, targetId };
       const handOver = (call: CallOptions) => askToHandOver(to, request, call);
-      // If the owner has changed the definition, the next attempt checks the new one.
-      if (isOwnerUp && (await this.#callOwner(item, handOver, options)) === false) continue;
+      // If the hosting site has changed the definition, the next attempt checks the new one.
+      if (isHostingSiteUp && (await this.#callHostingSite(item, handOver, options)) === false) continue;
       const keepNewer = (current?: AttachmentRecord) => (isNewer(moved, current) ? moved : current);
-      if ((await this.#records.change(record.id, keepNewer, options))?.owner === group.self) return;
+      if ((await this.#records.change(record.id, keepNewer, options))?.hostingSite === group.self) return;
     }
     throw new CopysetError('conflict', `Site ${item.site} keeps changing ${item.kind} ${item.name}; try again`);
   }
 
-  /** Makes the owner forget the former site. Rejects with `precondition_failed` at any other site. */
+  /** Makes the hosting site forget the former site. Rejects with `precondition_failed` at any other site. */
   async keep({ id, kind, name }: Attachment, options: CallOptions = {}): Promise<void> {
     const found = await this.#find({ id }, options);
     if (found === undefined) return;
-    const { group, owner } = found;
-    if (owner.id !== group.self)
-      throw new CopysetError('precondition_failed', `Site ${owner.name} has ${kind} ${name}; run the command there`);
+    const { group, hostingSite } = found;
+    if (hostingSite.id !== group.self)
+      throw new CopysetError(
+        'precondition_failed',
+        `Site ${hostingSite.name} has ${kind} ${name}; run the command there`,
+      );
     const change = (record?: AttachmentRecord) =>
-      record?.owner === group.self ? withoutFormerSite(record, this.#parts.clock.wallMs()) : record;
+      record?.hostingSite === group.self ? withoutFormerSite(record, this.#parts.clock.wallMs()) : record;
     await this.#records.change(id, change, options);
   }
 
   async #find({ id }: Pick<Attachment, 'id'>, options: CallOptions): Promise<Found | undefined> {
     const group = await this.#records.readGroup(options);
     const record = group && (await this.#records.readCurrent(group, options)).find((each) => each.id === id);
-    return record && { group, record, owner: ownerOf(group, record) };
+    return record && { group, record, hostingSite: hostingSiteOf(group, record) };
   }
 
-  async #findObstacle({ group, record, owner }: Found, options: CallOptions): Promise<string | undefined> {
-    if (owner.id === group.self) return undefined;
+  async #findObstacle({ group, record, hostingSite }: Found, options: CallOptions): Promise<string | undefined> {
+    if (hostingSite.id === group.self) return undefined;
     if (selfOf(group).isRemoved === true) return removedError(group).message;
     const { kind, name, buckets } = describe(group, record);
     const self = selfOf(group).name;
     for (const each of buckets) {
       // A bucket that only has the same name may belong to somebody else.
       const bucket = (await readRecord(this.#parts.kv, bucketCodec, bucketKey(each), options))?.record;
-      const isShared = bucket !== undefined && isReplicated(bucket) && sitesOf(bucket.sites).includes(owner.name);
+      const isShared = bucket !== undefined && isReplicated(bucket) && sitesOf(bucket.sites).includes(hostingSite.name);
       if (!isShared || bucket.id !== (record.target?.bucketId ?? bucket.id))
         return `Site ${self} has no copy of bucket ${each}`;
     }
@@ -230,14 +239,15 @@ export class Attachments {
   }
 
   /**
-   * Calls the owner. If the owner is down, the result is undefined with `force`, and the call rejects without `force`.
+   * Calls the hosting site. If that is down, the result is undefined with `force`, and the call rejects without
+   * `force`.
    */
-  async #callOwner<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
+  async #callHostingSite<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
     const { clock } = this.#parts;
     const { kind, name, site } = item;
     const downAtMs = this.#downAtMs.get(site) ?? Number.NEGATIVE_INFINITY;
     if (options.force === true && clock.monotonicMs() - downAtMs < downForMs) return undefined;
-    using limit = deadline(clock, ownerWaitMs, `the call of site ${site}`, options);
+    using limit = deadline(clock, hostingSiteWaitMs, `the call of site ${site}`, options);
     try {
       return await call(limit);
     } catch (cause) {
@@ -282,10 +292,10 @@ export class Attachments {
   }
 }
 
-function ownerOf({ sites }: GroupRecord, { owner }: AttachmentRecord): SiteEntry {
+function hostingSiteOf({ sites }: GroupRecord, { hostingSite }: AttachmentRecord): SiteEntry {
   return present(
-    sites.find(({ id }) => id === owner),
-    'the owner of an attachment in the group',
+    sites.find(({ id }) => id === hostingSite),
+    'the hosting site of an attachment in the group',
   );
 }
 
@@ -293,5 +303,5 @@ function describe(group: GroupRecord, record: AttachmentRecord): Attachment {
   const { id, kind, target, edge, formerSite } = record;
   const { name } = present(target ?? edge, 'the definition of an attachment');
   const buckets = target === undefined ? (edge?.buckets ?? []) : [target.bucket];
-  return { kind, id, name, buckets, site: ownerOf(group, record).name, formerSite };
+  return { kind, id, name, buckets, site: hostingSiteOf(group, record).name, formerSite };
 }

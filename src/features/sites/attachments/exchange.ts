@@ -4,8 +4,8 @@
  * - `attachments`: a site sends a digest of its shared records. If the other site has another digest, it answers with
  *   all its records, page by page, and the caller keeps the newer version of each. So news also travels through a third
  *   site, and sites that agree commit nothing.
- * - `hand-over-attachment`: the owner stops, and stores that the caller is the owner. The caller gets that version with
- *   its next exchange, so a lost answer does no harm.
+ * - `hand-over-attachment`: the hosting site stops, and stores that the caller has taken over. The caller gets that
+ *   version with its next exchange, so a lost answer does no harm.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -49,7 +49,7 @@ const listing = {
 
 const handOverFields = {
   id: required(1, id),
-  /** The version that the caller has checked. The owner refuses to hand over any other version. */
+  /** The version that the caller has checked. The hosting site refuses to hand over any other version. */
   changedAtMs: required(2, uintField),
   targetId: required(3, id),
 };
@@ -95,7 +95,7 @@ export async function learnFrom(parts: ExchangeParts, site: string, options: Cal
   } while (after !== undefined);
 }
 
-/** Resolves with false if the owner has changed the attachment since this version, or no longer has it. */
+/** Resolves with false if the hosting site has changed the attachment since this version, or no longer has it. */
 export async function askToHandOver(
   to: { readonly peers: Peers; readonly site: string },
   request: RecordOf<typeof handOverFields>,
@@ -116,10 +116,10 @@ async function handOverTo(
     throw new CopysetError('site.refused', 'The calling site is not a member of the group');
   const move = { from: selfOf(group), to: { id: caller, name: peer.name }, targetId };
   const change = (record: AttachmentRecord | undefined) =>
-    record?.owner === group.self && record.changedAtMs === changedAtMs && !isRemoved(record)
+    record?.hostingSite === group.self && record.changedAtMs === changedAtMs && !isRemoved(record)
       ? movedTo(record, move)
       : record;
-  return (await records.change(id, change, options))?.owner === caller;
+  return (await records.change(id, change, options))?.hostingSite === caller;
 }
 
 async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, options: CallOptions): Promise<void> {
@@ -142,7 +142,7 @@ async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, 
     throw error;
   }
   const name = (replaced?.target ?? replaced?.edge)?.name;
-  if (replaced?.owner === group.self && record.owner !== group.self && name !== undefined)
+  if (replaced?.hostingSite === group.self && record.hostingSite !== group.self && name !== undefined)
     log.info(`Another site has taken over this site's ${record.kind}.`, { [record.kind]: name });
 }
 
@@ -161,6 +161,6 @@ function boxOf({ dataKey, account }: ExchangeParts): SecretBox {
 }
 
 function digestOf(records: readonly AttachmentRecord[]): Uint8Array {
-  const versions = records.map((each) => [each.id, each.owner, each.moves, each.changedAtMs, isRemoved(each)]);
+  const versions = records.map((each) => [each.id, each.hostingSite, each.moves, each.changedAtMs, isRemoved(each)]);
   return sha256(utf8(JSON.stringify(versions)));
 }

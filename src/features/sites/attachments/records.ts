@@ -1,7 +1,7 @@
 /**
- * The attachments in this site's catalog. Each has a *shared* record, which the sites exchange. Its owner also has the
- * *definition*, which the commands change and the jobs use. One commit changes both, so a site that learns of a move
- * stops in the same step.
+ * The attachments in this site's catalog. Each has a *shared* record, which the sites exchange. Its hosting site also
+ * has the *definition*, which the commands change and the jobs use. One commit changes both, so a site that learns of a
+ * move stops in the same step.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
@@ -78,8 +78,8 @@ export class AttachmentRecords {
   }
 
   /**
-   * Replaces a record, and starts or stops using its definition if the owner changes. Resolves with the new record.
-   * Rejects with `already_exists` if this site would get a second target or edge of the same name.
+   * Replaces a record, and starts or stops using its definition if the hosting site changes. Resolves with the new
+   * record. Rejects with `already_exists` if this site would get a second target or edge of the same name.
    */
   change(id: string, change: Change, options: CallOptions): Promise<AttachmentRecord | undefined> {
     const key = attachmentKey(id);
@@ -109,7 +109,7 @@ export class AttachmentRecords {
     self: string,
     options: CallOptions,
   ): Promise<Commit> {
-    if (next.owner === self && !isRemoved(next)) return await this.#planUse(next, own, options);
+    if (next.hostingSite === self && !isRemoved(next)) return await this.#planUse(next, own, options);
     if (own === undefined) return {};
     const { target, edge } = own.record;
     // Without its token, the job of the target can commit nothing, and so begins no further write.
@@ -183,5 +183,5 @@ export class AttachmentRecords {
  * that it has made stay in force.
  */
 export function belongsTo(group: GroupRecord, record: AttachmentRecord): boolean {
-  return isRemoved(record) || membersOf(group).some(({ id }) => id === record.owner);
+  return isRemoved(record) || membersOf(group).some(({ id }) => id === record.hostingSite);
 }

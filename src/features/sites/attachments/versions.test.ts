@@ -11,7 +11,7 @@ type Site = { id: string; name: string };
 
 const id = 'e'.repeat(16);
 const edge = { id, name: 'paris', buckets: ['a'], encryptedSecret: new Uint8Array(), createdAtMs: 0 };
-const added: AttachmentRecord = { id, kind: 'edge', owner: east.id, moves: 0, changedAtMs: 100, edge };
+const added: AttachmentRecord = { id, kind: 'edge', hostingSite: east.id, moves: 0, changedAtMs: 100, edge };
 const move = (record: AttachmentRecord, from: Site, to: Site) => movedTo(record, { from, to, targetId: id });
 const changeAtEast = (change: object, nowMs: number) =>
   withOwnChanges(added, { edge: { ...edge, ...change } }, { self: east.id, nowMs }) as AttachmentRecord;

@@ -10,7 +10,7 @@ export type Definition =
   | { readonly target: TargetRecord; readonly edge?: undefined }
   | { readonly edge: EdgeRecord; readonly target?: undefined };
 
-export type Owner = { readonly id: string; readonly name: string };
+export type HostingSite = { readonly id: string; readonly name: string };
 
 /** A target remembers this many of its latest ids, besides its first one. */
 const maxFormerIds = 8;
@@ -25,13 +25,15 @@ export function isRemoved({ target, edge }: AttachmentRecord): boolean {
 
 /**
  * Orders the versions in the same way at all sites. The removal of an edge is final, because the edge may be stolen.
- * Otherwise a move overrides whatever the previous owner has done since.
+ * Otherwise a move overrides whatever the previous hosting site has done since.
  */
 export function isNewer(left: AttachmentRecord, right: AttachmentRecord | undefined): boolean {
   if (right === undefined) return true;
   if (left.kind === 'edge' && isRemoved(left) !== isRemoved(right)) return isRemoved(left);
   if (left.moves !== right.moves) return left.moves > right.moves;
-  return left.owner === right.owner ? left.changedAtMs > right.changedAtMs : left.owner > right.owner;
+  return left.hostingSite === right.hostingSite
+    ? left.changedAtMs > right.changedAtMs
+    : left.hostingSite > right.hostingSite;
 }
 
 /** Returns the next version if commands have added, changed or removed the definition since `shared` was stored. */
@@ -42,12 +44,12 @@ export function withOwnChanges(
 ): AttachmentRecord | undefined {
   const changedAtMs = nextTime(shared, nowMs);
   if (own === undefined) {
-    if (shared?.owner !== self || isRemoved(shared)) return shared;
+    if (shared?.hostingSite !== self || isRemoved(shared)) return shared;
     return { ...shared, changedAtMs, target: undefined, edge: undefined };
   }
   const { target, edge } = own;
   const first = { id: idOf(own), kind: edge ? 'edge' : 'target', moves: edge?.moves ?? 0 } as const;
-  const next = { ...first, ...shared, owner: self, changedAtMs, target, edge };
+  const next = { ...first, ...shared, hostingSite: self, changedAtMs, target, edge };
   if (edge?.removedAtMs !== undefined) return shared && isRemoved(shared) ? shared : { ...next, edge: undefined };
   const isSame = shared && equalBytes(attachmentCodec.encode({ ...shared, changedAtMs }), attachmentCodec.encode(next));
   return isSame ? shared : next;
@@ -58,19 +60,22 @@ export function withoutFormerSite(record: AttachmentRecord, nowMs: number): Atta
 }
 
 /**
- * Returns the version in which `to` is the owner. It depends on no clock, so a forced move gives the same version as a
- * handover whose answer was lost. A target gets `targetId`, because the records of its copies stay behind.
+ * Returns the version in which `to` is the hosting site. It depends on no clock, so a forced move gives the same
+ * version as a handover whose answer was lost. A target gets `targetId`, because the records of its copies stay behind.
  */
 export function movedTo(
   record: AttachmentRecord,
-  { from, to, targetId }: { readonly from: Owner; readonly to: Owner; readonly targetId: string },
+  { from, to, targetId }: { readonly from: HostingSite; readonly to: HostingSite; readonly targetId: string },
 ): AttachmentRecord {
-  assert(record.owner === from.id && from.id !== to.id && !isRemoved(record), 'an attachment moves from its owner');
+  assert(
+    record.hostingSite === from.id && from.id !== to.id && !isRemoved(record),
+    'an attachment moves from its site',
+  );
   const { target, edge, formerSite = from.name } = record;
   const moves = record.moves + 1;
   return {
     ...record,
-    owner: to.id,
+    hostingSite: to.id,
     moves,
     changedAtMs: record.changedAtMs + 1,
     formerSite: formerSite === to.name ? undefined : formerSite,

@@ -155,15 +155,15 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
         `root-access-key-id ${terms.accessKeyId} and root-secret-key-file FILE, and join again`,
     );
   const policies = [
-    ...buckets.map(({ name, policy }) => ({ owner: `bucket ${name}`, policy })),
-    ...keys.map(({ record }) => ({ owner: `access key ${record.accessKeyId}`, policy: record.policy })),
+    ...buckets.map(({ name, policy }) => ({ subject: `bucket ${name}`, policy })),
+    ...keys.map(({ record }) => ({ subject: `access key ${record.accessKeyId}`, policy: record.policy })),
   ];
   const stale = accountId === terms.accountId ? [] : policies.filter(({ policy }) => policy?.includes(accountId));
   if (stale.length === 0) return;
-  const owners = stale.slice(0, 20).map(({ owner }) => owner);
+  const subjects = stale.slice(0, 20).map(({ subject }) => subject);
   throw refuse(
     `The account id of this site would change from ${accountId} to ${terms.accountId}, but these policies name the ` +
-      `old one: ${owners.join(', ')}. Write the new account id into them, then join again`,
+      `old one: ${subjects.join(', ')}. Write the new account id into them, then join again`,
   );
 }
 

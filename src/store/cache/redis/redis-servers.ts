@@ -14,7 +14,7 @@ import { addressOf } from './topology.ts';
 
 export type RedisServersOptions = RouterOptions & { readonly ttlSeconds: number };
 
-/** The limit on redirects. A migrating slot needs two: one to its current owner, and one to its next owner. */
+/** The limit on redirects. A migrating slot needs two: one to its current server, and one to its next server. */
 const maxRedirects = 3;
 
 export class RedisServers implements CacheServers {

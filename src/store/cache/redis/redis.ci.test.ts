@@ -233,8 +233,8 @@ describe.skipIf(missing !== undefined)('redis', () => {
         withClient(port, (client) => client.call('cluster', ...words));
       const ports = nodes.map(({ port }) => port);
       const slot = Number(await call(ports[0] as number, 'keyslot', keyOfPart({ block: name, number: 0 })));
-      const owners = (await call(ports[0] as number, 'slots')) as [number, number, [string, number]][];
-      const from = owners.find(([first, last]) => first <= slot && slot <= last)?.[2][1] as number;
+      const slotRanges = (await call(ports[0] as number, 'slots')) as [number, number, [string, number]][];
+      const from = slotRanges.find(([first, last]) => first <= slot && slot <= last)?.[2][1] as number;
       const to = ports.find((port) => port !== from) as number;
       const [fromId, toId] = [String(await call(from, 'myid')), String(await call(to, 'myid'))];
       await call(to, 'setslot', slot, 'importing', fromId);

@@ -15,7 +15,7 @@ const lockFields = {
   renewals: required(5, uintField),
   acquiredAtMs: required(6, uintField),
   /** The access key against whose limit the lock counts. All anonymous clients have the empty one. */
-  owner: optional(7, textField),
+  accessKey: optional(7, textField),
   /** The id that the client has chosen for itself. */
   holder: optional(8, textField),
 };
@@ -34,7 +34,7 @@ export function appLocksIn(bucket: BucketId, prefix: string): { from: Uint8Array
 
 export const allAppLocks = rangeOf('appLock');
 
-const countFields = { owner: required(1, textField), count: required(2, uintField) };
+const countFields = { accessKey: required(1, textField), count: required(2, uintField) };
 
 const ledgerFields = {
   /** The highest token that this site has granted. */

@@ -13,12 +13,12 @@ const fields = {
   id: required(1, idField<string>()),
   kind: required(2, enumField(['target', 'edge'])),
   /** The id of the site that copies to the target or serves the edge. Only that site changes the definition. */
-  owner: required(3, idField<string>()),
-  /** How often the owner has changed. */
+  hostingSite: required(3, idField<string>()),
+  /** How often the hosting site has changed. */
   moves: required(4, uintField),
   /** The time of the last change. It grows with every change, whatever the clock says. */
   changedAtMs: required(5, uintField),
-  /** The name of the site to which a failback returns the target or edge. It is never the owner's name. */
+  /** The name of the site to which a failback returns the target or edge. It is never the hosting site's name. */
   formerSite: optional(6, textField),
   /** The definition is in one of the next two fields. A record with neither says that it was removed. */
   target: optional(7, recordField(targetCodec)),

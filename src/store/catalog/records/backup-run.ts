@@ -32,7 +32,7 @@ export function backupRunKey(kind: RunKind): Uint8Array {
   return keyOf('backupRun', textKey(kind));
 }
 
-/** The number of the last job that has begun to change backups, anywhere or in one place. See backup/owner.ts. */
+/** The number of the last job that has begun to change backups, anywhere or in one place. See backup/job-files.ts. */
 export const backupJobsCodec = defineRecord('backup jobs', 1, { count: required(1, uintField) });
 export const backupJobsKey = Uint8Array.from(keyOf('backupRun', textKey('jobs')));
 

@@ -52,15 +52,15 @@ const unseenWriteFields = {
 
 export type UnseenWrite = RecordOf<typeof unseenWriteFields>;
 
-/** clients/hub/format/owners.ts explains these fields. */
-const hubOwnerFields = {
+/** clients/hub/format/namespaces.ts explains these fields. */
+const hubNamespaceFields = {
   name: required(1, textField),
   state: required(2, enumField(['local', 'upstream', 'mixed'])),
   by: optional(3, textField),
 };
 
-const hubOwnersFields = {
-  entries: required(1, listField(recordField(defineRecord('owner in a hub', 1, hubOwnerFields)))),
+const hubNamespacesFields = {
+  entries: required(1, listField(recordField(defineRecord('namespace in a hub', 1, hubNamespaceFields)))),
   isRestricted: optional(2, flagField),
 };
 
@@ -132,8 +132,8 @@ const fields = {
   notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
   /** The forwarded writes that this site's copy may still lack. See catalog/unseen-writes.ts. */
   unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
-  /** Which owners of repositories are local. */
-  hubOwners: optional(55, recordField(defineRecord('owners of a hub', 1, hubOwnersFields))),
+  /** Which namespaces of repositories are local. */
+  hubNamespaces: optional(55, recordField(defineRecord('namespaces of a hub', 1, hubNamespacesFields))),
   checkpointRules: optional(66, listField(recordField(checkpointRuleCodec))),
 };
 

@@ -1,4 +1,4 @@
-/** The sign-in links that were used, and the sessions of the console that were signed out of, for one owner. */
+/** The sign-in links that were used, and the sessions of the console that were signed out of, for one scope. */
 import { listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';
@@ -16,7 +16,7 @@ export type EndedTokensRecord = RecordOf<typeof fields>;
 export const endedTokensCodec = defineRecord('ended tokens', 1, fields);
 export const allEndedTokens = rangeOf('endedTokens');
 
-/** `digest` is the hash of the owner, whose name can be long. */
+/** `digest` is the hash of the scope, whose name can be long. */
 export function endedTokensKey(digest: Uint8Array): Uint8Array {
   return keyOf('endedTokens', digest);
 }

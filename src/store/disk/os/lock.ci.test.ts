@@ -40,7 +40,7 @@ describe('the lock file of a directory', () => {
     return { child, answer: String(chunk).trim() };
   }
 
-  test('excludes other processes and is released when its owner is killed', async () => {
+  test('excludes other processes and is released when its holder is killed', async () => {
     const first = await start();
     expect(first.answer).toBe('locked');
     expect((await start()).answer).toBe('volume.locked');
@@ -53,7 +53,7 @@ describe('the lock file of a directory', () => {
     expect((await start()).answer).toBe('locked');
   });
 
-  test('stays locked when its owner tries to lock it again', async () => {
+  test('stays locked when its holder tries to lock it again', async () => {
     const disk = openOsDisk(root);
     const lock = await disk.lock('lock');
     await expect(disk.lock('lock')).rejects.toMatchObject({ code: 'volume.locked' });

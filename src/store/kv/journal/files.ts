@@ -28,13 +28,13 @@ export type ReadableDisk = Pick<Disk, 'root' | 'stat' | 'list'> & {
 
 export type ReadablePlace = { readonly id: VolumeId; readonly disk: ReadableDisk };
 
-export function checkOwner(
+export function checkIdentity(
   place: ReadablePlace,
   storeId: StoreId,
-  owner: { readonly storeId: StoreId; readonly journalId: VolumeId },
+  identity: { readonly storeId: StoreId; readonly journalId: VolumeId },
 ): void {
-  if (owner.storeId === storeId && owner.journalId === place.id) return;
-  const whose = `journal ${owner.journalId} of store ${owner.storeId}`;
+  if (identity.storeId === storeId && identity.journalId === place.id) return;
+  const whose = `journal ${identity.journalId} of store ${identity.storeId}`;
   throw new CopysetError('volume.foreign', `${place.disk.root} holds ${whose}, not ${place.id} of ${storeId}`);
 }
 

@@ -5,7 +5,7 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { HistoryWalk } from './core/history.ts';
 import type { JournalReport } from './core/recovery.ts';
-import { checkOwner, logName, logNumbers, type ReadablePlace, snapshotName, snapshotSequences } from './files.ts';
+import { checkIdentity, logName, logNumbers, type ReadablePlace, snapshotName, snapshotSequences } from './files.ts';
 import type { LogFileView } from './log-file.ts';
 import { type Frame, type LogScan, openLogScan } from './log-file.ts';
 import { contentOf } from './log-format.ts';
@@ -95,7 +95,7 @@ async function newestSnapshot(
     const header = await readSnapshotHeader(place.disk, name, options);
     if (header === undefined) problems.push({ file: name, problem: 'the snapshot is damaged' });
     else {
-      checkOwner(place, storeId, header);
+      checkIdentity(place, storeId, header);
       return header;
     }
   }
@@ -117,7 +117,7 @@ async function walkFiles(
     const scan = open.use(await openLogScan(place.disk, { name, storeId }, options));
     const { header } = scan;
     if (header === undefined) problems.push({ file: name, problem: 'the header is damaged' });
-    else checkOwner(place, storeId, header);
+    else checkIdentity(place, storeId, header);
     scans.unshift({ file: { name, fileNumber, bytes: scan.fileBytes, header, until }, scan });
     until = Math.min(until, header?.previous.sequence ?? until);
   }

@@ -130,9 +130,9 @@ export function openConnection(path: string, options: { readOnly: boolean }): Da
 /** Creates the tables in an empty file. Rejects files of other programs and of newer formats. */
 export function ensureSchema(database: DatabaseSync, path: string, incarnation: string): void {
   refuseOldSqlite(String(scalar(database, 'SELECT sqlite_version()')));
-  const owner = scalar(database, 'PRAGMA application_id');
-  if (owner === 0 && scalar(database, 'SELECT count(*) FROM sqlite_schema') === 0) create(database, incarnation);
-  else if (owner !== applicationId) throw new CopysetError('volume.foreign', `${path} is not the catalog of a store`);
+  const foundId = scalar(database, 'PRAGMA application_id');
+  if (foundId === 0 && scalar(database, 'SELECT count(*) FROM sqlite_schema') === 0) create(database, incarnation);
+  else if (foundId !== applicationId) throw new CopysetError('volume.foreign', `${path} is not the catalog of a store`);
   const version = Number(metaValue(database, 'format'));
   if (version > formatVersion) {
     throw new CopysetError(

@@ -11,9 +11,9 @@ import { countDevNodes, countDevSites } from '../../../clients/admin/dev-site.ts
 import { isEdgeDirectory } from '../../../clients/admin/edge-directory.ts';
 import type { NodeSettings } from '../../cluster/open-node.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
+import type { FileOwner } from '../../startup/directory/file-owner.ts';
 import { pathsOf } from '../../startup/directory/open-directory.ts';
 import { readStoreFile, type StoreFile } from '../../startup/directory/store-file.ts';
-import type { Owner } from '../../startup/directory/store-owner.ts';
 import { findSiteFile, type SiteFile } from '../../startup/site/site-file.ts';
 import {
   identify,
@@ -33,7 +33,7 @@ export type NewNode = AddressSettings &
     readonly directory: string;
     readonly volumes: InitialVolumes;
     /** The user who will run the node, if root prepares it for another one. */
-    readonly owner?: Owner | undefined;
+    readonly owner?: FileOwner | undefined;
     /** Writes the configuration. It is called after all checks, and before the node can be started. */
     readonly configure?: ((place: NodePlace) => Promise<void>) | undefined;
   };

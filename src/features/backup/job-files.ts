@@ -1,8 +1,8 @@
 /**
  * Keeps two stores from changing one repository. They share no catalog, and a repository has no locks, so each job
- * leaves an *owner file* in the repository, named `owner/STORE-PLACE-NUMBER-TOKEN`. The *place* is a digest of the URL.
+ * leaves a *job file* in the repository, named `owner/STORE-PLACE-NUMBER-TOKEN`. The *place* is a digest of the URL.
  *
- * 1. The job lists the owner files, and stops if one of them is foreign.
+ * 1. The job lists the job files, and stops if one of them is foreign.
  * 2. It takes the next number from its store's catalog, and writes its own file.
  * 3. It lists the files again. Of two stores that begin together, at least one now sees the other and withdraws.
  * 4. It deletes the files of earlier jobs. Its own file stays, also after the job has ended.
@@ -20,14 +20,14 @@ import type { Kv } from '../../store/kv/kv.ts';
 import type { Repository } from './repository.ts';
 
 type Store = { readonly kv: Kv; readonly storeId: string };
-export type OwnerFile = {
+export type JobFile = {
   readonly name: string;
   readonly storeId: string;
   readonly place: string;
   readonly number: number;
 };
 
-async function listOwners({ files }: Repository, options: CallOptions): Promise<OwnerFile[]> {
+async function listJobFiles({ files }: Repository, options: CallOptions): Promise<JobFile[]> {
   return (await Array.fromAsync(files.list('owner', options))).flatMap(({ name }) => {
     const [, storeId, place = '', number] = /^(\w+)-([0-9a-f]{16})-(\d{1,15})-[0-9a-f]{32}$/.exec(name) ?? [];
     return storeId === undefined ? [] : { name: `owner/${name}`, storeId, place, number: Number(number) };
@@ -35,8 +35,8 @@ async function listOwners({ files }: Repository, options: CallOptions): Promise<
 }
 
 /** Step 1. Resolves with the id of the store that has left a foreign file, which is the own id if it was a copy. */
-export async function findOtherOwner(repository: Repository, { kv, storeId }: Store, options: CallOptions) {
-  for (const file of await listOwners(repository, options)) {
+export async function findOtherStore(repository: Repository, { kv, storeId }: Store, options: CallOptions) {
+  for (const file of await listJobFiles(repository, options)) {
     // The count is read after the listing, so that it covers the file of a job that another node has just begun.
     const count = (await readRecord(kv, backupJobsCodec, backupJobsKeyOf(file.place), options))?.record.count ?? 0;
     if (file.storeId !== storeId || file.number > count) return file.storeId;
@@ -45,15 +45,15 @@ export async function findOtherOwner(repository: Repository, { kv, storeId }: St
 }
 
 /** Steps 2 to 4. Resolves with the job's file, or with undefined if the job has withdrawn. */
-export async function becomeOwner(
+export async function writeJobFile(
   repository: Repository,
   { kv, storeId }: Store,
   { adopts, ...options }: CallOptions & { readonly adopts: boolean },
-): Promise<OwnerFile | undefined> {
+): Promise<JobFile | undefined> {
   const { files } = repository;
   const place = hex(sha256(utf8(files.url))).slice(0, 16);
   // A copy of this store must find the new number too high, so an adoption continues after the copy's numbers.
-  const adopted = adopts ? await listOwners(repository, options) : [];
+  const adopted = adopts ? await listJobFiles(repository, options) : [];
   const takeNumber = async () => {
     const stored = await readRecord(kv, backupJobsCodec, backupJobsKey, options);
     const count = Math.max(stored?.record.count ?? 0, ...adopted.map(({ number }) => number)) + 1;
@@ -64,12 +64,12 @@ export async function becomeOwner(
   const number = await transact(kv, takeNumber, options);
   const own = { name: `owner/${storeId}-${place}-${number}-${repository.newId()}`, storeId, place, number };
   await repository.usingReserve(() => files.put(own.name, [utf8('\n')], options), options);
-  const others = (await listOwners(repository, options)).filter(({ name }) => name !== own.name);
+  const others = (await listJobFiles(repository, options)).filter(({ name }) => name !== own.name);
   const withdraws = !adopts && others.some((file) => file.storeId !== storeId || file.number >= number);
   for (const { name } of withdraws ? [own] : others) await files.delete(name, options);
   return withdraws ? undefined : own;
 }
 
-export async function isStillOwner({ files }: Repository, { name }: OwnerFile, options: CallOptions) {
+export async function hasJobFile({ files }: Repository, { name }: JobFile, options: CallOptions) {
   return (await files.get(name, undefined, options)) !== undefined;
 }

@@ -1,6 +1,6 @@
-/** A stranger has the same owners in the upstream, which records its requests. */
+/** A stranger has the same namespaces in the upstream, which records its requests. */
 import { afterAll, beforeEach, expect, test, vi } from 'vitest';
-import { changedOwners, foundByServer, noOwners } from '../../../src/clients/hub/format/owners.ts';
+import { changedNamespaces, foundByServer, noNamespaces } from '../../../src/clients/hub/format/namespaces.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { followAdvice } from '../../support/advice.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
@@ -52,12 +52,12 @@ function clientOf({ server }: TestSite, key: AccessKey = server.credentials) {
 }
 
 const missing = '404 RepoNotFound';
-const askedFor = (owner: string) =>
-  relay.requests.map(({ path }) => path).filter((path) => path.toLowerCase().includes(owner));
-const owners = (...args: string[]) =>
-  runWithText(['hub', 'owners', ...args, '--bucket', Bucket, '--dir', site.directory]);
+const askedFor = (namespace: string) =>
+  relay.requests.map(({ path }) => path).filter((path) => path.toLowerCase().includes(namespace));
+const namespaces = (...args: string[]) =>
+  runWithText(['hub', 'namespaces', ...args, '--bucket', Bucket, '--dir', site.directory]);
 
-test('after its first repository, no request names an owner, also when its last one is gone', async () => {
+test('after its first repository, no request names a namespace, also when its last one is gone', async () => {
   await upstream.add('team/next', { a: 'stranger' });
   await tenant.create('team/first');
   const paths = ['team/next', 'TEAM/next', 'te%61m/next', 'Team/First', 'team'].flatMap((id) => [
@@ -76,11 +76,11 @@ test('after its first repository, no request names an owner, also when its last 
     missing,
     [],
   ]);
-  expect((await owners()).out).toMatch(new RegExp(`team +local +${tenantKey.accessKeyId}`));
+  expect((await namespaces()).out).toMatch(new RegExp(`team +local +${tenantKey.accessKeyId}`));
 });
 
-test('the upstream cannot lead the mirror to a local owner, by a redirect or by the name in its answer', async () => {
-  await owners('--local', 'Lab-*');
+test('the upstream cannot lead the mirror to a local namespace, by a redirect or a name in its answer', async () => {
+  await namespaces('--local', 'Lab-*');
   await upstream.add('lab-one/model', { a: 'stranger' });
   await upstream.add('acme/disguised', { a: 'stranger' });
   relay.renamed.set('bare', 'lab-one/model').set('old/name', 'L%41B-one/model');
@@ -90,7 +90,7 @@ test('the upstream cannot lead the mirror to a local owner, by a redirect or by 
   expect([askedFor('b-one'), (await s3.listObjectsV2({ Bucket, Prefix: 'models/lab' })).KeyCount]).toEqual([[], 0]);
 });
 
-test('an answer that arrives after the first repository of its owner is not stored', async () => {
+test('an answer that arrives after the first repository of its namespace is not stored', async () => {
   await upstream.add('racer/next', { a: 'stranger' });
   const answer = Promise.withResolvers<void>();
   relay.delay = answer.promise;
@@ -105,10 +105,10 @@ test('an answer that arrives after the first repository of its owner is not stor
   ]);
 });
 
-test('the owners of an earlier version are local, however they are spelled and removed', async () => {
+test('the namespaces of an earlier version are local, however they are spelled and removed', async () => {
   const store = (id: string) => storeRepository(s3, { type: 'datasets', id, isPrivate: true }, { a: 'own' });
   await Promise.all(['Elder/kept', 'gone/last'].map(store));
-  // The search must narrow its prefix among many owners.
+  // The search must narrow its prefix among many namespaces.
   const crowd = Array.from({ length: 40 }, (_, at) => `private/datasets/El${at}/x`);
   await Promise.all(crowd.map((Key) => s3.putObject({ Bucket, Key, Body: 'x' })));
   await runWithText(['hub', 'rm', 'datasets/gone/last', '--yes', '--bucket', Bucket, '--dir', site.directory]);
@@ -116,21 +116,24 @@ test('the owners of an earlier version are local, however they are spelled and r
   expect([await tenant.read('elder/next'), askedFor('elder'), askedFor('gone')]).toEqual([missing, [], []]);
 });
 
-test('the cleanup enters the owners that nobody has asked for', async () => {
+test('the cleanup enters the namespaces that nobody has asked for', async () => {
   await using hub = await startWithModel();
   await storeRepository(hub.store, { type: 'models', id: 'Elder/model', isPrivate: false }, {});
   await cleanUp(hub.store);
-  const { hubOwners } = await hub.store.headBucket(Bucket);
-  expect(hubOwners?.entries).toMatchObject([{ name: 'team' }, { name: 'elder', state: 'local', by: foundByServer }]);
+  const { hubNamespaces } = await hub.store.headBucket(Bucket);
+  expect(hubNamespaces?.entries).toMatchObject([
+    { name: 'team' },
+    { name: 'elder', state: 'local', by: foundByServer },
+  ]);
 });
 
-test('a user cannot make a mirrored owner local, and its repositories outlive a declaration', async () => {
+test('a user cannot make a mirrored namespace local, and its repositories outlive a declaration', async () => {
   for (const name of ['one', 'two', 'three'])
     await upstream.add(`vendor/${name}`, { a: name, large: Buffer.alloc(2 ** 20) });
   expect(await tenant.read('vendor/one')).toBe('one');
   expect([(await tenant.create('Vendor/mine')).status, await tenant.read('vendor/two')]).toEqual([200, 'two']);
 
-  await followAdvice('mirror.mixed_owner', site.directory, { choose: '--local' });
+  await followAdvice('mirror.mixed_namespace', site.directory, { choose: '--local' });
   const asked = askedFor('vendor').length;
   const answers = [
     await tenant.read('vendor/one'),
@@ -139,24 +142,24 @@ test('a user cannot make a mirrored owner local, and its repositories outlive a 
   ];
   expect([answers, askedFor('vendor').length]).toEqual([['one', missing, '500 FileDamaged'], asked]);
 
-  for (const flag of ['--upstream', '--forget']) expect((await owners(flag, 'vendor')).err).toContain('--force');
-  expect((await owners('--upstream', 'vendor', '--force')).code).toBe(0);
+  for (const flag of ['--upstream', '--forget']) expect((await namespaces(flag, 'vendor')).err).toContain('--force');
+  expect((await namespaces('--upstream', 'vendor', '--force')).code).toBe(0);
   expect([(await tenant.create('vendor/more')).status, await tenant.read('vendor/three')]).toEqual([200, 'three']);
 });
 
-test('an administrator can restrict the owners, and no S3 request changes the list', async () => {
-  await owners('--local', 'allowed', '--new-owners', 'refuse');
-  const before = await site.admin.listHubOwners({ bucket: Bucket });
+test('an administrator can restrict the namespaces, and no S3 request changes the list', async () => {
+  await namespaces('--local', 'allowed', '--new-namespaces', 'refuse');
+  const before = await site.admin.listHubNamespaces({ bucket: Bucket });
   const own = site.client(tenantKey);
-  await own.putBucketTagging({ Bucket, Tagging: { TagSet: [{ Key: 'hubOwners', Value: 'none' }] } });
+  await own.putBucketTagging({ Bucket, Tagging: { TagSet: [{ Key: 'hubNamespaces', Value: 'none' }] } });
   for (const { Key } of (await own.listObjectsV2({ Bucket })).Contents ?? []) await own.deleteObject({ Bucket, Key });
   expect(await tenant.create('meta-llama/squat')).toMatchObject({
     status: 403,
-    body: { error: expect.stringContaining('hub owners --local') },
+    body: { error: expect.stringContaining('hub namespaces --local') },
   });
   expect((await tenant.create('Allowed/model')).status).toBe(200);
-  expect(await site.admin.listHubOwners({ bucket: Bucket })).toEqual(before);
-  await owners('--new-owners', 'allow');
+  expect(await site.admin.listHubNamespaces({ bucket: Bucket })).toEqual(before);
+  await namespaces('--new-namespaces', 'allow');
   expect((await tenant.create('newcomer/model')).status).toBe(200);
 });
 
@@ -170,33 +173,38 @@ test('without the upstream, only the question before a first data set gets statu
 });
 
 test('one key cannot fill the list, and a pattern makes room', () => {
-  const add = (list: typeof noOwners, name: string, by = 'greedy') =>
-    changedOwners(list, { note: { name, state: 'local', by } });
-  const full = Array.from({ length: 100 }, (_, at) => `user-${at}`).reduce((list, name) => add(list, name), noOwners);
-  expect(() => add(full, 'more')).toThrow('greedy has added 100 owners');
+  const add = (list: typeof noNamespaces, name: string, by = 'greedy') =>
+    changedNamespaces(list, { note: { name, state: 'local', by } });
+  const full = Array.from({ length: 100 }, (_, at) => `user-${at}`).reduce(
+    (list, name) => add(list, name),
+    noNamespaces,
+  );
+  expect(() => add(full, 'more')).toThrow('greedy has added 100 namespaces');
   expect(add(full, 'more', 'other').entries).toHaveLength(101);
-  expect(changedOwners(full, { declare: { local: ['user-*'] } }).entries).toEqual([{ name: 'user-*', state: 'local' }]);
-  expect(() => changedOwners(full, { declare: { upstream: ['user*'] } })).toThrow('would no longer be local');
+  expect(changedNamespaces(full, { declare: { local: ['user-*'] } }).entries).toEqual([
+    { name: 'user-*', state: 'local' },
+  ]);
+  expect(() => changedNamespaces(full, { declare: { upstream: ['user*'] } })).toThrow('would no longer be local');
 });
 
 test('the list reaches a replica, and applies there after the home has moved', async () => {
   await using sites = await startJoinedSites(['a', 'b'], settings);
   await sites.a.client().createBucket({ Bucket });
   await sites.a.admin.replicateBucket({ bucket: Bucket, sites: ['b'] });
-  await sites.a.admin.setHubOwners({ bucket: Bucket, local: ['declared'] });
+  await sites.a.admin.setHubNamespaces({ bucket: Bucket, local: ['declared'] });
   const atReplica = clientOf(sites.b);
   await expect.poll(async () => (await atReplica.create('remote/first')).status, patiently).toBe(200);
   await atReplica.remove('remote/first');
   const readBoth = () => Promise.all([atReplica.read('remote/first'), atReplica.read('declared/model')]);
   await expect.poll(readBoth, patiently).toEqual([missing, missing]);
-  await expect(sites.b.admin.setHubOwners({ bucket: Bucket, local: ['x'] })).rejects.toThrow('home site a');
+  await expect(sites.b.admin.setHubNamespaces({ bucket: Bucket, local: ['x'] })).rejects.toThrow('home site a');
 
   expect((await runWithText(['failover', Bucket, '--dir', sites.b.directory])).code).toBe(0);
   await sites.a.stop();
   expect([await readBoth(), askedFor('remote'), askedFor('declared')]).toEqual([[missing, missing], [], []]);
 });
 
-test('plain objects do not hide the repositories of an owner', async () => {
+test('plain objects do not hide the repositories of a namespace', async () => {
   for (const id of ['veiled/next', 'frozen/one', 'frozen/two']) await upstream.add(id, { a: 'upstream' });
   await storeRepository(s3, { type: 'models', id: 'veiled/own', isPrivate: false }, {});
   await tenant.read('frozen/one');
@@ -209,20 +217,20 @@ test('plain objects do not hide the repositories of an owner', async () => {
 
 test('a declaration that misses the bucket of the mirror is refused, unless it restricts users', async () => {
   const declare = (...args: string[]) =>
-    runWithText(['hub', 'owners', '--local', 'ours', ...args, '--dir', site.directory]);
+    runWithText(['hub', 'namespaces', '--local', 'ours', ...args, '--dir', site.directory]);
   const refusal = { code: 2, err: expect.stringContaining(`--bucket ${Bucket}`) };
   expect(await declare()).toMatchObject(refusal);
   await s3.createBucket({ Bucket: 'hub' });
   expect(await declare()).toMatchObject(refusal);
-  for (const args of [['--force'], ['--new-owners', 'refuse'], []]) expect((await declare(...args)).code).toBe(0);
+  for (const args of [['--force'], ['--new-namespaces', 'refuse'], []]) expect((await declare(...args)).code).toBe(0);
 });
 
-test('the advice for a mixed owner decides about no other owner', async () => {
-  for (const owner of ['inhouse', 'trusted']) {
-    await upstream.add(`${owner}/theirs`, { a: 'upstream' });
-    await tenant.read(`${owner}/theirs`);
-    await tenant.create(`${owner}/mine`);
+test('the advice for a mixed namespace decides about no other namespace', async () => {
+  for (const namespace of ['inhouse', 'trusted']) {
+    await upstream.add(`${namespace}/theirs`, { a: 'upstream' });
+    await tenant.read(`${namespace}/theirs`);
+    await tenant.create(`${namespace}/mine`);
   }
   const status = JSON.stringify(await site.admin.status({}));
-  for (const flag of ['--local inhouse', '--upstream trusted']) expect(status).toContain(`owners ${flag} --bucket`);
+  for (const flag of ['--local inhouse', '--upstream trusted']) expect(status).toContain(`namespaces ${flag} --bucket`);
 });

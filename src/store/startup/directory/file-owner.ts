@@ -9,18 +9,18 @@ import { dirname, join } from 'node:path';
 import { CopysetError } from '../../../base/errors.ts';
 import { makeDirectory } from './make-directory.ts';
 
-export type Owner = { readonly uid: number; readonly gid: number };
+export type FileOwner = { readonly uid: number; readonly gid: number };
 
 /** Returns the owner of the store if this process runs as root and the owner is a different user. */
-export async function ownerBelowRoot(directory: string): Promise<Owner | undefined> {
+export async function fileOwnerBelowRoot(directory: string): Promise<FileOwner | undefined> {
   if (process.geteuid?.() !== 0) return undefined;
   const found = await stat(join(directory, 'store.json')).catch(() => undefined); // The store may not exist yet.
   return found?.uid === 0 ? undefined : found;
 }
 
 /** If this process runs as root, permanently switches it to the user who owns the store. */
-export async function becomeOwner(directory: string): Promise<void> {
-  const owner = await ownerBelowRoot(directory);
+export async function becomeFileOwner(directory: string): Promise<void> {
+  const owner = await fileOwnerBelowRoot(directory);
   if (owner === undefined) return;
   process.setgroups?.([owner.gid]);
   process.setgid?.(owner.gid);
@@ -33,7 +33,7 @@ export async function becomeOwner(directory: string): Promise<void> {
 }
 
 /** Lets root create files as `owner` until the result is disposed. It does nothing without an owner. */
-export function actAs(owner: Owner | undefined): Disposable | undefined {
+export function actAs(owner: FileOwner | undefined): Disposable | undefined {
   if (owner === undefined) return undefined;
   const group = process.getegid?.() ?? 0;
   process.setegid?.(owner.gid);
@@ -47,7 +47,7 @@ export function actAs(owner: Owner | undefined): Disposable | undefined {
 }
 
 /** Creates the directory if it is missing. If there is an owner, root gives it to that user. */
-export async function makeDirectoryFor(path: string, owner: Owner | undefined): Promise<void> {
+export async function makeDirectoryFor(path: string, owner: FileOwner | undefined): Promise<void> {
   // `makeDirectory` would create parents that only root can enter.
   if (owner !== undefined) await mkdir(dirname(path), { recursive: true, mode: 0o755 });
   await makeDirectory(path);
@@ -55,8 +55,8 @@ export async function makeDirectoryFor(path: string, owner: Owner | undefined): 
 }
 
 /** Throws if this process would leave files that the owner cannot open, or if another user has left such files. */
-export async function refuseOtherOwner(directory: string): Promise<void> {
-  const owner = await ownerBelowRoot(directory);
+export async function refuseOtherFileOwner(directory: string): Promise<void> {
+  const owner = await fileOwnerBelowRoot(directory);
   if (owner !== undefined) {
     throw new CopysetError(
       'request.invalid',

@@ -1,0 +1,46 @@
+/** Keeps the names of local namespaces from the upstream. Every request of the mirror passes this check. */
+
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { stateOf } from '../../../clients/hub/format/namespaces.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import { noteLocalNamespace, readNamespaces, surveyNamespace } from '../namespaces.ts';
+
+/** The bucket is not searched again for this long after it had a mirrored repository of a namespace. */
+const keptMs = 10_000;
+const maxKept = 1000;
+
+export class LocalNamespaces {
+  readonly #clock: Clock;
+  readonly #mirroredAtMs = new BoundedMap<string, number>(maxKept);
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * If the namespace is local, this rejects as if the upstream had no such repository. `namespace` is in lower case.
+   */
+  async refuse(bucket: HubBucket, namespace: string): Promise<void> {
+    if (!(await this.#isLocal(bucket, namespace))) return;
+    const problem = `${namespace} is a local namespace of bucket ${bucket.name}, so the upstream hub is not asked`;
+    throw new CopysetError('not_found', problem, { details: { hub: 'RepoNotFound', isLocalNamespace: true } });
+  }
+
+  /** The list is read every time, so that a declaration applies to the next request on every node. */
+  async #isLocal(bucket: HubBucket, namespace: string): Promise<boolean> {
+    const state = stateOf(await readNamespaces(bucket), namespace);
+    if (state !== undefined) return state === 'local';
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - (this.#mirroredAtMs.get(namespace) ?? Number.NEGATIVE_INFINITY) < keptMs) return false;
+    const found = await surveyNamespace(bucket, namespace);
+    if (found === 'mirrored') this.#mirroredAtMs.set(namespace, nowMs);
+    if (found === 'own') await noteLocalNamespace(bucket, namespace);
+    return found === 'own';
+  }
+}
+
+export function isLocalNamespaceError(error: unknown): boolean {
+  return isCopysetError(error, 'not_found') && error.details.isLocalNamespace === true;
+}
