@@ -48,7 +48,7 @@ type Sweep = Omit<Chart, 'lines' | 'chosen'> & {
 const downtime = {
   y: 'Time in a year in which some data cannot be written',
   yAxis: {
-    marks: [
+    ticks: [
       [1e-3, '1 ms'],
       [1, '1 s'],
       [60, '1 min'],

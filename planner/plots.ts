@@ -19,8 +19,8 @@ export type Chart = {
   readonly limit?: { readonly name: string; readonly y: number } | undefined;
 };
 
-/** A logarithmic axis with these marks, which are also its range. */
-type YAxis = { readonly marks: readonly (readonly [value: number, text: string])[] };
+/** A logarithmic axis with these ticks, which are also its range. */
+type YAxis = { readonly ticks: readonly (readonly [value: number, text: string])[] };
 export type Line = { readonly name: string; readonly points: readonly Point[] };
 type Point = readonly [x: number, y: number];
 
@@ -55,7 +55,7 @@ function svgOf(chart: Chart): string {
     marks: [
       heading(chart.title, { dy: -80, fontSize: 22, fontWeight: 'bold' }),
       heading(chart.y, { dy: -48, fontSize: 17 }),
-      ...marksOf(chart),
+      ...ticksOf(chart),
       Plot.lineY(points, { x: 'x', y: 'y', stroke: 'name', strokeWidth: 3, clip: true }),
       ...namesOf(chart),
       ...(limit === undefined
@@ -81,7 +81,7 @@ function heading(text: string, options: Plot.TextOptions): Plot.Markish {
 }
 
 function rangeOf({ yAxis, lines, limit }: Chart): [number, number] {
-  const values = yAxis?.marks.map(([value]) => value) ?? lines.flatMap(({ points }) => points.map(([, y]) => y));
+  const values = yAxis?.ticks.map(([value]) => value) ?? lines.flatMap(({ points }) => points.map(([, y]) => y));
   const all = limit === undefined ? values : [...values, limit.y];
   return [yAxis === undefined ? 0 : Math.min(...all), Math.max(...all)];
 }
@@ -93,12 +93,12 @@ function yScaleOf(chart: Chart): Plot.ScaleOptions {
     : { domain, type: 'log', axis: null, grid: false };
 }
 
-function marksOf({ yAxis }: Chart): Plot.Markish[] {
+function ticksOf({ yAxis }: Chart): Plot.Markish[] {
   if (yAxis === undefined) return [];
-  const marks = yAxis.marks.map(([y, text]) => ({ y, text }));
+  const ticks = yAxis.ticks.map(([y, text]) => ({ y, text }));
   return [
-    Plot.ruleY(marks, { y: 'y', strokeOpacity: 0.1 }),
-    Plot.text(marks, { y: 'y', text: 'text', frameAnchor: 'left', textAnchor: 'end', dx: -10 }),
+    Plot.ruleY(ticks, { y: 'y', strokeOpacity: 0.1 }),
+    Plot.text(ticks, { y: 'y', text: 'text', frameAnchor: 'left', textAnchor: 'end', dx: -10 }),
   ];
 }
 

@@ -1,4 +1,4 @@
-/** Small marks that show the state of something. None of them relies on color alone. */
+/** Small indicators that show the state of something. None of them relies on color alone. */
 import type { ReactNode } from 'react';
 
 export type Tone = 'good' | 'warn' | 'bad' | 'accent' | 'neutral';

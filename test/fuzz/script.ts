@@ -53,9 +53,9 @@ export function signRequest(text: string): Buffer {
   return latin1(`${method} ${signed.target} HTTP/1.1\r\n${headers.join('')}\r\n${signed.body}`);
 }
 
-function splitAt(text: string, mark: string): [string, string] {
-  const at = text.indexOf(mark);
-  return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + mark.length)];
+function splitAt(text: string, delimiter: string): [string, string] {
+  const at = text.indexOf(delimiter);
+  return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + delimiter.length)];
 }
 
 /** The signers of the tests expect a query that is encoded and sorted. */

@@ -140,10 +140,10 @@ export class RawConnection {
     }
   }
 
-  async #takeUntil(mark: string): Promise<Buffer> {
+  async #takeUntil(delimiter: string): Promise<Buffer> {
     for (;;) {
-      const at = this.#received.indexOf(mark);
-      if (at >= 0) return this.#take(at + mark.length);
+      const at = this.#received.indexOf(delimiter);
+      if (at >= 0) return this.#take(at + delimiter.length);
       await this.#wait();
     }
   }

@@ -75,7 +75,7 @@ export async function* changePlacement(
   const after = survivedNodes(storage, await storage.layouts.refresh(classOf(placement), options));
   const warning = `Bucket ${record.name} will survive the loss of ${counted(after, 'node')} instead of ${before}.`;
   if (classOf(placement) !== classOf(record))
-    await placeBucket(kv, record.name, { placement, mark: stamps.next().stamp }, options);
+    await placeBucket(kv, record.name, { placement, stamp: stamps.next().stamp }, options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
     yield { ...progress, usableBytes, ...(after < before && { warning }) };
 }

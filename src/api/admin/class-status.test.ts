@@ -104,7 +104,7 @@ describe('six disks with 4+2', () => {
   test('keep the class in use until its objects have moved and its uploads have ended', async () => {
     const { storage, classId } = await startCoded('4+2', 'aaaaaa');
     const place = (to: number) =>
-      placeBucket(storage.kv, 'models', { placement: { classId: to, copies: 3, writeQuorum: 2 }, mark: to });
+      placeBucket(storage.kv, 'models', { placement: { classId: to, copies: 3, writeQuorum: 2 }, stamp: to });
     await storage.store.createUpload('models', 'large', { headers: { metadata: {} } });
     await place(4);
     const { id } = await place(3);

@@ -187,9 +187,9 @@ async function changeMaintenance(
   };
   await checkFreeSpace(storage, options);
   const [surveyed, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
-  // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
+  // The flag comes before the check. Of two operators who ask at the same time, at least one sees the other's flag.
   await mark(isOn);
-  // The site may have decided to remove or defragment a voter before it saw the mark.
+  // The site may have decided to remove or defragment a voter before it saw the flag.
   const database = parts.voters === undefined ? surveyed : await findDatabase(parts, options);
   const without = cluster.nodes.flatMap(({ name, isInMaintenance }) =>
     isInMaintenance && node !== undefined ? name : [],

@@ -11,7 +11,7 @@ import { withHint } from '../report-error.ts';
 import { parseBucket } from '../s3-location.ts';
 import { replicationCommands } from './replication.ts';
 
-const marks = { exact: '', earlier: '~', 'at least': '>' } as const;
+const sizePrefixes = { exact: '', earlier: '~', 'at least': '>' } as const;
 const explanations = {
   earlier: '~ marks the size at an earlier count. `copyset du s3://BUCKET` counts a large bucket now.',
   'at least': '> marks a bucket that is too large to count here. `copyset du s3://BUCKET` counts it.',
@@ -24,8 +24,8 @@ const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'WRITE QUORUM', cell: ({ writeQuorum, erasure }) => (erasure ? '-' : String(writeQuorum)), right: true },
   { head: 'BLOCK', cell: ({ blockBytes }) => printBytes(blockBytes), right: true },
   { head: 'MD5 ETAGS', cell: ({ md5Etags }) => (md5Etags ? 'on' : 'off') },
-  { head: 'OBJECTS', cell: ({ objects = 0, sizeIs }) => marks[sizeIs] + printCount(objects), right: true },
-  { head: 'USED', cell: ({ usedBytes = 0, sizeIs }) => marks[sizeIs] + printBytes(usedBytes), right: true },
+  { head: 'OBJECTS', cell: ({ objects = 0, sizeIs }) => sizePrefixes[sizeIs] + printCount(objects), right: true },
+  { head: 'USED', cell: ({ usedBytes = 0, sizeIs }) => sizePrefixes[sizeIs] + printBytes(usedBytes), right: true },
   { head: 'QUOTA', cell: ({ quotaBytes }) => (quotaBytes === undefined ? '' : printBytes(quotaBytes)), right: true },
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString().slice(0, 10) },
 ];

@@ -44,7 +44,7 @@ const replyCodec = defineRecord('forwarded reply', 1, {
 });
 
 /** The bytes that precede the reply. `reply` is followed by the length of the head in four bytes, and the head. */
-const marks = { working: 0, wantsBody: 1, reply: 2 } as const;
+const leadBytes = { working: 0, wantsBody: 1, reply: 2 } as const;
 const headOffset = 5;
 
 const workingEveryMs = 5000;
@@ -116,8 +116,8 @@ async function readHead(answer: AsyncIterator<Uint8Array>, site: string, onWante
   let bytes: Uint8Array = new Uint8Array(0);
   for (let next = await answer.next(); next.done !== true; next = await answer.next()) {
     bytes = concatBytes(bytes, next.value);
-    for (; bytes.byteLength > 0 && bytes[0] !== marks.reply; bytes = bytes.subarray(1))
-      if (bytes[0] === marks.wantsBody) onWanted();
+    for (; bytes.byteLength > 0 && bytes[0] !== leadBytes.reply; bytes = bytes.subarray(1))
+      if (bytes[0] === leadBytes.wantsBody) onWanted();
     if (bytes.byteLength < headOffset) continue;
     const end = headOffset + new DataView(bytes.buffer, bytes.byteOffset).getUint32(1);
     if (end > maxMessageBytes) break;
@@ -203,12 +203,12 @@ export function answerForwarded(serve: Forward, clock: Clock): PeerMethod {
       };
       const replying = serve(request, body(), { signal: call.signal });
       try {
-        yield* marksUntil(Promise.race([wanted.promise, replying]), clock, call);
+        yield* keepAliveUntil(Promise.race([wanted.promise, replying]), clock, call);
         yield* await Promise.race([
           replying.then(() => []),
-          wanted.promise.then(() => [Uint8Array.of(marks.wantsBody)]),
+          wanted.promise.then(() => [Uint8Array.of(leadBytes.wantsBody)]),
         ]);
-        yield* marksUntil(replying, clock, call);
+        yield* keepAliveUntil(replying, clock, call);
         yield* encodeReply(await replying);
       } finally {
         // The call ends only when the request has stopped using the store.
@@ -219,12 +219,16 @@ export function answerForwarded(serve: Forward, clock: Clock): PeerMethod {
   };
 }
 
-async function* marksUntil(work: Promise<unknown>, clock: Clock, { signal }: CallOptions): AsyncGenerator<Uint8Array> {
-  while (!(await settlesWithin(work, workingEveryMs, { clock, signal }))) yield Uint8Array.of(marks.working);
+async function* keepAliveUntil(
+  work: Promise<unknown>,
+  clock: Clock,
+  { signal }: CallOptions,
+): AsyncGenerator<Uint8Array> {
+  while (!(await settlesWithin(work, workingEveryMs, { clock, signal }))) yield Uint8Array.of(leadBytes.working);
 }
 
 async function* encodeReply({ body, ...fields }: ForwardedReply): AsyncGenerator<Uint8Array> {
-  const head = concatBytes(new Uint8Array(headOffset).fill(marks.reply), replyCodec.encode(fields));
+  const head = concatBytes(new Uint8Array(headOffset).fill(leadBytes.reply), replyCodec.encode(fields));
   new DataView(head.buffer, head.byteOffset).setUint32(1, head.byteLength - headOffset);
   yield head;
   yield* bytesOf(body);

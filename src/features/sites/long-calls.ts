@@ -18,7 +18,7 @@ export type ProgressOptions = CallOptions & { readonly onProgress?: ((done: numb
 
 const progressMs = 1_000;
 const progressFrameBytes = 9;
-const resultMark = 1;
+const resultLeadByte = 1;
 
 /** Works like `ask`, for a long call. */
 export async function askSiteLong<Q, A>(
@@ -72,7 +72,7 @@ export function answeringLong<Q, A>(
       const working = answer(request, peer, { signal, onProgress: (done) => frame.writeDoubleBE(done, 1) });
       const ended = working.catch(() => undefined);
       while (!(await settlesWithin(ended, progressMs, { clock, signal }))) yield Uint8Array.from(frame);
-      yield concatBytes(Uint8Array.of(resultMark), question.answer.encode(await working));
+      yield concatBytes(Uint8Array.of(resultLeadByte), question.answer.encode(await working));
     },
   };
 }

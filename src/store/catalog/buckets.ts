@@ -60,13 +60,13 @@ export async function changeBucket(
 export type BucketPlacement = Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum'>;
 
 /**
- * Assigns another placement class to a bucket, and records that its objects must be moved to that class. `mark` must be
- * a new stamp.
+ * Assigns another placement class to a bucket, and records that its objects must be moved to that class. `stamp` must
+ * be a new stamp.
  */
 export async function placeBucket(
   kv: Kv,
   name: string,
-  { placement, mark }: { readonly placement: BucketPlacement; readonly mark: number },
+  { placement, stamp }: { readonly placement: BucketPlacement; readonly stamp: number },
   options: CallOptions = {},
 ): Promise<BucketRecord> {
   return transact(
@@ -75,7 +75,7 @@ export async function placeBucket(
       const stored = await findBucket(kv, name, options);
       const formerClasses = await classesOfBucket(kv, stored.record, options);
       const value = { ...stored.record, ...placement, formerClasses };
-      const put = [{ key: stored.key, value: bucketCodec.encode(value) }, movePut(value, mark)];
+      const put = [{ key: stored.key, value: bucketCodec.encode(value) }, movePut(value, stamp)];
       return { commit: { expect: [unchanged(stored)], put }, value };
     },
     options,

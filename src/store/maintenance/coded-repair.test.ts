@@ -99,7 +99,7 @@ describe('an object', () => {
     const convert = () => jobs.finished(startMove(storage, jobs, 'models'));
     await site.store('a0!');
     const placement = { classId: 3, copies: 3, writeQuorum: 2 };
-    await placeBucket(storage.kv, 'models', { placement, mark: storage.context.stamps.next().stamp });
+    await placeBucket(storage.kv, 'models', { placement, stamp: storage.context.stamps.next().stamp });
     await expect(convert()).rejects.toThrow('tries again');
     expect(await lostObjects()).toBe(0);
     await site.repairQueued();

@@ -19,7 +19,7 @@ import { scanRecords } from '../catalog/stored.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Change, Revision } from '../kv/kv.ts';
 import { type ClassLayout, copysetOf, copysetOfPartition, holdersOfSlot } from '../layout/layout.ts';
-import { contentsOf } from '../object/collect/mark.ts';
+import { contentsOf } from '../object/collect/mark-phase.ts';
 import { walkContent } from '../object/content/manifest.ts';
 import type { ComparisonScope } from '../replica/compare-partitions.ts';
 import { slotsNeeded, spare } from '../replica/core/spare.ts';
@@ -105,7 +105,7 @@ export function partitionsMovingTo(layouts: readonly ClassLayout[], volumes: Rea
  * that are behind or given up that the others could not restore the block.
  *
  * Call this after the holders were listed. They mark themselves as behind before they answer, and stay marked until
- * their own search has ended. So the first of them to get here sees all the marks.
+ * their own search has ended. So the first of them to get here sees all the flags.
  */
 export async function mayHaveLostBlocks(
   { repair: { kv, layouts, registry } }: Storage,

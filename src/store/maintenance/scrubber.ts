@@ -12,7 +12,7 @@ import { volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
 import { copysetOfPartition, holdersOfPartition } from '../layout/layout.ts';
-import { markRecords } from '../object/collect/mark.ts';
+import { markRecords } from '../object/collect/mark-phase.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
 import { replicaClasses } from '../replica/change-volumes.ts';
 import { Comparison, type ComparisonScope } from '../replica/compare-partitions.ts';

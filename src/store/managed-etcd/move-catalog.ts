@@ -6,7 +6,7 @@
  * 2. The source is locked, and every node is told to restart its store, which then waits for the lock.
  * 3. The records are copied. If the command ends here, the lock expires and the site continues on etcd.
  * 4. The source is marked as moved. The nodes go on waiting, so that etcd is there if the command must be repeated.
- * 5. The mark is removed from the target.
+ * 5. The flag is removed from the target.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';

@@ -39,7 +39,7 @@ beforeEach(async () => {
 
 async function place(classId: number): Promise<void> {
   const placement = classId === coded ? codedPlacement(classId) : { classId, copies: 3, writeQuorum: 2 };
-  await placeBucket(storage.kv, 'models', { placement, mark: storage.context.stamps.next().stamp });
+  await placeBucket(storage.kv, 'models', { placement, stamp: storage.context.stamps.next().stamp });
 }
 
 /** Runs one pass of the move, and resolves with the classes of all versions. */

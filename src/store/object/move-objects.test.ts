@@ -32,8 +32,8 @@ function kindAt(path: string): string {
 async function placeOnHdfs(): Promise<number> {
   const rule = [{ kind: 'hdfs', copies: 2 }];
   const classId = await classWithRule(storage.kv, { copies: 2, rule });
-  const { stamp: mark } = storage.context.stamps.next();
-  await placeBucket(storage.kv, 'models', { placement: { classId, copies: 2, writeQuorum: 2 }, mark });
+  const { stamp } = storage.context.stamps.next();
+  await placeBucket(storage.kv, 'models', { placement: { classId, copies: 2, writeQuorum: 2 }, stamp });
   return classId;
 }
 

@@ -15,7 +15,7 @@ import { parseToken } from '../../../src/features/sites/edges/token.ts';
 import { Downloader } from '../../../src/features/sites/link/download.ts';
 import { ask } from '../../../src/features/sites/peers.ts';
 import { listenRpc } from '../../../src/store/rpc/listen.ts';
-import { marked, placesWith, readFiles } from '../../store/encryption/support.ts';
+import { placesWith, readFiles, withCanary } from '../../store/encryption/support.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, statusOf, TestEdge } from '../../support/test-edge.ts';
 import { allow, hubRequests, model, publicPolicy, tokenOf } from '../hub/read-requests.ts';
@@ -189,18 +189,18 @@ test('a member that is asked to load a block learns no content key', async () =>
     member: { name: 'spy', address: `127.0.0.1:${spy.port}`, unreachable: [], sentWrongBytes: [] },
   });
   await expect.poll(() => member.status.fleet?.members).toHaveLength(2);
-  const [at, { mark, Body }] = [{ Bucket, Key: 'overheard' }, marked(100 * KiB)];
+  const [at, { canary, Body }] = [{ Bucket, Key: 'overheard' }, withCanary(100 * KiB)];
   // Each upload has a new block, and the spy owns half of all blocks.
   while (heard.load === undefined) {
     await root.putObject({ ...at, Body, ServerSideEncryption: 'AES256' });
     expect((await replyOf(member.client(key), at)).body.equals(Body)).toBe(true);
   }
   const { contentKey = [] } = (await askSite(at)).plan;
-  for (const secret of [mark, Buffer.from(contentKey)]) expect(placesWith(secret, heard)).toEqual([]);
+  for (const secret of [canary, Buffer.from(contentKey)]) expect(placesWith(secret, heard)).toEqual([]);
 });
 
 test('neither plaintext nor a content key reaches the disk or the log of an edge', async () => {
-  const { mark, Body } = marked(MiB);
+  const { canary, Body } = withCanary(MiB);
   await app.putObject({ Bucket, Key: 'sealed', Body, ServerSideEncryption: 'AES256' });
   const { contentKey = [], version } = (await askSite({ Bucket, Key: 'sealed' })).plan;
   expect([contentKey.length, version.encryption?.wrappedKey.length]).toEqual([32, 0]);
@@ -208,5 +208,5 @@ test('neither plaintext nor a content key reaches the disk or the log of an edge
   await edge.stop();
   const places = { ...(await readFiles(edge.directory)), log: Buffer.from(edge.log.join()) };
   expect(Object.keys(places).join()).toContain(version.blocks[0]?.name);
-  for (const secret of [mark, Buffer.from(contentKey)]) expect(placesWith(secret, places)).toEqual([]);
+  for (const secret of [canary, Buffer.from(contentKey)]) expect(placesWith(secret, places)).toEqual([]);
 });

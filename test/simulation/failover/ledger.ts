@@ -211,8 +211,8 @@ export class Ledger {
     const name = nameOf(record);
     for (const [otherKey, other] of present)
       if (other.record.key === record.key && otherKey < key) this.#fail(`${name} loses to ${other.name}`);
-    const marks = { wasEverywhere: false, isSetAside: false, isDestroyed: false };
-    const version = { name, record, writer, removers: [], tags: record.tags, ...marks };
+    const flags = { wasEverywhere: false, isSetAside: false, isDestroyed: false };
+    const version = { name, record, writer, removers: [], tags: record.tags, ...flags };
     this.#place(writer);
     this.written.set(writer, version);
     this.#versions.set(key, version);

@@ -11,7 +11,7 @@ import { copyset, type Ready, startDev } from '../../support/dev-process.ts';
 import { startDevSite } from '../../support/dev-site.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { customerKey, download, encryptByDefault, outcome, sdkFor } from '../../support/sdk-encryption.ts';
-import { marked, placesWith, readFiles, testFolder } from './support.ts';
+import { placesWith, readFiles, testFolder, withCanary } from './support.ts';
 
 const patiently = { timeout: 60_000, interval: 250 };
 
@@ -29,7 +29,7 @@ test('rotations in a site of three nodes fail no request, and rewrite no block',
   await first.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
   await site.command('encryption', 'create-key', 'models');
   await encryptByDefault(second, Bucket, 'models');
-  const { Body } = marked(70_000);
+  const { Body } = withCanary(70_000);
   await first.putObject({ Bucket, Key: 'early', Body });
   const blocks = async () =>
     (await Array.fromAsync(site.nodes[0].admin.objectLocations({ bucket: Bucket, key: 'early' }))).map(
@@ -75,11 +75,11 @@ test('another site gets only ciphertext, reads its ranges, and keeps encrypting 
   };
   using home = sdkFor(group.ready);
   using replica = sdkFor({ ...group.ready, endpoint: sites[1].endpoint });
-  const { mark, Body } = marked(5 * MiB + 3);
+  const { canary, Body } = withCanary(5 * MiB + 3);
   const ownKey = customerKey(Buffer.alloc(32, 1));
   // The replica forwards all these requests.
   await encryptByDefault(replica, Bucket);
-  await replica.putObject({ Bucket, Key: 'own', Body: mark, ...ownKey });
+  await replica.putObject({ Bucket, Key: 'own', Body: canary, ...ownKey });
   const upload = {
     Bucket,
     Key: 'parts',
@@ -100,20 +100,20 @@ test('another site gets only ciphertext, reads its ranges, and keeps encrypting 
     missingKeys: [],
     neededKeys: [expect.any(String)],
   });
-  expect(await replica.putObject({ Bucket, Key: 'later', Body: mark })).toMatchObject({
+  expect(await replica.putObject({ Bucket, Key: 'later', Body: canary })).toMatchObject({
     ServerSideEncryption: 'AES256',
   });
   const across = await download(replica, { ...upload, Range: `bytes=${Body.length - 70_000}-${Body.length + 99}` });
   expect(across.equals(Buffer.concat([Body.subarray(-70_000), Body.subarray(0, 100)]))).toBe(true);
-  expect(await download(replica, { Bucket, Key: 'own', ...ownKey })).toEqual(mark);
+  expect(await download(replica, { Bucket, Key: 'own', ...ownKey })).toEqual(canary);
   await group.end();
-  expect(placesWith(mark, await readFiles(path('group')))).toEqual([]);
+  expect(placesWith(canary, await readFiles(path('group')))).toEqual([]);
 });
 
 test('a restored store says which master key it lacks, and reads everything once it has it', async () => {
   const { path, from } = await backupFolder();
   const object = { Bucket: 'bucket', Key: 'key' };
-  const { Body } = marked(200_000);
+  const { Body } = withCanary(200_000);
   {
     await using original = await startServer({ directory: path('store') });
     using s3 = sdkFor({ ...original, ...original.credentials });

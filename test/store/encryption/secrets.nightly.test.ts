@@ -14,7 +14,7 @@ import { backup, backupFolder, failure } from '../../features/backup/support.ts'
 import { startDev } from '../../support/dev-process.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { customerKey, download, encryptByDefault, outcome, sdkFor } from '../../support/sdk-encryption.ts';
-import { marked, placesWith, readFiles, startVault, testFolder, vaultPrograms } from './support.ts';
+import { placesWith, readFiles, startVault, testFolder, vaultPrograms, withCanary } from './support.ts';
 
 const programs = await vaultPrograms();
 const missing = 'missing' in programs ? programs.missing : whyNoRedis();
@@ -47,7 +47,7 @@ test.skipIf(missing)(`files, Redis, logs and metrics have no plaintext and no ke
     ...['--cache', `redis://127.0.0.1:${redis.port}?timeout=30s`, '--log-level', 'debug', '--audit-writes', 'on'],
   );
   using s3 = sdkFor(dev.ready);
-  const [secret, control, ownKey] = [marked(2 * MiB + 5), marked(40_000), randomBytes(32)];
+  const [secret, control, ownKey] = [withCanary(2 * MiB + 5), withCanary(40_000), randomBytes(32)];
   await s3.createBucket({ Bucket });
   await s3.putObject({ Bucket, Key: 'control', Body: control.Body });
   await download(s3, { Bucket, Key: 'control' });
@@ -76,12 +76,12 @@ test.skipIf(missing)(`files, Redis, logs and metrics have no plaintext and no ke
   expect((await readFile(path('store', 'redis.rdb'))).byteLength).toBeGreaterThan(2 * MiB);
   for (const files of [whileRunning, await readFiles(path('store'))]) {
     const places = { ...files, metrics, status, log: Buffer.from(dev.out + dev.err) };
-    expect(placesWith(control.mark, places)).toEqual(
+    expect(placesWith(control.canary, places)).toEqual(
       expect.arrayContaining(['redis.rdb', expect.stringMatching(/^volumes/)]),
     );
     expect(placesWith(Buffer.from(master, 'hex'), places)).toEqual(['master-key']);
     const ringKey = Buffer.from(deriveKey(master, 'copyset key ring v1 copyset'));
-    for (const each of [secret.mark, ownKey, ringKey, Buffer.from(vault.token)])
+    for (const each of [secret.canary, ownKey, ringKey, Buffer.from(vault.token)])
       expect(placesWith(each, places)).toEqual([]);
   }
 });
@@ -94,7 +94,7 @@ test.skipIf(missing)(`a key in Vault is rotated under load, retired and missed${
     { Bucket, Key: 'early' },
     { Bucket, Key: 'late' },
   ];
-  const { Body } = marked(100_000);
+  const { Body } = withCanary(100_000);
   {
     await using server = await start();
     using s3 = sdkFor({ ...server, ...server.credentials });

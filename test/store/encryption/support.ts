@@ -15,10 +15,10 @@ export async function testFolder(): Promise<(...names: readonly string[]) => str
   return (...names) => join(folder, ...names);
 }
 
-/** Content in which every 32 bytes are the same random mark. */
-export function marked(bytes: number): { readonly mark: Buffer; readonly Body: Buffer } {
-  const mark = randomBytes(32);
-  return { mark, Body: Buffer.alloc(bytes, mark) };
+/** Content in which every 32 bytes are the same random canary. */
+export function withCanary(bytes: number): { readonly canary: Buffer; readonly Body: Buffer } {
+  const canary = randomBytes(32);
+  return { canary, Body: Buffer.alloc(bytes, canary) };
 }
 
 /** The content of all files below a directory, by name. Files that disappear meanwhile are empty. */

@@ -96,7 +96,7 @@ async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeM
   if (isDeleted === true && movedFrom !== undefined && Date.parse(movedFrom.since) >= beforeMs) return;
   if (isDeleted === true) return await finishRemovals(cleaner, place);
   if (unlisted.length === 0) return;
-  // A commit that is still running sees the mark, and fails instead of becoming visible without its files.
+  // A commit that is still running sees the flag, and fails instead of becoming visible without its files.
   await changeRepository(cleaner, place, ({ document: { unlisted: entries = [] } }) => {
     const isDue = (each: (typeof entries)[number]) => each.isDiscarded !== true && Date.parse(each.since) < beforeMs;
     if (!entries.some(isDue)) return undefined;

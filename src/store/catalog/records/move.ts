@@ -17,7 +17,7 @@ const fields = {
   /**
    * A value that differs with every write: the stamp of the object, or the time at which the placement class changed.
    */
-  mark: required(3, uintField),
+  stamp: required(3, uintField),
 };
 
 export type MoveRecord = RecordOf<typeof fields>;
@@ -27,8 +27,8 @@ export function moveKey(bucket: BucketId): Uint8Array {
   return keyOf('move', idKey(bucket));
 }
 
-export function movePut({ id, name }: BucketRecord, mark: number): Put {
-  return { key: moveKey(id), value: moveCodec.encode({ bucketId: id, bucket: name, mark }) };
+export function movePut({ id, name }: BucketRecord, stamp: number): Put {
+  return { key: moveKey(id), value: moveCodec.encode({ bucketId: id, bucket: name, stamp }) };
 }
 
 export const allMoves = rangeOf('move');

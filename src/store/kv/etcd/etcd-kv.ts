@@ -61,7 +61,7 @@ export type EtcdKvOptions = {
 };
 
 /** First and newest revision of this store (0 before the first commit), and the revision to which it was trimmed. */
-type Marks = {
+type LogBounds = {
   readonly first: Revision;
   readonly newest: Revision;
   readonly trimmedTo: Revision;
@@ -169,12 +169,12 @@ export class EtcdKv implements Kv {
   changes(after: Revision, limit: number, options: CallOptions = {}): Promise<readonly Change[]> {
     return this.#admit(options, async () => {
       checkChanges(after, limit);
-      const marks = await this.#marks(options);
-      checkNotTrimmed(after, marks);
-      if (after >= marks.newest) return [];
-      // Revisions before `marks.first` belong to other users of the cluster.
-      const start = Math.max(after, marks.first - 1);
-      const changes = await this.#collect(start, { upTo: marks.newest, limit }, options);
+      const logBounds = await this.#logBounds(options);
+      checkNotTrimmed(after, logBounds);
+      if (after >= logBounds.newest) return [];
+      // Revisions before `logBounds.first` belong to other users of the cluster.
+      const start = Math.max(after, logBounds.first - 1);
+      const changes = await this.#collect(start, { upTo: logBounds.newest, limit }, options);
       await this.#refuseCompacted(start, options);
       return changes;
     });
@@ -186,7 +186,7 @@ export class EtcdKv implements Kv {
    */
   trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     return this.#admit(options, async () => {
-      const { newest, trimmedTo } = await this.#marks(options);
+      const { newest, trimmedTo } = await this.#logBounds(options);
       checkTrim(upTo, newest);
       if (upTo <= trimmedTo) return;
       await this.#raiseTrimmedTo(upTo, options);
@@ -196,7 +196,7 @@ export class EtcdKv implements Kv {
 
   status(options: CallOptions = {}): Promise<KvStatus> {
     return this.#admit(options, async () => {
-      const { first, newest, trimmedTo, cluster } = await this.#marks(options);
+      const { first, newest, trimmedTo, cluster } = await this.#logBounds(options);
       const compacted = newest === 0 ? 0 : await this.#compactedTo(Math.max(first - 1, trimmedTo), options);
       return { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster.toString(16) };
     });
@@ -264,7 +264,7 @@ export class EtcdKv implements Kv {
     }
   }
 
-  async #marks(options: CallOptions): Promise<Marks> {
+  async #logBounds(options: CallOptions): Promise<LogBounds> {
     const ranges = [this.#space.head, this.#space.trimmed].map((key) => ({
       request: { case: 'requestRange' as const, value: { key } },
     }));

@@ -4,7 +4,7 @@
  * 1. It checks the machine, without changing it.
  * 2. It founds a cluster, and writes the keys and site.json. That file is marked, so that no server starts with it.
  * 3. It creates the store in etcd, or moves the catalog there. Then store.json names the new catalog.
- * 4. It writes the site record with an invitation, and removes the mark.
+ * 4. It writes the site record with an invitation, and removes the flag.
  *
  * A failure before store.json has changed removes the new files, and a single server can start as before. After that,
  * and after a crash at any point, the command is repeated. The volumes of a new store are created at its first start.

@@ -102,7 +102,7 @@ export class MemberCoordinator {
     assert(facts.defragmenting === undefined || step.kind !== 'defragment', 'one member defragments at a time');
     const removing = [...new Set([...facts.removing, ...(step.kind === 'remove' ? [step.member.id] : [])])];
     const defragmenting = step.kind === 'defragment' ? step.member.id : facts.defragmenting;
-    // `node maintenance on` sets its mark and then reads this record, so one of the two sees the other.
+    // `node maintenance on` sets its flag and then reads this record, so one of the two sees the other.
     const inService = votersOf(facts).filter(({ node }) => node?.isInMaintenance === false);
     const unmarked = inService.map(({ name }) => absent(maintenanceKey(name)));
     const { committed } = await kv.commit(read.commitOf({ removing, defragmenting }, unmarked), call);

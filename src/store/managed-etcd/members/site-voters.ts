@@ -51,7 +51,7 @@ export class SiteVoters {
     const round: Round = async ({ signal }) => {
       while (isCoordinator() && (await coordinator.round({ signal })))
         await clock.sleep(pauseDuringChangeMs, { signal });
-      if (isCoordinator()) await this.#dropOutdatedMarks({ signal });
+      if (isCoordinator()) await this.#dropOutdatedFlags({ signal });
     };
     stack.use(
       options.runner.every(
@@ -80,7 +80,7 @@ export class SiteVoters {
     return whyVoterStays(name, survey) ?? whyWeaker(name, survey);
   }
 
-  /** Lets the node's voter move to another node. The mark holds for as long as the node has no disks in use. */
+  /** Lets the node's voter move to another node. The flag holds for as long as the node has no disks in use. */
   async markLeaving(name: string, call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
     const id = (await readSiteRecord(kv, call)).nodes.find((node) => node.name === name)?.id;
@@ -133,8 +133,8 @@ export class SiteVoters {
     });
   }
 
-  /** A mark ends when its node is forgotten or stores data again, as after `node drain --undo`. */
-  async #dropOutdatedMarks(call: CallOptions): Promise<void> {
+  /** A flag ends when its node is forgotten or stores data again, as after `node drain --undo`. */
+  async #dropOutdatedFlags(call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
     const { changes, commitOf } = await readMemberChanges(kv, call);
     if (changes.leaving.length === 0) return;

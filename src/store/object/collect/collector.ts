@@ -7,8 +7,8 @@
  * 2. The collector waits for all writes that were running when the record was added, and then scans again. If the
  *    record still exists and the block still has no reference, its copies are deleted.
  *
- * A pass covers one slice of the blocks (slices.ts). It reads all references (mark.ts), and then lists the slice and
- * takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
+ * A pass covers one slice of the blocks (slices.ts). It reads all references (mark-phase.ts), and then lists the slice
+ * and takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -30,8 +30,8 @@ import type { Kv, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
-import { type BucketUsage, Marking } from './mark.ts';
-import { Marks } from './marks.ts';
+import { LiveSet } from './live-set.ts';
+import { type BucketUsage, Marking } from './mark-phase.ts';
 import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
 import { Sweep } from './sweep.ts';
 
@@ -139,15 +139,15 @@ export class Collector {
     const beganMs = clock.wallMs();
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
-    const marks = new Marks({ slice, blocks, pass: this.#passes++ });
-    const marking = new Marking(this.#options, marks, call);
+    const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
+    const marking = new Marking(this.#options, liveSet, call);
     this.#usage = await this.#waitFor(marking, marking.run());
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
-    const sweep = new Sweep(this.#options, { marks, isDue, writtenBeforeMs, confirmCatalog }, call);
+    const sweep = new Sweep(this.#options, { liveSet, isDue, writtenBeforeMs, confirmCatalog }, call);
     const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
@@ -156,7 +156,7 @@ export class Collector {
       const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
       this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
-    if (hasOldRepairs) await this.#dropStaleRepairs(marks, upTo, call);
+    if (hasOldRepairs) await this.#dropStaleRepairs(liveSet, upTo, call);
     this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
   }
@@ -185,9 +185,9 @@ export class Collector {
   }
 
   /** Removes unreferenced blocks from the repair queue. Their write failed, or their object was deleted. */
-  async #dropStaleRepairs(marks: Marks, upTo: Revision, call: CallOptions): Promise<void> {
-    for await (const repair of this.#oldRepairs(marks.slice, upTo, call)) {
-      if (!marks.has(repair.record)) await dequeueRepair(this.#options.kv, repair, call);
+  async #dropStaleRepairs(liveSet: LiveSet, upTo: Revision, call: CallOptions): Promise<void> {
+    for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
+      if (!liveSet.has(repair.record)) await dequeueRepair(this.#options.kv, repair, call);
     }
   }
 

@@ -25,7 +25,7 @@ import { forgetBlocks, readTrash, restoreBlocks, type TrashEntry, trashBlocks } 
 import type { Kv } from '../../kv/kv.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory, InventoryItem } from '../../replica/inventory.ts';
-import type { Marks } from './marks.ts';
+import type { LiveSet } from './live-set.ts';
 import { keysOf } from './slices.ts';
 
 /** How long a block stays in the trash at most while an unresponsive cache tier may still have it. */
@@ -43,7 +43,7 @@ type SweepParts = {
 };
 
 type SweepRules = {
-  readonly marks: Marks;
+  readonly liveSet: LiveSet;
   /** Whether the block of this entry may be deleted if it is not marked. */
   readonly isDue: (entry: TrashEntry) => boolean;
   /**
@@ -93,7 +93,7 @@ export class Sweep {
   }
 
   async *#batches(): AsyncGenerator<{ readonly items: readonly InventoryItem[]; readonly trash: KeyRange }> {
-    const { slice } = this.#rules.marks;
+    const { slice } = this.#rules.liveSet;
     const onFailure = (id: VolumeId, error: CopysetError) => void this.leftOut.set(id, error);
     const keys = keysOf('trash', slice);
     let { from } = keys;
@@ -108,11 +108,11 @@ export class Sweep {
   /** Resolves with the blocks of the batch that belong into the trash. */
   async #sweep(items: readonly InventoryItem[], { from, to }: KeyRange): Promise<BlockLocation[]> {
     const { kv, clock } = this.#parts;
-    const { marks, writtenBeforeMs } = this.#rules;
+    const { liveSet, writtenBeforeMs } = this.#rules;
     const unmarked = new Map<string, InventoryItem>();
     for (const item of items) {
       const { classId } = item.address;
-      if (!marks.has(item.address)) unmarked.set(idOf(item.address), item);
+      if (!liveSet.has(item.address)) unmarked.set(idOf(item.address), item);
       else this.referencedBytes.set(classId, (this.referencedBytes.get(classId) ?? 0) + item.storedBytes);
     }
     for (let next = from; ; ) {
@@ -132,8 +132,8 @@ export class Sweep {
 
   async #emptyPage(seen: readonly TrashEntry[], range: KeyRange, listed: ReadonlyMap<string, InventoryItem>) {
     const [{ kv, blocks, clock }, call] = [this.#parts, this.#call];
-    const { marks, isDue, confirmCatalog } = this.#rules;
-    const isReferenced = ({ block }: TrashEntry) => marks.has(block);
+    const { liveSet, isDue, confirmCatalog } = this.#rules;
+    const isReferenced = ({ block }: TrashEntry) => liveSet.has(block);
     const isExpired = (entry: TrashEntry) => !isReferenced(entry) && isDue(entry);
     if (!seen.some((entry) => isReferenced(entry) || isExpired(entry))) return;
     const copiesOf = ({ block }: TrashEntry) => listed.get(idOf(block))?.stored ?? [];

@@ -42,7 +42,7 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
   #isClosed = false;
   #failure: string | undefined;
   /** The revision to which the next trim goes, and the time at which it was the newest. */
-  #mark: { readonly revision: Revision; readonly atMs: number } | undefined;
+  #trimPoint: { readonly revision: Revision; readonly atMs: number } | undefined;
 
   constructor(options: ArbiterOptions) {
     this.#options = options;
@@ -91,11 +91,12 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
   async #check(call: CallOptions): Promise<void> {
     const { clock, keepHistoryMs = defaultKeepHistoryMs } = this.#options;
     const revision = await this.#readRevision(call);
-    const [mark, nowMs] = [this.#mark, clock.monotonicMs()];
-    if (mark !== undefined && nowMs - mark.atMs < keepHistoryMs) return;
-    this.#mark = { revision, atMs: nowMs };
-    // The revision is lower than the mark if the arbiter was rebuilt.
-    if (mark !== undefined && mark.revision <= revision) await (await this.#connected(call)).trim(mark.revision, call);
+    const [trimPoint, nowMs] = [this.#trimPoint, clock.monotonicMs()];
+    if (trimPoint !== undefined && nowMs - trimPoint.atMs < keepHistoryMs) return;
+    this.#trimPoint = { revision, atMs: nowMs };
+    // The revision is lower than the trim point if the arbiter was rebuilt.
+    if (trimPoint !== undefined && trimPoint.revision <= revision)
+      await (await this.#connected(call)).trim(trimPoint.revision, call);
   }
 
   async #readRevision(call: CallOptions): Promise<Revision> {

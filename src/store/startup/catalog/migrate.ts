@@ -3,14 +3,14 @@
  * its records, but can no longer be used. Moving back copies everything that has changed in the meantime.
  *
  * At most one of the two catalogs may be usable at any moment, and an interrupted move must be repeatable. A shared
- * database is disabled by a mark that says where the catalog has moved. SQLite is disabled by store.json. The steps
+ * database is disabled by a flag that says where the catalog has moved. SQLite is disabled by store.json. The steps
  * are:
  *
  * 1. If the target is a shared database, it is marked as moved to the source. Then the records are copied.
  * 2. If the source is a shared database, it is marked as moved to the target.
  * 3. store.json in the data directory is changed to name the target. This enables a target in SQLite, and disables a
  *    source in SQLite.
- * 4. The mark is removed from the target.
+ * 4. The flag is removed from the target.
  */
 import { hostname } from 'node:os';
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -60,12 +60,12 @@ export async function migrate(migration: Migration, job: JobControl): Promise<vo
     await store.recordCatalog(next);
   }
   if (to === undefined) return;
-  const copy = await open(to, { ...migration, mark: { movingTo: nameOf(from, migration) } }, job);
+  const copy = await open(to, { ...migration, flags: { movingTo: nameOf(from, migration) } }, job);
   await copy.close();
 }
 
 /**
- * Returns the name of a catalog for marks and messages. The name of a SQLite catalog includes its directory and host,
+ * Returns the name of a catalog for flags and messages. The name of a SQLite catalog includes its directory and host,
  * because two servers may both have a SQLite catalog of the same store.
  */
 function nameOf(url: string | undefined, { directory }: Pick<Migration, 'directory'>): string {
@@ -75,14 +75,14 @@ function nameOf(url: string | undefined, { directory }: Pick<Migration, 'directo
 async function copyAll(migration: Migration, job: JobControl): Promise<void> {
   const { store, from, to, folder } = migration;
   const [fromName, toName] = [nameOf(from, migration), nameOf(to, migration)];
-  const source = await open(from, { ...migration, mark: { movingTo: toName } }, job);
+  const source = await open(from, { ...migration, flags: { movingTo: toName } }, job);
   let movedTo: string | undefined;
   try {
     if (to === undefined) {
       await findVolumes(source.kv, store);
       if (!(await databaseExists(folder))) await store.expectNewJournals();
     }
-    const target = await open(to, { ...migration, mark: { copyOf: fromName } }, job);
+    const target = await open(to, { ...migration, flags: { copyOf: fromName } }, job);
     try {
       await refuseOtherStore(store, target.kv, toName);
       await copyUntilEqual(source.kv, target.kv, job);
@@ -164,12 +164,12 @@ function openLocal({ store, folder }: Pick<Migration, 'store' | 'folder'>): Prom
 }
 
 type OpenOptions = Omit<Migration, 'from' | 'to'> & {
-  readonly mark: Pick<ExclusiveOptions, 'copyOf' | 'movingTo'>;
+  readonly flags: Pick<ExclusiveOptions, 'copyOf' | 'movingTo'>;
 };
 
 async function open(url: string | undefined, opening: OpenOptions, call: CallOptions): Promise<ExclusiveCatalog> {
   if (url === undefined) return openLocal(opening);
   using limit = deadline(systemClock, 4 * defaultLeaseMs, `waiting until no server uses ${withoutSecrets(url)}`, call);
-  const { directory, mark } = opening;
-  return await openExclusively({ url, directory, endpoint: '`copyset catalog migrate`', ...mark }, limit);
+  const { directory, flags } = opening;
+  return await openExclusively({ url, directory, endpoint: '`copyset catalog migrate`', ...flags }, limit);
 }

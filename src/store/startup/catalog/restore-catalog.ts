@@ -65,10 +65,10 @@ export async function restoreCatalog(restore: CatalogRestore): Promise<RestoredC
 }
 
 async function intoDatabase(restore: CatalogRestore, url: string): Promise<RestoredCatalog> {
-  const open = async (mark: { readonly copyOf: string } | { readonly movingTo: string }) => {
+  const open = async (flags: { readonly copyOf: string } | { readonly movingTo: string }) => {
     using limit = deadline(clock, 4 * defaultLeaseMs, 'waiting until no server uses the database', restore);
     const endpoint = '`copyset catalog restore`';
-    return await openExclusively({ url, directory: restore.directory, endpoint, ...mark }, limit);
+    return await openExclusively({ url, directory: restore.directory, endpoint, ...flags }, limit);
   };
   const target = await open({ copyOf: unfinishedRestore });
   const volumes = await loadAndClose(target, restore);

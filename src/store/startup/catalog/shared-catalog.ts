@@ -73,15 +73,15 @@ export async function openExclusively(
   stack.defer(close);
   const holder = { kv, clock: systemClock, process: newId<ProcessId>(systemRandom), durationMs: defaultLeaseMs };
   const lock = await lockCatalog({ ...holder, ...options }, call);
-  let mark: { readonly movedTo?: string } = {};
-  stack.defer(() => lock.release(mark));
+  let flags: { readonly movedTo?: string } = {};
+  stack.defer(() => lock.release(flags));
   await stopNodes?.(kv, call);
   const running = (await findRunningNodes(holder, call)).map(({ name }) => name);
   if (running.length > 0)
     throw new CopysetError('precondition_failed', `Stop all nodes first. These are running: ${running.join(', ')}`);
   const opened = stack.move();
   const unlock = (movedTo?: string) => {
-    mark = movedTo === undefined ? {} : { movedTo };
+    flags = movedTo === undefined ? {} : { movedTo };
     return opened.disposeAsync();
   };
   return { kv: new LeasedKv(kv, lock), close: unlock };

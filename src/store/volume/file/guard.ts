@@ -77,15 +77,15 @@ export class VolumeGuard {
     const error = retired(this.#disk, cause);
     this.retired ??= error;
     // A failing disk may be unable to store the marker file. This process treats the volume as retired anyway.
-    await Promise.allSettled([this.#leaveMark(cause)]);
+    await Promise.allSettled([this.#recordRetirement(cause)]);
     return error;
   }
 
-  async #leaveMark(cause: unknown): Promise<void> {
-    const mark = { format: 'copyset-retired', version: 1, atMs: this.#clock.wallMs(), reason: String(cause) };
+  async #recordRetirement(cause: unknown): Promise<void> {
+    const retirement = { format: 'copyset-retired', version: 1, atMs: this.#clock.wallMs(), reason: String(cause) };
     const file = await this.#disk.open(retiredPath, 'create');
     try {
-      await file.write([utf8(`${JSON.stringify(mark)}\n`)], 0);
+      await file.write([utf8(`${JSON.stringify(retirement)}\n`)], 0);
       await file.sync();
     } finally {
       await file.close();

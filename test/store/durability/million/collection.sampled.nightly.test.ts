@@ -105,7 +105,7 @@ test(`the garbage of ${objects} objects is collected under a steady load of writ
     const names = Array.from({ length: garbage }, (_, at) => prepared.nameOf(prepared.blockOf(objects + at)));
     for (const { deleted } of volumes) {
       const kept = names.filter((name) => !deleted.has(name)).length;
-      expect(kept).toBeLessThan(garbage / 20); // a later pass finds them, see Marks
+      expect(kept).toBeLessThan(garbage / 20); // a later pass finds them, see LiveSet
       expect(deleted.size).toBe(garbage - kept); // nothing else was deleted
     }
     await load.verify(storage);

@@ -3,7 +3,16 @@
  * durable on W volumes, and after that its record in W journals.
  */
 import { BlockRanges, type PlacedBlock } from './block-ranges.ts';
-import { isJournal, isOkResponse, isSegment, isSocket, isSync, isWrite, positionOf, volumeOf } from './marks.ts';
+import {
+  isJournal,
+  isOkResponse,
+  isSegment,
+  isSocket,
+  isSync,
+  isWrite,
+  positionOf,
+  volumeOf,
+} from './recognize-calls.ts';
 import { descriptorPath, type Moment, stringsIn, type TracedCall } from './strace-log.ts';
 import { type PendingSync, TracedDisk } from './traced-disk.ts';
 
@@ -127,7 +136,7 @@ export class OrderJudge {
     }
   }
 
-  #durableIn(mark: string, isPlace: (path: string) => boolean): number {
-    return new Set(this.#disk.durableIn(mark).filter(isPlace).map(volumeOf)).size;
+  #durableIn(item: string, isPlace: (path: string) => boolean): number {
+    return new Set(this.#disk.durableIn(item).filter(isPlace).map(volumeOf)).size;
   }
 }

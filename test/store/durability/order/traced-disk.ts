@@ -1,6 +1,6 @@
 /**
  * Tracks what POSIX guarantees after a power cut: bytes that were synced after they were written, and names whose
- * directory was synced after they were created. Marks are the recognizable blocks and records in a file. A mark is
+ * directory was synced after they were created. Items are the recognizable blocks and records in a file. An item is
  * durable when its bytes and all names on its path are.
  */
 import { dirname } from 'node:path';
@@ -8,7 +8,7 @@ import { dirname } from 'node:path';
 type TracedFile = { readonly written: Set<string>; readonly synced: Set<string> };
 
 /** What a running sync makes durable when it returns. */
-export type PendingSync = { readonly marks: readonly string[]; readonly names: readonly string[] };
+export type PendingSync = { readonly items: readonly string[]; readonly names: readonly string[] };
 
 export class TracedDisk {
   readonly #files = new Map<string, TracedFile>();
@@ -33,27 +33,27 @@ export class TracedDisk {
     this.#names.delete(path);
   }
 
-  wrote(path: string, marks: readonly string[]): void {
+  wrote(path: string, items: readonly string[]): void {
     const { written } = this.#file(path);
-    for (const mark of marks) written.add(mark);
+    for (const item of items) written.add(item);
   }
 
   /** A sync covers what was written and created before it began. */
   syncBegins(path: string): PendingSync {
-    const marks = [...(this.#files.get(path)?.written ?? [])];
+    const items = [...(this.#files.get(path)?.written ?? [])];
     const names = [...this.#names].flatMap(([name, state]) => (state === 'unsynced' ? [name] : []));
-    return { marks, names: names.filter((name) => dirname(name) === path) };
+    return { items, names: names.filter((name) => dirname(name) === path) };
   }
 
-  syncEnds(path: string, { marks, names }: PendingSync): void {
+  syncEnds(path: string, { items, names }: PendingSync): void {
     const file = this.#file(path);
-    for (const mark of marks) if (file.written.delete(mark)) file.synced.add(mark);
+    for (const item of items) if (file.written.delete(item)) file.synced.add(item);
     for (const name of names) if (this.#names.has(name)) this.#names.set(name, 'synced');
   }
 
-  /** Paths of the files in which the mark is durable, including their names. */
-  durableIn(mark: string): string[] {
-    return [...this.#files].flatMap(([path, { synced }]) => (synced.has(mark) && this.#isNamed(path) ? [path] : []));
+  /** Paths of the files in which the item is durable, including their names. */
+  durableIn(item: string): string[] {
+    return [...this.#files].flatMap(([path, { synced }]) => (synced.has(item) && this.#isNamed(path) ? [path] : []));
   }
 
   #isNamed(path: string): boolean {

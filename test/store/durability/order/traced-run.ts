@@ -11,8 +11,8 @@ import { S3Client } from '../../../support/client.ts';
 import { type DevProcess, launchDev, whenReady } from '../../../support/dev-process.ts';
 import { bytesOf } from '../../../support/load/content.ts';
 import { placedBlocks } from './block-ranges.ts';
-import { tracedCalls } from './marks.ts';
 import { type Acknowledged, OrderJudge, type Quorums, type Verdict } from './order-judge.ts';
+import { tracedCalls } from './recognize-calls.ts';
 import { readMoments } from './strace-log.ts';
 
 export type TracedRunOptions = {

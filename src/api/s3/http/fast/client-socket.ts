@@ -55,7 +55,7 @@ export function encryptedSocket(socket: TLSSocket, receiver: Receiver): ClientSo
 
 /**
  * A paused socket goes on reading up to its high-water mark, and keeps each record in a buffer of its own. With records
- * of one byte, the default would take tens of megabytes. A TLS server has no option for the mark.
+ * of one byte, the default would take tens of megabytes. A TLS server has no option for that limit.
  */
 function limitReadAhead(socket: TLSSocket): void {
   const { _readableState: state } = socket as TLSSocket & { _readableState?: { highWaterMark: number } };

@@ -5,30 +5,30 @@ import { listBlocks, noHeaders } from '../../../../test/support/replicated-block
 import { nameBlock } from '../../../base/block-name.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { allVersions } from '../../catalog/records/version.ts';
-import { Marking } from './mark.ts';
-import { Marks } from './marks.ts';
+import { LiveSet } from './live-set.ts';
+import { Marking } from './mark-phase.ts';
 
 const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf8(`${at}`)], 'blake3'), classId: 3 }));
 const marked = blocks.slice(0, 20_000);
 const unmarked = blocks.slice(20_000);
 
-function mark(pass: number): Marks {
-  const marks = new Marks({ blocks: marked.length, pass });
-  for (const block of marked) marks.add(block);
-  return marks;
+function mark(pass: number): LiveSet {
+  const liveSet = new LiveSet({ blocks: marked.length, pass });
+  for (const block of marked) liveSet.add(block);
+  return liveSet;
 }
 
 test('finds every marked block and few others', () => {
-  const marks = mark(1);
-  expect(marked.every((block) => marks.has(block))).toBe(true);
-  expect(unmarked.filter((block) => marks.has(block)).length).toBeLessThan(unmarked.length / 100);
+  const liveSet = mark(1);
+  expect(marked.every((block) => liveSet.has(block))).toBe(true);
+  expect(unmarked.filter((block) => liveSet.has(block)).length).toBeLessThan(unmarked.length / 100);
   const inOtherClass = marked.map((block) => ({ ...block, classId: 2 }));
-  expect(inOtherClass.filter((block) => marks.has(block)).length).toBeLessThan(marked.length / 100);
+  expect(inOtherClass.filter((block) => liveSet.has(block)).length).toBeLessThan(marked.length / 100);
 });
 
 test('a false positive does not repeat in the next passes', () => {
   const passes = [mark(1), mark(2), mark(3)];
-  expect(unmarked.filter((block) => passes.every((marks) => marks.has(block)))).toEqual([]);
+  expect(unmarked.filter((block) => passes.every((liveSet) => liveSet.has(block)))).toEqual([]);
 });
 
 test('marks a block whose only reference moves during the scan, to a record that was already passed', async () => {
@@ -46,9 +46,9 @@ test('marks a block whose only reference moves during the scan, to a record that
     }
     return range(query, options);
   };
-  const marks = new Marks({ blocks: 100, pass: 1 });
-  await new Marking(context, marks).run();
+  const liveSet = new LiveSet({ blocks: 100, pass: 1 });
+  await new Marking(context, liveSet).run();
   const blocks = await listBlocks(storage);
   expect(blocks.length).toBeGreaterThan(0);
-  expect(blocks.filter((block) => !marks.has(block))).toEqual([]);
+  expect(blocks.filter((block) => !liveSet.has(block))).toEqual([]);
 });

@@ -40,7 +40,7 @@ import type { Change, Kv, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { walkContent } from '../content/manifest.ts';
 import { cursorNameOf } from './collector-cursors.ts';
-import type { Marks } from './marks.ts';
+import type { LiveSet } from './live-set.ts';
 
 const changesPageSize = 500;
 /** The scan runs for this long. Then the change log is read, for at most as long. */
@@ -58,12 +58,12 @@ export type BucketUsage = { objects: number; bytes: number };
 /** An entry of the catalog, and block references that it contains. Some of the records also name their object. */
 type Reference = Stored<Content & { readonly key?: string; readonly bucketId?: BucketId }>;
 
-type MarkParts = { readonly kv: Kv; readonly blocks: BlockStore; readonly clock: Clock };
+type MarkingParts = { readonly kv: Kv; readonly blocks: BlockStore; readonly clock: Clock };
 
 /** One run of the mark phase. */
 export class Marking {
-  readonly #parts: MarkParts;
-  readonly #marks: Marks;
+  readonly #parts: MarkingParts;
+  readonly #liveSet: LiveSet;
   readonly #call: CallOptions;
   readonly #beganMs: number;
   /** The references whose manifests have yet to be read. */
@@ -76,9 +76,9 @@ export class Marking {
   #followed: Revision = 0;
   #followAtMs: number;
 
-  constructor(parts: MarkParts, marks: Marks, call: CallOptions = {}) {
+  constructor(parts: MarkingParts, liveSet: LiveSet, call: CallOptions = {}) {
     this.#parts = parts;
-    this.#marks = marks;
+    this.#liveSet = liveSet;
     this.#call = call;
     this.#beganMs = parts.clock.monotonicMs();
     this.#followAtMs = this.#beganMs + turnMs;
@@ -96,7 +96,7 @@ export class Marking {
    */
   async run(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
     const [{ kv }, call] = [this.#parts, this.#call];
-    const cursor = cursorNameOf(this.#marks.slice);
+    const cursor = cursorNameOf(this.#liveSet.slice);
     const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
     try {
       this.#followed = await openCursor(kv, cursor, { ...call, from: logged?.record.revision });
@@ -115,7 +115,7 @@ export class Marking {
 
   async #scan(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
     const [{ kv }, call] = [this.#parts, this.#call];
-    for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, call)) this.#marks.add(record);
+    for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, call)) this.#liveSet.add(record);
     for await (const batch of scanRecords(kv, logBatchCodec, allLogBatches, call)) {
       for (const { version } of batch.record.changes)
         if (version !== undefined) await this.#visit({ ...batch, record: version });
@@ -133,7 +133,7 @@ export class Marking {
   /** Marks the blocks, or queues the manifest. Returns whether the queue is full. */
   #take(reference: Reference): boolean {
     const { classId, blocks, manifest } = reference.record;
-    if (manifest === undefined) for (const { name } of blocks) this.#marks.add({ name, classId });
+    if (manifest === undefined) for (const { name } of blocks) this.#liveSet.add({ name, classId });
     else this.#queued.push(reference);
     return this.#queued.length >= maxQueuedManifests;
   }
@@ -155,7 +155,7 @@ export class Marking {
       this.#followed = changes.at(-1)?.revision ?? end;
     }
     if (clock.monotonicMs() < this.#followAtMs) return;
-    await openCursor(kv, cursorNameOf(this.#marks.slice), { ...this.#call, from: this.#followed });
+    await openCursor(kv, cursorNameOf(this.#liveSet.slice), { ...this.#call, from: this.#followed });
   }
 
   #readManifests(): Promise<void> {
@@ -174,7 +174,7 @@ export class Marking {
     const lastMs = startMs + Math.min(retries.maxMs, startMs - this.#beganMs) - retries.pauseMs;
     try {
       for (;;) {
-        const error = await markContent(blocks, this.#marks, reference.record, call).catch(toCopysetError);
+        const error = await markContent(blocks, this.#liveSet, reference.record, call).catch(toCopysetError);
         if (error === undefined) return;
         throwIfBug(error);
         throwIfAborted(call.signal);
@@ -216,10 +216,10 @@ async function describeObject(kv: Kv, { key, value, record }: Reference, call: C
 export async function markRecords(
   kv: Kv,
   blocks: BlockStore,
-  marks: Pick<Marks, 'add'>,
+  liveSet: Pick<LiveSet, 'add'>,
   options: CallOptions = {},
 ): Promise<void> {
-  await visitRecords(kv, ({ record }) => markContent(blocks, marks, record, options), options);
+  await visitRecords(kv, ({ record }) => markContent(blocks, liveSet, record, options), options);
 }
 
 async function visitRecords(
@@ -245,14 +245,14 @@ async function visitRecords(
 
 async function markContent(
   blocks: BlockStore,
-  marks: Pick<Marks, 'add'>,
+  liveSet: Pick<LiveSet, 'add'>,
   content: Content,
   options: CallOptions,
 ): Promise<undefined> {
   const { classId } = content;
-  const onManifest = ({ name }: { name: BlockName }) => marks.add({ name, classId });
+  const onManifest = ({ name }: { name: BlockName }) => liveSet.add({ name, classId });
   for await (const { ref } of walkContent(blocks, content, { ...options, onManifest }))
-    marks.add({ name: ref.name, classId });
+    liveSet.add({ name: ref.name, classId });
 }
 
 /** Returns the block references of all versions, parts and staged blocks that a commit wrote. */

@@ -7,7 +7,7 @@ import { allBlocks, isInSlice, type Slice } from './slices.ts';
 const bitsPerBlock = 12;
 const probes = 5;
 
-type MarksOptions = {
+type LiveSetOptions = {
   /** The expected number of blocks in the slice. */
   readonly blocks: number;
   readonly pass: number;
@@ -18,12 +18,12 @@ type MarksOptions = {
  * A Bloom filter, which takes 75 MB for 50 million blocks. A marked block is never missed. A false positive survives
  * only until a later pass, because each pass uses a different filter size.
  */
-export class Marks {
+export class LiveSet {
   readonly slice: Slice;
   readonly #bits: number;
   readonly #words: Uint32Array;
 
-  constructor({ blocks, pass, slice = allBlocks }: MarksOptions) {
+  constructor({ blocks, pass, slice = allBlocks }: LiveSetOptions) {
     this.slice = slice;
     this.#bits = bitsPerBlock * Math.ceil(blocks) + 2 ** 16 + (pass % 1000);
     this.#words = new Uint32Array(Math.ceil(this.#bits / 32));
