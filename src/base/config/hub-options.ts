@@ -13,7 +13,7 @@ const hubUrl: ValueType<string> = {
 const repositoryPattern: ValueType<string> = {
   form: 'NAMESPACE/NAME',
   advice:
-    'write NAMESPACE/NAME for models, datasets/NAMESPACE/NAME or kernels/NAMESPACE/NAME, where each part may have one *',
+    'write NAMESPACE/NAME for models, datasets/NAMESPACE/NAME or kernels/NAMESPACE/NAME; each part may have one *',
   read: (text) => (/^(?!.*\*[^/]*\*)(?:datasets\/|kernels\/)?[\w.*-]+\/[\w.*-]+$/.test(text) ? text : undefined),
   print: String,
 };

@@ -42,7 +42,7 @@ test('listed buckets, locks and parts count like keys', async () => {
   const id = await store.createUpload('bucket', 'key', { headers: { metadata: {} } });
   const upload = { bucket: 'bucket', key: 'key', id };
   await run(store.putPart(upload, 1, bodyOf(new Uint8Array(1))));
-  await run(store.acquireLock({ bucket: 'bucket', name: 'lock', ttlMs: 1000 }, { owner: 'a' }));
+  await run(store.acquireLock({ bucket: 'bucket', name: 'lock', ttlMs: 1000 }, { accessKey: 'a' }));
   const own = chargingKeys(store, requester);
   for (let page = 0; page < 100; page++) {
     await own.listBuckets();
