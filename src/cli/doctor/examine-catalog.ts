@@ -16,8 +16,8 @@ import { findJournalLoss, readStore } from '../../store/startup/catalog/accepted
 import { socketScheme, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import { databasePath } from '../../store/startup/catalog/database.ts';
 import { devCatalogPath } from '../../store/startup/dev-site.ts';
+import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { unfinishedRestore } from '../../store/startup/directory/open-directory.ts';
-import { becomeOwner } from '../../store/startup/directory/store-owner.ts';
 import { findSiteFile } from '../../store/startup/site/site-file.ts';
 import { hasStore } from './catalog.ts';
 import { type CatalogFinding, judgeStatus } from './recovery-advice.ts';
@@ -38,7 +38,7 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
   if (answer.catalog.journals.length === 0) return found;
   const isReadOnly = answer.issues?.some(({ code }) => code === 'catalog.read_only');
   if (local === undefined) return isReadOnly ? { state: 'needs_server', message: found.message } : found;
-  await becomeOwner(local.directory);
+  await becomeFileOwner(local.directory);
   // Journals that are being written cannot be compared reliably.
   return (await (isReadOnly ? examineJournals(local.directory) : examineSqlite(local.directory))) ?? found;
 }
@@ -55,7 +55,7 @@ async function askServer(admin: AdminService): Promise<StoreStatus | CopysetErro
 }
 
 async function examineWithoutStatus({ directory, catalog }: Local, failure: CopysetError): Promise<CatalogFinding> {
-  await becomeOwner(directory);
+  await becomeFileOwner(directory);
   const isDevSite = countDevNodes(directory) > 0;
   const store = await readStore(isDevSite ? devNodeDirectory(directory, 'node1') : directory);
   // A node that has lost store.json may still have journals from its time as a single server.

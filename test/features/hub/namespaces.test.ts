@@ -105,7 +105,7 @@ test('an answer that arrives after the first repository of its namespace is not 
   ]);
 });
 
-test('the namespaces of an earlier version are local, however they are spelled and removed', async () => {
+test('namespaces that the list lacks are local, however they are spelled and removed', async () => {
   const store = (id: string) => storeRepository(s3, { type: 'datasets', id, isPrivate: true }, { a: 'own' });
   await Promise.all(['Elder/kept', 'gone/last'].map(store));
   // The search must narrow its prefix among many namespaces.
