@@ -1,12 +1,13 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { StoreStatus } from '../../src/clients/admin/contract.ts';
 import { pythonTool, type Ran, run } from '../api/s3/stock-clients/python-tool.ts';
 import type { Ready } from '../support/dev-process.ts';
 
@@ -60,6 +61,35 @@ test('npm start works in a fresh clone and installs only once', { timeout: insta
   expect(second.ready.accessKeyId).toBe(first.ready.accessKeyId);
 });
 
+test("the README's first commands store an object and lead to a repair", { timeout: installTimeoutMs }, async () => {
+  const readme = await readFile(join(folder, 'clone/README.md'), 'utf8');
+  const section = readme.split(/^## /m).find((each) => each.startsWith('Start\n')) ?? '';
+  const [start, ...commands] = indentedLines(section, 4);
+  const status = commands.pop() ?? '';
+  expect(start).toBe('npm start');
+  await using terminal = new Terminal(['start', '--', '--listen', '127.0.0.1:0']);
+  const setup = (await terminal.linesToPaste()).slice(0, 2);
+
+  expect(await shell([...setup, ...commands])).toMatchObject({
+    code: 0,
+    out: expect.stringContaining(readme) as unknown,
+  });
+
+  // The store also looks safe before it has noticed the loss, so the volume must be lost in the same answer.
+  const repair = async () => {
+    const { safety, underReplicatedBlocks, volumes } = JSON.parse((await shell([...setup, status])).out) as StoreStatus;
+    return {
+      safety,
+      underReplicatedBlocks,
+      lost: volumes.filter(({ isLost }) => isLost).map(({ name }) => name),
+      copies: volumes.filter(({ state, blocks }) => state === 'active' && blocks > 0).length,
+    };
+  };
+  await expect
+    .poll(repair, { timeout: 120_000, interval: 1000 })
+    .toEqual({ safety: 'safe', underReplicatedBlocks: 0, lost: ['v2'], copies: 3 });
+});
+
 const tools = [await pythonTool('awscli'), await pythonTool('boto3')] as const;
 const missing = tools.flatMap((tool) => ('missing' in tool ? tool.missing : []));
 const title = ['the lines that it prints are all that a stranger needs', ...missing].join(', skipped: ');
@@ -67,8 +97,7 @@ const title = ['the lines that it prints are all that a stranger needs', ...miss
 test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
   const [aws = '', boto3 = ''] = tools.map((tool) => ('python' in tool ? tool.python : ''));
   await using terminal = new Terminal(['start', '--', '--listen', '127.0.0.1:0', '--dir', join(folder, 'pasted')]);
-  await expect.poll(() => terminal.shown, { timeout: 60_000 }).toContain('Ctrl-C');
-  const [settings = '', ...commands] = indentedLines(terminal.shown.slice(terminal.shown.indexOf('Paste')));
+  const [settings = '', ...commands] = await terminal.linesToPaste();
 
   const see = 'aws s3 ls s3://models; aws s3 rb --force s3://models; echo $HF_ENDPOINT';
   const pasted = await shell([`PATH=${dirname(aws)}:$PATH`, settings, ...commands, see]);
@@ -91,14 +120,20 @@ test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
 class Terminal {
   readonly #npm: ChildProcess;
   readonly #closed: Promise<unknown>;
-  shown = '';
+  #shown = '';
 
   constructor(args: readonly string[]) {
     this.#npm = spawn('npm', args, { cwd: join(folder, 'clone'), env: environment, detached: true });
     this.#closed = once(this.#npm, 'close');
     this.#npm.stdout?.on('data', (chunk: Buffer) => {
-      this.shown += chunk.toString();
+      this.#shown += chunk.toString();
     });
+  }
+
+  /** Waits until the store is ready, and returns the commands that it suggests. */
+  async linesToPaste(): Promise<string[]> {
+    await expect.poll(() => this.#shown, { timeout: 60_000 }).toContain('Ctrl-C');
+    return indentedLines(this.#shown.slice(this.#shown.indexOf('Paste')), 2);
   }
 
   async interrupt(): Promise<void> {
@@ -112,8 +147,8 @@ class Terminal {
   }
 }
 
-function indentedLines(text: string): string[] {
-  return [...text.matchAll(/^ {2}(\S.*)$/gm)].map(([, line = '']) => line);
+function indentedLines(text: string, spaces: number): string[] {
+  return [...text.matchAll(new RegExp(`^ {${spaces}}(\\S.*)$`, 'gm'))].map(([, line = '']) => line);
 }
 
 /** Runs the lines in the clone, as if they were typed into a terminal. */
