@@ -60,12 +60,12 @@ export function withHint(error: CopysetError, hint: string): CopysetError {
 
 /** Returns the hint that tells the user what to do next. An error's details often allow a better hint than its code. */
 function hintOf(error: CopysetError): string {
-  const { code, details, hint, message } = error;
+  const { code, details, hint } = error;
   if (untrustedCertificate.test(String((originOf(error) as NodeJS.ErrnoException).code)))
     return 'to trust a self-signed certificate or a private authority, set NODE_EXTRA_CA_CERTS to its PEM file';
   if (code === 'closed' && details.endpoint !== undefined)
     return `if ${String(details.endpoint)} expects TLS, the endpoint must begin with https://; otherwise try again`;
-  if (message.includes('No intact copy'))
+  if (details.storeCode === 'block.unavailable')
     return '`copyset object lost` lists the objects that cannot be read, and `copyset status` says how to restore them';
   if (typeof details.hint === 'string') return details.hint;
   if (details.s3 === 'QuotaExceeded') return 'or raise the quota with `copyset bucket quota BUCKET SIZE`';

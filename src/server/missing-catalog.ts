@@ -16,7 +16,7 @@ export async function explainWhileWaiting<T>(
   open: () => Promise<T>,
 ): Promise<T> {
   const refuse = () => {
-    throw refusal(node, readiness.startProblem);
+    throw refusal(node, readiness);
   };
   const service = Object.fromEntries(operationNames.map((name) => [name, refuse])) as unknown as AdminService;
   // The log has the reason for the delay already.
@@ -39,14 +39,14 @@ export function explainInStatus(node: ManagedNode | undefined, service: AdminSer
   return { ...service, status };
 }
 
-function refusal(node: ManagedNode, delay: string | undefined): CopysetError {
+function refusal(node: ManagedNode, { startProblem: delay, isCatalogLocked }: Monitoring['readiness']): CopysetError {
   const { file, member, self } = node;
   const notServing = (message: string, hint: string) => new CopysetError('not_serving', message, { details: { hint } });
   if (file.halted !== undefined) return notServing(file.halted, 'a restart alone does not help');
   if (delay === undefined) return notServing(`Node ${self.name} is starting`, 'try again in a moment');
   // A recovery would bring back the catalog as it was before the move.
-  const move = file.movedTo === undefined ? delay : describeMove(file.movedTo);
-  if (move.includes('`copyset catalog migrate`')) return notServing(move, 'the site serves again after the move');
+  if (file.movedTo !== undefined) return notServing(describeMove(file.movedTo), 'the site serves again after the move');
+  if (isCatalogLocked) return notServing(delay, 'the catalog answers, so it needs no recovery');
   const own = member.failure === undefined ? '' : ` Its own member of etcd has failed: ${member.failure}.`;
   return notServing(`Node ${self.name} waits for its catalog.${own} ${delay}`, adviceOf(node));
 }

@@ -369,7 +369,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const own = { home, path: options.directory, initialVolumes: options.volumes, onDamage, ...shared };
   const jobs = new Jobs(systemClock);
   const { catalog: url, managed } = options;
-  const onWaiting = (reason: string | undefined) => monitoring.waitFor(reason);
+  const onWaiting = monitoring.waitFor;
   const { incomingBytes } = shares;
   const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
   const node = { ...options, own, version, runner, incomingBytes, calls, onWaiting };

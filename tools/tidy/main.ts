@@ -6,6 +6,7 @@ import { layering, noCycles } from './layering.ts';
 import { noPacking } from './packing.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
+import { noTestsOfWording } from './wording.ts';
 import { explicitWrappers } from './wrappers.ts';
 
 const rules: readonly Rule[] = [
@@ -17,6 +18,7 @@ const rules: readonly Rule[] = [
   noLeftovers,
   noModuleState,
   noPacking,
+  noTestsOfWording,
 ];
 
 /** All source files except generated ones. */

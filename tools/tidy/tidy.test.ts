@@ -208,3 +208,22 @@ test.each([
 ])('the wrapper `%s` has %i violations', (text, count) => {
   expect(messages('src/store/kv/x.ts', text)).toHaveLength(count);
 });
+
+describe('the wording of messages', () => {
+  test.each([
+    "error.message.includes('full');",
+    'report?.problem?.toLowerCase().startsWith(start);',
+    "/full/.test(lastError ?? '');",
+    'pattern.exec(String(error));',
+    "summary.replace(/bucket/, '');",
+    "reason === 'a sync failed';",
+  ])('%s is allowed only in tests and for other programs', (text) => {
+    expect(messages('src/cli/x.ts', text)).toEqual([expect.stringContaining('wording')]);
+    expect(messages('src/cli/x.test.ts', text)).toEqual([]);
+    expect(messages('src/clients/webhdfs/failure.ts', text)).toEqual([]);
+  });
+
+  test.each(["details.reason === 'quota';", "message.split('.');", "key.includes('a b');"])('%s is allowed', (text) => {
+    expect(messages('src/cli/x.ts', text)).toEqual([]);
+  });
+});

@@ -168,13 +168,13 @@ async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest,
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
     await refuseIfTooFew(storage, registered, job);
-    const to = { state: state === 'retired' ? retiredState(parts, registered) : state, reason: operatorReason };
+    const to = { state: state === 'retired' ? retiredState(parts, registered) : state, reason: operatorReason, cause: undefined };
     await changeVolume(storage, registered.entry.id, to, job);
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
-    // Only volumes that were marked lost automatically are taken back, so recording the operator's reason prevents it.
-    const unwanted = { state: 'lost', reason: operatorReason } as const;
+    // Only volumes that were marked lost automatically are taken back, so removing the cause prevents it.
+    const unwanted = { state: 'lost', reason: operatorReason, cause: undefined } as const;
     await setVolumeState(storage.repair.kv, registered.entry.id, unwanted, job);
     registered.entry = { ...registered.entry, ...unwanted };
     await refreshLayouts(parts, job);
@@ -242,7 +242,7 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
   if (!isDone || old.entry.state === 'active') {
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
     const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
-    const replaced = { ...old.entry, ...(await stateAfter(parts, old, job)), reason: `replaced by ${entry.id}` };
+    const replaced = { ...old.entry, ...(await stateAfter(parts, old, job)), reason: `replaced by ${entry.id}`, cause: undefined };
     await register(parts, { entry, volume: opened, replaced }, job);
     old.entry = replaced;
   }

@@ -228,7 +228,10 @@ export function toFailure(thrown: unknown): S3Failure {
   const { status, text } = s3Codes[code];
   const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || safeSubjects.has(error.details.what);
   const message = isSafe ? error.message : (texts[error.code] ?? text);
-  return { code, status, message, fields: fieldsOf(code, error.details), headers: headersOf(code, error.details) };
+  // S3 has no code for data without an intact copy, so our own clients get the store's code in a header.
+  const storeCode = error.code === 'block.unavailable' && { 'x-copyset-error': error.code };
+  const headers = { ...headersOf(code, error.details), ...storeCode };
+  return { code, status, message, fields: fieldsOf(code, error.details), headers };
 }
 
 function fieldsOf(code: S3Code, { bytes, condition }: ErrorDetails): Readonly<Record<string, string>> {

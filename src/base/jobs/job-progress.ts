@@ -1,4 +1,5 @@
 /** How the admin API reports long-running work. */
+import type { ErrorCode } from '../errors.ts';
 
 export type JobKind =
   | 'repair'
@@ -53,4 +54,5 @@ export type JobProgress = {
   readonly findings?: readonly Finding[];
   /** Why the job failed. */
   readonly error?: string | undefined;
+  readonly errorCode?: ErrorCode | undefined;
 };

@@ -121,7 +121,7 @@ export class Jobs {
     } catch (error) {
       const failure = toCopysetError(error);
       this.#job(id).failure = failure;
-      update({ state: 'failed', error: failure.message });
+      update({ state: 'failed', error: failure.message, errorCode: failure.code });
     }
     this.#forgetOldest();
   }

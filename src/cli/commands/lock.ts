@@ -38,8 +38,8 @@ const run = defineCommand({
 });
 
 /** Leaves out the request and the status if the store has said who holds the lock. */
-function reasonOf({ message }: CopysetError): string {
-  return /\(LockHeld: (.*)\)$/.exec(message)?.[1] ?? message;
+function reasonOf({ message, details }: CopysetError): string {
+  return String(details.explanation ?? message);
 }
 
 function explainRefusal(error: unknown): never {

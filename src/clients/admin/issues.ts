@@ -55,14 +55,6 @@ export function issue(code: IssueCode, about: Subject, text: string | ((offer: O
   return { code, severity: issueCodes[code].severity, message, about, commands: [...remedies, ...queries] };
 }
 
-/**
- * Offers those of the `known` commands that a stored text contains, such as the message of an error. Returns the text.
- */
-export function offerFrom(text: string, known: readonly string[], offer: Offer): string {
-  for (const line of known) if (text.includes(`\`${line}\``)) offer(line);
-  return text;
-}
-
 export function messagesOf(issues: readonly Issue[], severity: Severity): string[] {
   return issues.filter((each) => each.severity === severity).map(({ message }) => message);
 }

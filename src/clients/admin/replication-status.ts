@@ -33,7 +33,12 @@ export type LinkStatus = {
   readonly lastContactMs?: number | undefined;
   /** Full sentences that say what is wrong and what to do. */
   readonly problem?: string | undefined;
+  /** What `problem` advises, if that is a rejoin or a forced failover. */
+  readonly remedy?: LinkRemedy | undefined;
 };
+
+export const linkRemedies = ['rejoin', 'wait-or-rejoin', 'failover'] as const;
+export type LinkRemedy = (typeof linkRemedies)[number];
 
 export type BucketReplicationStatus = {
   readonly bucket: string;

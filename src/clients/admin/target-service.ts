@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { type Issue, issue, type Offer, offerFrom } from './issues.ts';
+import { type Issue, issue, type Offer } from './issues.ts';
 
 /** A `paused` target waits for something in this store, such as the scan of a replica. */
 export type TargetState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'full' | 'read-only' | 'paused';
@@ -21,6 +21,8 @@ export type TargetStatus = {
   readonly state: TargetState;
   /** Why nothing is being copied, and what to do. */
   readonly problem?: string | undefined;
+  /** Set if `problem` advises removing the target. */
+  readonly remedy?: 'remove' | undefined;
   /** Everything that was written before this time is at the target. Undefined if no such time is known. */
   readonly watermarkMs?: number | undefined;
   /** Like the watermark, except for the objects that `uncopiedObjects` counts. */
@@ -89,10 +91,11 @@ export function targetIssues(
     `${show(`copyset target ls ${name}`)} lists the reasons.${mayOverwrite ? adviseOverwrite(target, offer) : ''}`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };
+  const commands = target.remedy === 'remove' ? [{ line: `copyset target rm ${name}` }] : [];
   return [
     ...(problem === undefined
       ? []
-      : [issue('target.stopped', about, (offer) => offerFrom(problem, [`copyset target rm ${name}`], offer))]),
+      : [{ ...issue('target.stopped', about, problem), commands }]),
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
     ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
   ];

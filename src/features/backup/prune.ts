@@ -93,7 +93,7 @@ function blockedBy(ids: readonly string[], dated: readonly Snapshot[]): CopysetE
   const problem = `Nothing was pruned, because ${counted(ids.length, 'snapshot is', 'snapshots are')} damaged${when}`;
   const command = `copyset backup rm ${ids.slice(0, maxNamedSnapshots).map(shortId).join()} --force`;
   const hint = `bring back the lost files, or give up whatever can still be restored from there with \`${command}\``;
-  return new CopysetError('format.damaged', problem, { details: { hint } });
+  return new CopysetError('format.damaged', problem, { details: { hint, commands: [command] } });
 }
 
 /** Step 2. The segments are listed before write access is checked, so none of them belongs to a later job. */

@@ -21,6 +21,7 @@ import { readRecord } from '../../store/catalog/stored.ts';
 import { pendingOf } from './link/record-progress.ts';
 import { isSilent } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
+import { remedyOf } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { readResults } from './verify/results.ts';
 
@@ -121,8 +122,8 @@ type Known = Omit<LinkReport, 'site' | 'siteNumber'>;
 function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: number): LinkStatus {
   const { watermarkMs, pendingChanges, pendingBytes, contactMs, savedBytes } = report;
   const state = stateOf(report, nowMs);
-  const problem = state === 'unreachable' ? undefined : report.problem;
-  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, savedBytes, lastContactMs: contactMs, problem };
+  const stop: Partial<Known> = state === 'unreachable' ? {} : report;
+  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, savedBytes, lastContactMs: contactMs, problem: stop.problem, remedy: remedyOf(stop) };
 }
 
 function stateOf(report: Known, nowMs: number): LinkState {

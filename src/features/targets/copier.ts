@@ -15,7 +15,7 @@ import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
-import { type CopyContext, KeyCopy } from './key-copy.ts';
+import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
 import type { TargetParts } from './parts.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
@@ -128,9 +128,9 @@ export class Copier {
   /** Resolves with undefined if the key is finished, and rejects if the target is in trouble. */
   async #attempt(context: CopyContext, key: string, due: Due): Promise<Again> {
     const copy = await KeyCopy.open(context, key);
-    let problem: string | undefined;
+    let obstacle: Obstacle | undefined;
     try {
-      problem = await copy.run();
+      obstacle = await copy.run();
       this.#outages = 0;
       if (problem === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
     } catch (thrown) {
@@ -145,9 +145,9 @@ export class Copier {
       }
       await checkWritable(context.destination);
       if (failures < maxFailures) return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxPauseMs) };
-      problem = error.message;
+      obstacle = { problem: error.message };
     }
-    if (problem !== undefined) await copy.setAside(problem, due.sinceMs);
+    if (obstacle !== undefined) await copy.setAside(obstacle, due.sinceMs);
     return undefined;
   }
 

@@ -20,7 +20,6 @@ import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import type { TargetParts } from './parts.ts';
-import { nameIsTaken } from './status.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &
@@ -44,6 +43,14 @@ export function isRetryDue(
 }
 const maxAttemptsKept = 16;
 
+/** Why an object cannot be copied. */
+export type Obstacle = { readonly problem: string; readonly isNameTaken?: true };
+
+/** The records of copies stay behind when a target moves, so Copyset cannot tell who has written such an object. */
+const nameIsTaken =
+  'the target has an unknown object with this name: a copy from before the target was moved or added again, ' +
+  'or the work of another program; only --overwrite replaces it';
+
 export class KeyCopy {
   readonly #context: CopyContext;
   readonly #key: string;
@@ -63,7 +70,7 @@ export class KeyCopy {
   }
 
   /** Resolves with the reason if the object cannot be copied. The caller must then call `setAside`. */
-  async run(): Promise<string | undefined> {
+  async run(): Promise<Obstacle | undefined> {
     const current = await this.#findCurrent(this.#key);
     if (current !== undefined) return await this.#copy(current);
     await this.#remove();
@@ -71,13 +78,13 @@ export class KeyCopy {
   }
 
   /** Records that the object is not copied, and when to try again. `sinceMs` is explained in `RetryRecord`. */
-  async setAside(problem: string, sinceMs: number): Promise<void> {
+  async setAside({ problem, isNameTaken }: Obstacle, sinceMs: number): Promise<void> {
     const { copy, retry } = this.#records;
     const nowMs = this.#nowMs();
     const failures = (retry?.failures ?? 0) + 1;
     const dueMs = nowMs + Math.min(maxRetryMs, minRetryMs * 2 ** (failures - 1));
     const earliestMs = Math.min(sinceMs, retry?.sinceMs ?? nowMs);
-    await this.#store({ copy, retry: { ...retry, key: this.#key, dueMs, problem, sinceMs: earliestMs, failures } });
+    await this.#store({ copy, retry: { ...retry, key: this.#key, dueMs, problem, isNameTaken, sinceMs: earliestMs, failures } });
   }
 
   async #findCurrent(key: string): Promise<VersionRecord | undefined> {
@@ -86,15 +93,15 @@ export class KeyCopy {
     return current?.isDeleteMarker ? undefined : current;
   }
 
-  async #copy(record: VersionRecord): Promise<string | undefined> {
+  async #copy(record: VersionRecord): Promise<Obstacle | undefined> {
     const { target, destination } = this.#context;
-    if (record.encryption?.kind === 'sse-c') return "it is encrypted with a client's key (SSE-C)";
+    if (record.encryption?.kind === 'sse-c') return { problem: "it is encrypted with a client's key (SSE-C)" };
     const content = contentOf(target, record, this.#context);
     const found = await destination.find(this.#key, content);
-    if (found?.obstacle !== undefined) return found.obstacle;
+    if (found?.obstacle !== undefined) return { problem: found.obstacle };
     const version = `${record.stamp} ${record.site}`;
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
-    if (verdict === 'foreign' && !target.overwrites) return nameIsTaken;
+    if (verdict === 'foreign' && !target.overwrites) return { problem: nameIsTaken, isNameTaken: true };
     const written =
       found !== undefined && verdict === 'equal'
         ? found

@@ -40,8 +40,8 @@ export async function runTarget(
   const stored = await readRecord(kv, targetCodec, targetKey(name), run);
   if (stored === undefined) return;
   let target = stored.record;
-  const { bucket, pause } = await findSource(parts, target, run);
-  if (bucket === undefined) return await storePause(parts, stored, pause, run);
+  const { bucket, pause, remedy } = await findSource(parts, target, run);
+  if (bucket === undefined) return await storePause(parts, stored, { problem: pause, remedy }, run);
   const ledger = await Ledger.begin(parts, stored, run);
   const before = await readProgress(parts, target, run);
   const backlog = new Backlog();
@@ -80,12 +80,12 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   if (isCatalogOld()) return { pause: 'the catalog was restored from an old copy, and the target may have newer data' };
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
   if (bucket?.id !== target.bucketId)
-    return { pause: `its bucket was deleted; run \`copyset target rm ${target.name}\`` };
+    return { pause: `its bucket was deleted; run \`copyset target rm ${target.name}\``, remedy: 'remove' as const };
   // A removed site talks to no other site, so it would never hear of a move.
   const group = bucket.sites && (await readRecord(kv, groupCodec, groupKey, run))?.record;
   if (group && selfOf(group).isRemoved === true) {
     const advice = `If another site has taken the target over, run \`copyset target rm ${target.name}\` here`;
-    return { pause: `this site was removed from its group, and has not left it yet. ${advice}` };
+    return { pause: `this site was removed from its group, and has not left it yet. ${advice}`, remedy: 'remove' as const };
   }
   if (mayLackVersions(bucket)) return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
   return { bucket };
@@ -95,12 +95,15 @@ async function readProgress({ kv }: TargetParts, { id }: TargetRecord, run: Link
   return (await readRecord(kv, targetProgressCodec, targetProgressKey(id), run))?.record;
 }
 
+type Pause = Pick<TargetProgress, 'problem' | 'remedy'>;
+
 /** The store may have lost changes that the target has, so a pause ends with a scan. */
-async function storePause(parts: TargetParts, target: Stored<TargetRecord>, problem: string, run: LinkedAbort) {
+async function storePause(parts: TargetParts, target: Stored<TargetRecord>, pause: Pause, run: LinkedAbort) {
+  const { problem } = pause;
   if ((await readProgress(parts, target.record, run))?.problem === problem) return;
   const ledger = await Ledger.begin(parts, target, run);
   const { name, scans } = target.record;
-  await ledger.saveProgress({ ...noProgress, scans, uncopiedObjects: ledger.uncopied, trouble: 'paused', problem });
+  await ledger.saveProgress({ ...noProgress, scans, uncopiedObjects: ledger.uncopied, trouble: 'paused', ...pause });
   parts.log.warn('Copying to a target is paused.', { target: name, problem });
 }
 

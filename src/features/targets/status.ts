@@ -48,6 +48,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
     limitBytesPerSecond: target.bytesPerSecond,
     state: trouble ?? (scanAfter !== undefined ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
     problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
+    remedy: progress.remedy,
     watermarkMs: progress.watermarkMs || undefined,
     handledMs: progress.handledMs || undefined,
     pendingObjects,
@@ -56,11 +57,6 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
   };
 }
 
-/** The records of copies stay behind when a target moves, so Copyset cannot tell who has written such an object. */
-export const nameIsTaken =
-  'the target has an unknown object with this name: a copy from before the target was moved or added again, ' +
-  'or the work of another program; only --overwrite replaces it';
-
 /** `status` must stay cheap, so it reads only this many retry records of a target. */
 const maxRetriesRead = 1_000;
 
@@ -68,7 +64,7 @@ const maxRetriesRead = 1_000;
 export async function hasTakenNames(kv: Kv, target: TargetRecord, options: CallOptions): Promise<boolean> {
   if (target.overwrites) return false;
   const { entries } = await kv.range({ ...retriesAt(target.id), limit: maxRetriesRead }, options);
-  return entries.some(({ value }) => retryCodec.decode(value).problem === nameIsTaken);
+  return entries.some(({ value }) => retryCodec.decode(value).isNameTaken === true);
 }
 
 /** Leaves out the user and the names of the files with secrets. */

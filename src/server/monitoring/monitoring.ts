@@ -50,7 +50,7 @@ export type Monitoring = {
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
-  readonly waitFor: (reason: string | undefined) => void;
+  readonly waitFor: (reason: string | undefined, cause?: 'locked') => void;
   /** Makes every later scrape include the status that this service reports. */
   show(service: AdminService, parts: ServiceParts): void;
   close(): Promise<void>;
@@ -110,9 +110,10 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
       logRequest(log, request);
       for (const entry of auditEntries(request, auditWrites === 'on')) audit(entry);
     },
-    waitFor: (reason) => {
+    waitFor: (reason, cause) => {
       if (reason !== undefined && reason !== readiness.startProblem) log.warn('The start is delayed.', { reason });
       readiness.startProblem = reason;
+      readiness.isCatalogLocked = cause === 'locked';
     },
     show: (service, parts) => {
       shown = [service, parts];

@@ -100,6 +100,8 @@ export class StoreReadiness implements Readiness {
   #checkWrites: Check = () => [];
   /** The problem that delays the start; undefined if there is none. */
   startProblem: string | undefined;
+  /** Whether the start waits for a process that has locked the catalog. */
+  isCatalogLocked = false;
 
   /** Marks the server as started. From now on, it is ready unless `check` or `checkWrites` reports a problem. */
   serve(check: Check, checkWrites: Check = () => []): void {

@@ -38,7 +38,7 @@ export type JoinOptions = {
   readonly endpoint: string;
   readonly report: HeartbeatReport;
   /** Called while the node has to wait, with a sentence that says why. */
-  readonly onWaiting?: (reason: string) => void;
+  readonly onWaiting?: (reason: string, cause?: 'locked') => void;
   /** Runs while the catalog is locked, before the node has joined. It may reject to prevent the join. */
   readonly whileLocked?: (kv: Kv, name: string) => Promise<void>;
 };
@@ -96,7 +96,10 @@ async function takeNodeLease(
   const onRenewal = (other: { readonly endpoint: string }) => {
     // Nodes that start together wait for each other briefly, which is not worth a warning.
     if (clock.monotonicMs() - sinceMs < durationMs) return;
-    options.onWaiting?.(`The catalog is locked by ${other.endpoint}. This node joins when that process has finished.`);
+    options.onWaiting?.(
+      `The catalog is locked by ${other.endpoint}. This node joins when that process has finished.`,
+      'locked',
+    );
   };
   const lock = await lockCatalog({ ...holder, endpoint, onRenewal }, call);
   try {

@@ -72,7 +72,7 @@ export type NodeOptions = NodeSettings &
     /** Counts the calls of other nodes. */
     readonly calls?: Counter;
     /** Called with the reason while the start is delayed, and with undefined afterwards. */
-    readonly onWaiting: (reason: string | undefined) => void;
+    readonly onWaiting: (reason: string | undefined, cause?: 'locked') => void;
   };
 
 /** What a node uses of the world around it, apart from its disks. A simulation replaces all of it. */

@@ -26,11 +26,8 @@ export type FailingDisksOptions = {
   readonly autoDrain: 'on' | 'off';
 };
 
-/** How the reason of an automatic drain begins. This text must never change, because it is stored in the catalog. */
-const drainReason = 'its errors kept growing';
-
-export function wasDrainedForErrors({ state, reason }: VolumeEntry): boolean {
-  return state === 'draining' && reason?.startsWith(drainReason) === true;
+export function wasDrainedForErrors({ state, cause }: VolumeEntry): boolean {
+  return state === 'draining' && cause === 'errors';
 }
 
 export class FailingDisks {
@@ -88,7 +85,8 @@ export class FailingDisks {
     const { storage, diskErrors, log } = this.#options;
     const { id, path, addedAtMs } = disk.entry;
     const { errors, incidents } = diskErrors.countOf(id);
-    const to = { state: 'draining', reason: `${drainReason}: ${errors} errors in ${incidents} incidents` } as const;
+    const reason = `its errors kept growing: ${errors} errors in ${incidents} incidents`;
+    const to = { state: 'draining', cause: 'errors', reason } as const;
     const [space, classes] = await Promise.all([measureSpace(storage, call), classesInUse(storage, call)]);
     let obstacle: string | undefined;
     const change = (volumes: readonly VolumeEntry[], all: readonly ClassLayout[]) => {

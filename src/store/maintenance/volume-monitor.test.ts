@@ -13,18 +13,12 @@ import { movePartitions } from '../replica/move-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
-import { isLost, stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
+import { stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
 
 const { signal } = new AbortController();
 const rule = { goneGraceMs: 5_000, silentGraceMs: 20_000 };
 const gone = new CopysetError('volume.gone', 'the path leads nowhere');
 const retired = new CopysetError('volume.retired', 'a sync failed');
-
-it('recognizes lost volumes by the reasons that existing stores have recorded', () => {
-  const recorded = ['it was offline or did not respond for too long', 'a sync failed'];
-  expect(recorded.filter((reason) => isLost({ reason }))).toEqual(recorded);
-  expect(isLost({ reason: 'asked for by an operator' })).toBe(false);
-});
 
 type Kept = {
   readonly storage: MemoryStorage;

@@ -48,31 +48,33 @@ const engineTimeoutMs = 15_000;
 const engineWaitMs = 1_500;
 const neverLost: HealthRule = { goneGraceMs: Number.POSITIVE_INFINITY, silentGraceMs: Number.POSITIVE_INFINITY };
 
-/**
- * The reasons that are recorded when the store gives up a volume by itself. The reason is overwritten when an operator
- * replaces the volume. These texts must never change, because `isLost` compares stored reasons with them.
- */
-const lossReasons = {
-  lost: 'it was offline or did not respond for too long',
-  lostWhileDraining: 'it was offline for too long while it was being drained',
-  retired: 'a sync failed',
-};
+/** Why the store gives up a volume by itself. The cause is removed when an operator replaces the volume. */
+const losses = {
+  offline: { cause: 'offline', reason: 'it was offline or did not respond for too long' },
+  whileDraining: { cause: 'offline-while-draining', reason: 'it was offline for too long while it was being drained' },
+  syncFailed: { cause: 'sync-failed', reason: 'a sync failed' },
+} as const;
 
-export function isLost({ reason }: Pick<VolumeEntry, 'reason'>): boolean {
-  return Object.values(lossReasons).some((each) => each === reason);
+type Loss = (typeof losses)[keyof typeof losses];
+
+export function isLost({ cause }: VolumeEntry): boolean {
+  return Object.values(losses).some((loss) => loss.cause === cause);
+}
+
+function offlineLoss({ state }: VolumeEntry): Loss {
+  return state === 'draining' ? losses.whileDraining : losses.offline;
 }
 
 /** The entry of a volume that the store gives up by itself, and takes back if it returns. */
-export function asLost(entry: VolumeEntry): VolumeEntry & { readonly reason: string } {
-  const reason = entry.state === 'draining' ? lossReasons.lostWhileDraining : lossReasons.lost;
-  return { ...entry, state: 'lost', reason };
+export function asLost(entry: VolumeEntry): VolumeEntry {
+  return { ...entry, state: 'lost', ...offlineLoss(entry) };
 }
 
 /** The state that a lost volume gets when it returns; undefined if it is not expected back. */
-export function stateOnReturn({ state, reason }: VolumeEntry): 'active' | 'draining' | undefined {
+export function stateOnReturn({ state, cause }: VolumeEntry): 'active' | 'draining' | undefined {
   if (state !== 'lost') return undefined;
-  if (reason === lossReasons.lostWhileDraining) return 'draining';
-  return reason === lossReasons.lost ? 'active' : undefined;
+  if (cause === 'offline-while-draining') return 'draining';
+  return cause === 'offline' ? 'active' : undefined;
 }
 
 /**
@@ -262,18 +264,18 @@ export class VolumeMonitor {
   async #recordFailure(registered: RegisteredVolume, state: 'lost' | 'retired', signal: AbortSignal): Promise<void> {
     const { storage, log, onLayoutChange, onLost } = this.#options;
     const { id, path, addedAtMs } = registered.entry;
-    const { reason } = state === 'lost' ? asLost(registered.entry) : { reason: lossReasons.retired };
+    const loss = state === 'lost' ? offlineLoss(registered.entry) : losses.syncFailed;
     try {
       const layouts = await (state === 'lost'
-        ? this.#recordLoss(id, reason, signal)
-        : setVolumeState(storage.repair.kv, id, { state, reason }, { signal }));
-      registered.entry = { ...registered.entry, state, reason };
+        ? this.#recordLoss(id, loss, signal)
+        : setVolumeState(storage.repair.kv, id, { state, ...loss }, { signal }));
+      registered.entry = { ...registered.entry, state, ...loss };
       this.#seen.set(id, { health: { state, sinceMs: storage.repair.clock.monotonicMs() }, addedAtMs });
       this.#maybeLost.delete(id);
       this.#withLastCopies.delete(id);
       if (state === 'lost') this.#release(registered, onLost);
       await Promise.all(layouts.map(({ classId }) => storage.layouts.refresh(classId, { signal })));
-      log.error('Volume lost. Re-replicating its blocks to other volumes.', { volume: id, path, reason });
+      log.error('Volume lost. Re-replicating its blocks to other volumes.', { volume: id, path, reason: loss.reason });
       onLayoutChange();
     } catch (thrown) {
       if (thrown === lastCopiesError) return this.#reportLastCopies(registered);
@@ -292,7 +294,7 @@ export class VolumeMonitor {
    * Marks the volume as lost, or rejects with `lastCopiesError` if it may have the last copy of some data. The commit
    * succeeds only if the layouts that this decision was based on have not changed.
    */
-  async #recordLoss(id: VolumeId, reason: string, signal: AbortSignal): Promise<readonly ClassLayout[]> {
+  async #recordLoss(id: VolumeId, loss: Loss, signal: AbortSignal): Promise<readonly ClassLayout[]> {
     const { storage } = this.#options;
     const classes = await classesInUse(storage, { signal });
     const change = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]): VolumeEntry[] => {
@@ -300,7 +302,7 @@ export class VolumeMonitor {
       if (entry === undefined || entry.state === 'lost') return [];
       const inUse = layouts.filter(({ classId }) => classes.has(classId));
       if (hasLastCopies(id, inUse, volumeFacts(storage, volumes, [id]))) throw lastCopiesError;
-      return [{ ...entry, state: 'lost', reason }];
+      return [{ ...entry, state: 'lost', ...loss }];
     };
     return await changeVolumes(storage.repair.kv, change, { signal });
   }

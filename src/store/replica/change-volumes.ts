@@ -195,7 +195,7 @@ function storedOf({ volumes }: Placement, id: VolumeId): Stored<VolumeEntry> | u
 export function setVolumeState(
   kv: Kv,
   id: VolumeId,
-  to: { readonly state: VolumeState; readonly reason: string },
+  to: { readonly state: VolumeState; readonly reason: string; readonly cause?: VolumeEntry['cause'] },
   options: CallOptions = {},
 ): Promise<readonly ClassLayout[]> {
   return changeVolumes(
@@ -203,7 +203,7 @@ export function setVolumeState(
     (volumes) => {
       const entry = volumes.find((volume) => volume.id === id);
       if (entry === undefined) throw new CopysetError('not_found', `there is no volume ${id}`);
-      return [{ ...entry, ...to }];
+      return [{ ...entry, ...to, cause: to.cause }];
     },
     options,
   );
@@ -213,8 +213,8 @@ export type OpenVolume = { readonly entry: VolumeEntry; readonly volume: Volume 
 export type NewMember = OpenVolume & {
   /** A volume that is removed from all layouts in the same commit. */
   readonly replaced?: VolumeEntry;
-  /** The registration fails with `conflict` unless the catalog has the volume with this state and reason. */
-  readonly expected?: Pick<VolumeEntry, 'state' | 'reason'>;
+  /** The registration fails with `conflict` unless the catalog has the volume with this state and cause. */
+  readonly expected?: Pick<VolumeEntry, 'state' | 'cause'>;
 };
 
 type RegistrationContext = { readonly kv: Kv; readonly registry: VolumeRegistry };
@@ -241,7 +241,7 @@ export async function registerVolumes(
   const change = (volumes: readonly VolumeEntry[]) =>
     members.flatMap(({ entry, replaced, expected }) => {
       const now = volumes.find(({ id }) => id === entry.id);
-      if (expected !== undefined && (now?.state !== expected.state || now.reason !== expected.reason))
+      if (expected !== undefined && (now?.state !== expected.state || now.cause !== expected.cause))
         throw new CopysetError('conflict', `volume ${entry.id} was changed in the meantime`);
       return replaced === undefined ? [entry] : [entry, replaced];
     });

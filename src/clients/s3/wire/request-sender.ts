@@ -262,6 +262,7 @@ function errorFrom(
     message: (document && findText(document, 'Message')) ?? '',
     retryAfterMs: retryAfterMs(response.header('retry-after'), response.header('date')),
     region: response.header('x-amz-bucket-region'),
+    storeCode: response.header('x-copyset-error'),
   });
 }
 

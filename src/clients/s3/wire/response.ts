@@ -137,6 +137,8 @@ export type ErrorResponse = {
   readonly status: number;
   /** Empty if the response has no error document, as for HEAD. */
   readonly s3Code: string;
+  /** Copyset adds its own code if that of S3 is too general. */
+  readonly storeCode?: string | undefined;
   readonly message: string;
   readonly retryAfterMs: number | undefined;
   /** The region of the bucket, if the endpoint returned it. */
@@ -190,12 +192,14 @@ const byStatus: Readonly<Record<number, ErrorMapping>> = {
  * never contains headers or credentials. Source: "Error responses", Amazon S3 API reference.
  */
 export function responseError(refusal: ErrorResponse): CopysetError {
-  const { requestName, endpoint, bucket, status, s3Code, retryAfterMs } = refusal;
+  const { requestName, endpoint, bucket, status, s3Code, storeCode, retryAfterMs } = refusal;
   const { code, what } = mapError(s3Code, status);
   return new CopysetError(code, `${requestName} failed with status ${status}${describe(refusal)}`, {
     details: {
       status,
       ...(s3Code !== '' && { s3: s3Code }),
+      ...(storeCode !== undefined && { storeCode }),
+      ...(s3Code === 'LockHeld' && { explanation: refusal.message.slice(0, maxMessageLength) }),
       ...(what !== undefined && { what }),
       ...(endpoint !== undefined && { endpoint }),
       ...(what === 'bucket' && bucket !== undefined && { bucket }),

@@ -28,7 +28,7 @@ export function startJob(jobs: Jobs, request: JobRequest, work: (job: BackupJob)
   };
 }
 
-/** A job reports only the message of its error, so the advice must be part of that. */
+/** A job reports no details of its error, so the advice must be part of the message. */
 export function messageOf(thrown: unknown): string {
   const { message, details } = toCopysetError(thrown);
   return typeof details.hint === 'string' ? `${message}; ${details.hint}` : message;

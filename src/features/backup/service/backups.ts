@@ -140,9 +140,9 @@ export class Backups {
       await this.#logged(this.service.verifyBackup({ percent: drillPercent }, options));
       return;
     }
-    const { result, error } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
+    const { result, errorCode } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
     // After any other failure, the packs of the failed backup are kept for the next attempt.
-    if (result !== undefined || /ENOSPC|EDQUOT|is full|quota/i.test(error ?? ''))
+    if (result !== undefined || errorCode === 'disk.full')
       await this.#logged(this.service.pruneBackups({}, options));
   }
 

@@ -1,7 +1,7 @@
 /** The work of the jobs that back up, prune, remove and drill. They record their results in the catalog. */
 
 import { counted } from '../../../base/counted.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import { describeKeys, type SnapshotChoice } from '../../../clients/admin/backup-service.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';
@@ -160,7 +160,7 @@ async function requireOwnBackups({ context, storeId }: BackupParts, repository: 
   if (![...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) {
     const problem = `snapshot ${shortId(last)}, the last one of this store, has disappeared from ${url}`;
     const hint = 'find out what deletes files there, and run `copyset backup create`';
-    throw new CopysetError('not_found', problem, { details: { hint } });
+    throw new CopysetError('not_found', problem, { details: { hint, commands: ['copyset backup create'] } });
   }
   const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
   if (snapshots.at(-1)?.storeId !== storeId || other !== undefined)
@@ -196,14 +196,16 @@ class Run {
   }
 
   succeed(outcome: Pick<BackupRun, 'unreadable' | 'examples' | 'neededKeys'>): Promise<void> {
-    const good = { ...outcome, ...this.#started, error: undefined };
+    const good = { ...outcome, ...this.#started, error: undefined, commands: undefined };
     return this.#record(({ goodRuns = 0 }) => ({ ...good, goodRuns: goodRuns + 1 }));
   }
 
   /** Records the error and throws it. A run that the server's shutdown has ended is repeated at the next start. */
   async fail(error: unknown, unreadable = 0): Promise<never> {
     const message = messageOf(error).slice(0, maxErrorLength);
-    if (!this.#signal.aborted) await this.#record(() => ({ error: message, unreadable }));
+    const { details } = toCopysetError(error);
+    const commands = Array.isArray(details.commands) ? details.commands : undefined;
+    if (!this.#signal.aborted) await this.#record(() => ({ error: message, commands, unreadable }));
     throw error;
   }
 }

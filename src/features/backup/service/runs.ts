@@ -4,7 +4,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../../clients/admin/backup-service.ts';
-import { type Issue, issue, type Offer, offerFrom } from '../../../clients/admin/issues.ts';
+import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import {
   type BackupRun,
@@ -85,23 +85,11 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };
-  if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup.examples ?? ''));
+  if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup, lastDrill));
   if (backupUrl !== undefined && backups.missingKeys.length > 0) issues.push(missingKeysIssue(backups.missingKeys));
-  if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning.error));
+  if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning));
   return { backups, issues };
 }
-
-/** The commands that the stored error of a run can recommend. */
-const adviceInErrors = [
-  'backup create --adopt --force',
-  'backup create --adopt',
-  'backup create',
-  'backup prune',
-  'backup verify',
-  'backup ls',
-  'catalog accept-old',
-  'status',
-].map((command) => `copyset ${command}`);
 
 /** The key service is not asked, because `status` must be cheap. Drills try its keys. */
 async function findMissingKeys({ context }: Parts, needed: readonly string[] = []): Promise<string[]> {
@@ -121,12 +109,10 @@ function missingKeysIssue(keys: readonly string[]): Issue {
   );
 }
 
-/** The error of a pruning contains no names of objects, so a command in it cannot come from a client. */
-function pruningIssue(error: string): Issue {
-  const removal = /copyset backup rm [0-9a-f,]+ --force/.exec(error) ?? [];
+function pruningIssue({ error, commands = [] }: BackupRun): Issue {
   return issue('backup.prune_failed', {}, (offer) => {
-    const reason = offerFrom(error, [...removal, ...adviceInErrors], offer);
-    return `Old backups could not be removed: ${reason}. ${offer('copyset backup prune')} tries again.`;
+    for (const line of commands) offer(line);
+    return `Old backups could not be removed: ${error}. ${offer('copyset backup prune')} tries again.`;
   });
 }
 
@@ -149,7 +135,8 @@ async function unfinishedBuckets({ context }: Parts, url: string | undefined, op
   });
 }
 
-function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] {
+function problemsOf({ backup, drill }: BackupStatus, lastBackup: BackupRun, lastDrill: BackupRun): Issue[] {
+  const { examples = '' } = lastBackup;
   const lacking = issue(
     'backup.incomplete',
     {},
@@ -159,13 +146,13 @@ function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] 
       `deleted them, run ${offer('copyset backup create')}.`,
   );
   return [
-    ...troubleOf('backup', backup),
+    ...troubleOf('backup', backup, lastBackup),
     ...(backup.unreadable > 0 ? [lacking] : []),
-    ...(backup.lastGoodMs === undefined ? [] : troubleOf('drill', drill)),
+    ...(backup.lastGoodMs === undefined ? [] : troubleOf('drill', drill, lastDrill)),
   ];
 }
 
-function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: RunStatus): Issue[] {
+function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: RunStatus, { commands = [] }: BackupRun): Issue[] {
   if (error === undefined && !isOverdue) return [];
   const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
   const describe = (offer: Offer) => {
@@ -173,7 +160,8 @@ function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: R
     const isDamaged = kind === 'drill' && unreadable > 0;
     const repair = isDamaged ? `${offer('copyset backup create')} saves these objects again. After that, ` : '';
     const again = `${repair}${offer(command)} tries again.`;
-    return `The last ${kind} failed: ${offerFrom(error.replace(/\.$/, ''), adviceInErrors, offer)}. ${again}`;
+    for (const line of commands) offer(line);
+    return `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${again}`;
   };
   return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
 }

@@ -98,7 +98,7 @@ export function withoutContact(replication: readonly BucketReplicationStatus[], 
     const site = cutOff.find(({ name }) => name === link.from || name === link.to);
     if (site === undefined) return link;
     const worksOneWay = (link.lastContactMs ?? 0) > (site.lastContactMs ?? 0) + greetingGapMs;
-    return worksOneWay ? link : { ...link, state: 'unreachable', problem: undefined };
+    return worksOneWay ? link : { ...link, state: 'unreachable', problem: undefined, remedy: undefined };
   };
   return replication.map((status) => ({ ...status, links: status.links.map(correct) }));
 }

@@ -11,7 +11,6 @@ import {
   linksOf,
   nameBuckets,
 } from '../../../clients/admin/replication-status.ts';
-import { remediesIn } from '../link/problems.ts';
 import { noOutages, type Outages } from './outage-problems.ts';
 
 /** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
@@ -83,9 +82,10 @@ export function listSome(issues: readonly Issue[], describeMore: (count: number)
   return [...issues.slice(0, maxListed), ...others];
 }
 
-function describeStopped({ bucket, from, to, problem = '' }: BucketLink): Issue {
+function describeStopped({ bucket, from, to, problem = '', remedy }: BucketLink): Issue {
   const message = `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
-  const commands = remediesIn(problem, { bucket, home: from, replica: to });
+  const line = remedy === 'failover' ? `copyset failover ${bucket} --force` : `copyset bucket rejoin ${bucket}`;
+  const commands = remedy === undefined ? [] : [{ line, site: to }];
   return { ...issue('replication.stopped', { site: to, buckets: [bucket] }, message), commands };
 }
 

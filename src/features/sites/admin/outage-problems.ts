@@ -9,7 +9,6 @@ import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../../../clients/admin/replication-status.ts';
 import type { Attachment } from '../attachments/attachments.ts';
-import { needsFailover, needsRejoin } from '../link/problems.ts';
 
 type Buckets = readonly BucketReplicationStatus[];
 
@@ -39,8 +38,8 @@ export function judgeOutages(facts: OutageFacts): Outages {
   const silent = group.sites.filter(({ state, isRefusing }) => state === 'unreachable' && isRefusing !== true);
   const down = [...new Set([...silent.map(({ name }) => name), ...removed])];
   const present = group.sites.filter(({ state }) => state === 'this-site' || state === 'connected');
-  const withoutHome = replication.filter(({ bucket, home, links }) =>
-    links.some(({ from, to, problem }) => from === home && to === group.self && needsFailover(bucket, problem)),
+  const withoutHome = replication.filter(({ home, links }) =>
+    links.some(({ from, to, remedy }) => from === home && to === group.self && remedy === 'failover'),
   );
   const byLostHome = Map.groupBy(withoutHome, ({ home }) => home);
   return {
@@ -61,8 +60,8 @@ function neededSites({ home, standby }: BucketReplicationStatus): string[] {
   return standby === undefined || standby.state === 'behind' ? [home] : [home, standby.site];
 }
 
-function hasDiverged({ bucket, links }: BucketReplicationStatus, site: string): boolean {
-  return links.some(({ to, problem }) => to === site && needsRejoin(bucket, problem));
+function hasDiverged({ links }: BucketReplicationStatus, site: string): boolean {
+  return links.some(({ to, remedy }) => to === site && remedy === 'rejoin');
 }
 
 function describeOutage(site: string, facts: OutageFacts): Issue {

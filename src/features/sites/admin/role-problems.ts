@@ -45,7 +45,7 @@ export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOu
     degradation: degradations.find((each) => each !== false),
     issues: [
       ...listSome(
-        [...Map.groupBy(ofBuckets, causeOf).values()].flatMap(describeShared),
+        groupEqual(ofBuckets).flatMap(describeShared),
         (more) => `${counted(more, 'more problem affects', 'more problems affect')} buckets.`,
       ),
       ...byStandby(blocked).map(([site, buckets]) => describeBlocked(site, buckets)),
@@ -57,11 +57,24 @@ export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOu
   };
 }
 
-/** Returns the problem without the bucket's name, so that a site that is down is one problem for all its buckets. */
-function causeOf({ bucket, found }: BucketIssue): string {
-  return found.message.replace(/(bucket|failover|rejoin) ([a-z0-9.-]*[a-z0-9])/gi, (all, word, name) =>
-    name === bucket ? word : all,
-  );
+/** Groups the issues that differ only in their bucket, so that a site that is down is one problem for all buckets. */
+function groupEqual(all: readonly BucketIssue[]): BucketIssue[][] {
+  const groups: [BucketIssue, ...BucketIssue[]][] = [];
+  for (const each of all) {
+    const group = groups.find(([first]) => differOnlyInBucket(first, each));
+    if (group === undefined) groups.push([each]);
+    else group.push(each);
+  }
+  return groups;
+}
+
+function differOnlyInBucket(one: BucketIssue, other: BucketIssue): boolean {
+  if (one.found.code !== other.found.code || one.found.about.site !== other.found.about.site) return false;
+  const wordsOf = ({ found }: BucketIssue) => found.message.split(/\.?(?:[^\w.-]|$)/);
+  const words = wordsOf(one);
+  const others = wordsOf(other);
+  const isSame = (word: string, at: number) => word === others[at] || (word === one.bucket && others[at] === other.bucket);
+  return words.length === others.length && words.every(isSame);
 }
 
 function describeShared(same: readonly BucketIssue[]): Issue[] {

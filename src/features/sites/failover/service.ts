@@ -13,7 +13,6 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { FailoverReport, FailoverService, FailoverStep } from '../../../clients/admin/failover-service.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
-import { needsRejoin } from '../link/problems.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
 import { type FailoverParts, perform } from './steps.ts';
 
@@ -97,8 +96,8 @@ async function readSituation({ group, replication, attachments }: FailoverParts,
     [...survey.answering].filter((site) => site !== status.self),
     options,
   );
-  const hasDiverged = ({ bucket, links }: (typeof own)[number]) =>
-    links.some(({ to, problem }) => to === status.self && needsRejoin(bucket, problem));
+  const hasDiverged = ({ links }: (typeof own)[number]) =>
+    links.some(({ to, remedy }) => to === status.self && remedy === 'rejoin');
   return {
     ...survey,
     group: status,

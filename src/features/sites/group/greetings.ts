@@ -87,7 +87,7 @@ export class Greetings {
     const { lastContactMs, misses = 0, waitingSinceMs } = contact;
     const nowMs = this.#parts.records.parts.clock.monotonicMs();
     if (nowMs - (waitingSinceMs ?? nowMs) >= graceMs) {
-      const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`);
+      const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`, { details: { site: site.name } });
       return { ...contact, failure: contact.failure ?? silence, isFailing: true };
     }
     return lastContactMs !== undefined && misses >= missesUntilDown ? { ...contact, isFailing: true } : contact;
@@ -295,5 +295,6 @@ function splitError({ name }: SiteEntry): CopysetError {
     'site.refused',
     `An earlier home has removed this site, so site ${name} refuses to work with it. Run \`copyset site rm ` +
       `${name}\` at the group's home and \`copyset site leave\` at site ${name}, and invite it again`,
+    { details: { site: name } },
   );
 }

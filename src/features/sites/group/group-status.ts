@@ -2,7 +2,7 @@
 
 import type { CopysetError } from '../../../base/errors.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue, messagesOf, offerFrom } from '../../../clients/admin/issues.ts';
+import { type Issue, issue, messagesOf } from '../../../clients/admin/issues.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
@@ -57,9 +57,8 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
 }
 
 function describeRemoval(group: GroupRecord): Issue {
-  return issue('site.removed', {}, (offer) =>
-    offerFrom(sentence(removedError(group).message), ['copyset site leave'], offer),
-  );
+  const message = sentence(removedError(group).message);
+  return { ...issue('site.removed', {}, message), commands: [{ line: 'copyset site leave' }] };
 }
 
 function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFailure }: Contact): Issue[] {
@@ -84,8 +83,9 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
   return [issue(code, about, `${describeCause(name, failure)} ${advice}`)];
 }
 
-function describeCause(site: string, { message }: CopysetError): string {
-  return sentence(message.includes(`site ${site}`) ? message : `No contact with site ${site}: ${message}`);
+/** An error that has the site in its details also names it in its message. */
+function describeCause(site: string, { message, details }: CopysetError): string {
+  return sentence(details.site === site ? message : `No contact with site ${site}: ${message}`);
 }
 
 function describeSkew({ name }: SiteEntry, { clockSkewMs = 0 }: Contact): Issue[] {

@@ -23,6 +23,7 @@ import { askAbout } from '../roles/agree.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkParts, LinkRun } from './link-run.ts';
 import { reportProgress } from './messages.ts';
+import { remedyOf } from './problems.ts';
 import { changeReport } from './reports.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates'> & {
@@ -45,7 +46,7 @@ export class Link {
   /** The number of runs that have failed since the last progress. */
   #failures = 0;
   /** Why the link cannot continue, for the operator. The next progress clears it. */
-  #problem: string | undefined;
+  #problem: Problem | undefined;
   /** The token that the link's record had when the last run failed. */
   #lastToken: string | undefined;
   /** What differences have saved since the last report was stored. */
@@ -117,9 +118,11 @@ export class Link {
    */
   #noteFailure(error: CopysetError): void {
     this.#failures += 1;
-    if (error.code === 'site.refused') this.#problem = `${error.message}.`;
-    else if (this.#failures > 1)
-      this.#problem = `Site ${this.#options.self.name} cannot apply the next change: ${error.message}; ${error.hint}.`;
+    if (error.code === 'site.refused') this.#problem = problemOf(error);
+    else if (this.#failures > 1) {
+      const cause = `${error.message}; ${error.hint}`;
+      this.#problem = { problem: `Site ${this.#options.self.name} cannot apply the next change: ${cause}.` };
+    }
     this.#reporting.wake();
   }
 
@@ -130,7 +133,7 @@ export class Link {
     const isScanning = link?.applied === undefined || link.scan !== undefined;
     const newlySavedBytes = this.#newlySavedBytes;
     const savedBytes = (before?.savedBytes ?? 0) + newlySavedBytes || undefined;
-    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem, savedBytes };
+    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), ...this.#problem, savedBytes };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
@@ -140,7 +143,7 @@ export class Link {
       const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {
         if (!isCopysetError(error, 'site.refused')) throw error;
         const { pendingChanges, pendingBytes } = before ?? noReport;
-        return { pendingChanges, pendingBytes, watermarkMs, problem: `${error.message}.` };
+        return { pendingChanges, pendingBytes, watermarkMs, ...problemOf(error) };
       });
       // Another process may have solved the problem while the source's answer was delayed.
       if (own.problem !== undefined && (await this.#readLink(signal))?.token !== link?.token) return;
@@ -169,4 +172,10 @@ export class Link {
     if (link?.rejoin?.isRunning === true) this.#problem = undefined;
     return link;
   }
+}
+
+type Problem = Pick<LinkReport, 'problem' | 'remedy'>;
+
+function problemOf({ message, details }: CopysetError): Problem {
+  return { problem: `${message}.`, remedy: remedyOf(details) };
 }

@@ -151,6 +151,7 @@ const progressFields = {
   periodMs: required(8, uintField),
   problem: optional(9, textField),
   savedBytes: optional(10, uintField),
+  remedy: optional(11, textField),
 };
 
 export type Progress = RecordOf<typeof progressFields>;

@@ -1,14 +1,15 @@
 /** The reasons for which a link stops. Operators read these messages in both sites, so each names its sites. */
 
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { Remedy } from '../../../clients/admin/issues.ts';
+import { type LinkRemedy, linkRemedies } from '../../../clients/admin/replication-status.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
 
 export function notShared(bucket: string, site: string): CopysetError {
-  return stop(
+  return stopUntil(
+    'failover',
     `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
     `rebuilt. To make another site the home, and give up the writes that only site ${site} had, run`,
     `\`copyset failover ${bucket} --force\` there. To keep a copy as an independent bucket, run`,
@@ -25,7 +26,8 @@ export function haveRolesChanged(error: unknown): boolean {
 }
 
 export function homeWasRestored(bucket: string, home: string): CopysetError {
-  return stop(
+  return stopUntil(
+    'failover',
     `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it refuses requests. It`,
     `was probably restored from an old copy. Run \`copyset failover ${bucket} --force\` in the site whose copy should`,
     `win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
@@ -34,14 +36,16 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
 
 /** `what` names something that only the replica has, such as `a version of s3://bucket/key`. */
 export function diverged(link: LinkEnds, what: string): CopysetError {
-  return stop(
+  return stopUntil(
+    'rejoin',
     `The replica of bucket ${link.bucket} in site ${link.replica} has ${plain(what)} that the home does not know. This`,
     `happens after a failover, after a restore, and if the replica was an independent bucket. ${rejoinAdvice(link)}`,
   );
 }
 
 export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
-  return stop(
+  return stopUntil(
+    'wait-or-rejoin',
     `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${plain(key)}, ` +
       `but by the`,
     `clock of site ${link.replica} it still lasts. Check the clocks of both sites. The link continues when the`,
@@ -86,26 +90,9 @@ export function unreadableInSource(bucket: string, source: string, key: string):
   );
 }
 
-/**
- * Returns the commands that the reason for a stopped link recommends. Sites of all versions exchange and store such a
- * reason as text, so this function looks for the few commands that the messages above can contain.
- */
-export function remediesIn(reason: string, { bucket, replica }: LinkEnds): Remedy[] {
-  const known = [
-    { line: `copyset bucket rejoin ${bucket}`, site: replica },
-    { line: `copyset failover ${bucket} --force`, site: replica },
-  ];
-  return known.filter(({ line }) => reason.includes(`\`${line}\``));
-}
-
-/** Whether a link of the bucket has stopped because its source was restored, or no longer has the bucket. */
-export function needsFailover(bucket: string, reason: string | undefined): boolean {
-  return reason?.includes(`\`copyset failover ${bucket} --force\``) === true;
-}
-
-/** Whether a link of the bucket has stopped for a reason that only a rejoin ends. */
-export function needsRejoin(bucket: string, reason: string | undefined): boolean {
-  return reason?.includes(`Run \`copyset bucket rejoin ${bucket}\``) === true;
+/** Reads the code in an error's details or in a report. A code that only a newer release knows counts as none. */
+export function remedyOf({ remedy }: { readonly remedy?: unknown }): LinkRemedy | undefined {
+  return linkRemedies.find((known) => known === remedy);
 }
 
 function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
@@ -118,6 +105,10 @@ function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
 /** Escapes backticks. Clients choose keys, and a key with backticks would look like a command that we recommend. */
 function plain(text: string): string {
   return text.replaceAll('`', '%60');
+}
+
+function stopUntil(remedy: LinkRemedy, ...lines: readonly string[]): CopysetError {
+  return new CopysetError('site.refused', lines.join(' '), { details: { remedy } });
 }
 
 function stop(...lines: readonly string[]): CopysetError {

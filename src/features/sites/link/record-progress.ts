@@ -27,7 +27,7 @@ export async function recordProgress(
 ): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
   const { coverage, head } = await parts.writer.open(link.bucket.id, options);
   const log = { kv: parts.context.kv, bucket: link.bucket.id, head: head.record };
-  const { applied, leftVersions, leftBytes, periodMs, problem } = progress;
+  const { applied, leftVersions, leftBytes, periodMs, problem, remedy } = progress;
   const verdict = applied && (await judgePosition(log, applied, options));
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
@@ -49,6 +49,7 @@ export async function recordProgress(
       pendingBytes: leftBytes,
       periodMs,
       problem,
+      remedy,
       savedBytes: progress.savedBytes,
     };
   });

@@ -32,7 +32,7 @@ import { catchUpWith } from '../catch-up.ts';
 import { forcedRoles, isReadyStandby, returningStandby } from '../core/change-roles.ts';
 import { haveSameRoles } from '../core/roles.ts';
 import { type Copy, requestFailover } from '../link/messages.ts';
-import { needsFailover, rolesChanged } from '../link/problems.ts';
+import { remedyOf, rolesChanged } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import type { TakeOverOptions } from '../replication.ts';
@@ -160,7 +160,7 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     // A home that has lost the bucket still answers, but no longer says what this site lacks.
-    lastContactMs: needsFailover(bucket.name, report?.problem) ? undefined : report?.contactMs,
+    lastContactMs: remedyOf(report ?? {}) === 'failover' ? undefined : report?.contactMs,
     pendingChanges: report?.pendingChanges ?? 0,
     pendingBytes: report?.pendingBytes ?? 0,
   };

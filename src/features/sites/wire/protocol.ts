@@ -39,14 +39,16 @@ export function newSecureContext(): SecureContext {
 
 /** Node.js accepts 16 KiB of trailers. */
 const maxErrorBytes = 8000;
+const maxCodeLength = 100;
 
 export function encodeError(thrown: unknown): string {
   const error = toWire(thrown);
   const whole = Buffer.from(JSON.stringify(error));
   if (whole.byteLength <= maxErrorBytes) return whole.toString('base64');
-  return Buffer.from(JSON.stringify({ ...error, message: error.message.slice(0, 1000), details: {} })).toString(
-    'base64',
-  );
+  // The short details stay, because the caller decides by the codes among them.
+  const short = Object.entries(error.details).filter((detail) => JSON.stringify(detail).length <= maxCodeLength);
+  const shortened = { ...error, message: error.message.slice(0, 1000), details: Object.fromEntries(short) };
+  return Buffer.from(JSON.stringify(shortened)).toString('base64');
 }
 
 /** Returns the error that `site` has sent, or `site.refused` if the text is not an encoded error. */

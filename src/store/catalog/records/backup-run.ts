@@ -22,6 +22,8 @@ const runFields = {
   goodEarlierMs: optional(9, uintField),
   /** Only in the record of backups: the keys that the snapshots need, as backup/needed-keys.ts names them. */
   neededKeys: optional(10, listField(textField)),
+  /** The commands that `error` recommends. They come from `details.commands` of the error. */
+  commands: optional(11, listField(textField)),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';

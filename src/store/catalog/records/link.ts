@@ -109,6 +109,8 @@ const reportFields = {
   floor: optional(12, uintField),
   /** The bytes that differences have kept off the link. The reader counts them. */
   savedBytes: optional(13, uintField),
+  /** The code of what `problem` advises; see `LinkRemedy`. */
+  remedy: optional(14, textField),
 };
 
 /** The state of a link at the last contact. The source and the reader each have their own report. */

@@ -74,6 +74,8 @@ const progressFields = {
   uncopiedObjects: required(9, uintField),
   trouble: optional(10, enumField(['unreachable', 'full', 'read-only', 'paused'])),
   problem: optional(11, textField),
+  /** What `problem` advises. */
+  remedy: optional(12, enumField(['remove'])),
 };
 
 export type TargetProgress = RecordOf<typeof progressFields>;
@@ -119,6 +121,8 @@ const retryFields = {
   /** The target lacks no change of the key from before this time. */
   sinceMs: optional(5, uintField),
   failures: optional(6, uintField),
+  /** Whether the problem is an unknown object with this name, which `--overwrite` would replace. */
+  isNameTaken: optional(7, flagField),
 };
 
 /** An object key that must be compared again later. */

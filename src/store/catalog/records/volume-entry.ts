@@ -45,6 +45,8 @@ const fields = {
   isWeightChosen: optional(11, flagField),
   /** The number of finished scrubs. It selects the coded blocks that the next one checks in full. */
   scrubs: optional(12, uintField),
+  /** The code of `reason`, if the store has changed the state by itself. The two fields always change together. */
+  cause: optional(13, enumField(['offline', 'offline-while-draining', 'sync-failed', 'errors'])),
 };
 
 export type VolumeEntry = RecordOf<typeof fields>;
