@@ -26,7 +26,7 @@ const volumes = ['a', 'b', 'c', 'd'].flatMap((node, at) =>
     }),
   ),
 );
-const site: LiveStore = { copies: 3, volumes, problems: [], underReplicatedBlocks: 0 };
+const site: LiveStore = { copies: 3, volumes, problems: [], warnings: [], classes: [], underReplicatedBlocks: 0 };
 const hardware = { servers: 4, racks: 2, 'disks-per-server': 2, disk: '10 TB', data: '8 TB' };
 
 test('the disks of all nodes count', async () => {

@@ -46,7 +46,7 @@ function disksOf(volumes: readonly VolumeStatus[]): VolumeStatus[][] {
  * A plan has one redundancy for all data: that of the class with the most data. `space` is the bytes on disk for each
  * byte of data, over all classes. Only a store with a coded bucket measures its classes.
  */
-function redundancyOf({ copies, classes = [] }: LiveStore): { readonly choice: RawInputs; readonly space: number } {
+function redundancyOf({ copies, classes }: LiveStore): { readonly choice: RawInputs; readonly space: number } {
   const dataIn = ({ storedBytes = 0, spaceFactor }: ClassStatus) => storedBytes / spaceFactor;
   const [largest] = classes.toSorted((left, right) => dataIn(right) - dataIn(left));
   if (largest === undefined || dataIn(largest) === 0) return { choice: { copies }, space: copies };
@@ -87,7 +87,7 @@ function growthOf(store: LiveStore): RawInputs {
 }
 
 function adviceOn(store: LiveStore, answering: readonly VolumeStatus[]): string[] {
-  const { problems, warnings = [], underReplicatedBlocks } = store;
+  const { problems, warnings, underReplicatedBlocks } = store;
   const fillOf = ({ usedBytes, freeBytes }: VolumeStatus) => usedBytes / (usedBytes + freeBytes);
   const moveApart = (sharing: readonly VolumeStatus[]) => {
     const where = sharing[0]?.node === undefined ? '' : ` on ${sharing[0].node}`;

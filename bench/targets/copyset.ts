@@ -69,9 +69,7 @@ export async function startCopyset(
   using client = new S3Client(dev.ready);
   await client.createBucket(bucket);
   if (chosen.withoutMd5 === true) {
-    const admin = connectAdmin(directory);
-    const hasMd5 = (await admin.listBuckets({})).some(({ md5Etags }) => md5Etags); // older versions lack the setting
-    if (hasMd5) await admin.setBucket({ bucket, md5Etags: false });
+    await connectAdmin(directory).setBucket({ bucket, md5Etags: false });
   }
   if (isTls) {
     await dev.end();

@@ -71,7 +71,6 @@ const service: AdminService = {
   restoreBackup: () => each([]),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
   listConflicts: () => each([]),
-  cutTensors: () => each([]),
   measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
   explainLifecycle: () => each([]),
   lostObjects: () => each([]),
@@ -181,7 +180,7 @@ describe('status', () => {
     expect(out).toContain('Unfinished uploads: 16 MiB in 2 parts\n');
     expect(out).toMatch(/^a +active {2}disk {3}1,234 {2}5\.0 GiB/m);
     expect(out).toContain('/disks/b (its path leads nowhere)');
-    expect(out).toContain('Problems:\n  volume b is gone\n');
+    expect(out).toContain('Problems:\n  volume b is gone [volume.offline]\n');
   });
 
   test.each([

@@ -48,19 +48,6 @@ test('no command uses a synonym of a usual verb', () => {
   expect(commands.map(({ name }) => name).filter((name) => synonyms.test(name))).toEqual([]);
 });
 
-test.each([
-  ['site', 'remove', 'rm'],
-  ['edge', 'remove', 'rm'],
-  ['cache', 'delete', 'rm'],
-  ['encryption', 'add-key', 'create-key'],
-])('`%s %s` is a hidden spelling of %s', async (group, former, verb) => {
-  const rest = 'some/name --dir /nowhere';
-  expect(await run(`${group} ${former} ${rest}`)).toEqual(await run(`${group} ${verb} ${rest}`));
-  const listed = (await run(`${group} --help`)).out.match(/(?<=^ {2})\S+/gm);
-  expect(listed).toContain(verb);
-  expect(listed).not.toContain(former);
-});
-
 test.each(['key', 'role'])('`%s set` refuses contradictory flags, and a call without a change', async (group) => {
   expect((await run(`${group} set ANN --disable --enable`)).err).toContain('exclude one another');
   expect((await run(`${group} set ANN`)).err).toContain('Say what to change');

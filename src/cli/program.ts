@@ -150,7 +150,7 @@ function parserOf(all: readonly Command[], terminal: Terminal, action: Action): 
       const entry = withTerminal(program.command(word), terminal);
       if (text !== undefined) entry.description(text).enablePositionalOptions();
       for (const command of commandsOf(word, all))
-        for (const parser of parsersFor(command, entry)) addCommand(withTerminal(parser, terminal), command, action);
+        addCommand(withTerminal(parserFor(command, entry), terminal), command, action);
     }
   }
   addHelp(program, all, terminal);
@@ -173,11 +173,10 @@ function subcommandOf(parser: Parser, word: string): Parser {
   return parser.commands.find((each) => each.name() === word) ?? parser.error(`error: unknown command '${word}'`);
 }
 
-/** Returns one parser for each spelling of the command. `entry` is the parser of its first word. */
-function parsersFor({ name, formerVerb }: Command, entry: Parser): readonly Parser[] {
+/** `entry` is the parser of the command's first word. */
+function parserFor({ name }: Command, entry: Parser): Parser {
   const [, verb] = name.split(' ');
-  if (verb === undefined) return [entry];
-  return [entry.command(verb), ...(formerVerb === undefined ? [] : [entry.command(formerVerb, { hidden: true })])];
+  return verb === undefined ? entry : entry.command(verb);
 }
 
 function withTerminal(parser: Parser, { out, err }: Terminal): Parser {

@@ -22,7 +22,6 @@ const repeatable = [
   'replaceNode',
   'forgetNode',
   'placeBucket',
-  'cutTensors',
   'rewrapKeys',
   'scrub',
 ] as const;

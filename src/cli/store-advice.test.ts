@@ -13,15 +13,8 @@ test('only the commands that run here get the flags, and text from clients is no
       `${offer('copyset c', { site: 'x' })} ` +
       `${offer('etcdctl d')} \`copyset e\``,
   );
-  expect(adviceOf({ issues: [found], problems: [], node: 'n1', group: { self: 'own' } }, printing)).toEqual({
+  expect(adviceOf({ issues: [found], node: 'n1', group: { self: 'own' } }, printing)).toEqual({
     problems: ["`copyset a --dir '/a $& b'` `copyset b` `copyset c` `etcdctl d` `copyset e` [volume.lost]"],
-    warnings: [],
-  });
-});
-
-test('the sentences of an older server are printed as they are', () => {
-  expect(adviceOf({ problems: ['Run `copyset a`.'] }, printing)).toEqual({
-    problems: ['Run `copyset a`.'],
     warnings: [],
   });
 });

@@ -2,9 +2,7 @@
 import type { Issue, Remedy } from '../clients/admin/issues.ts';
 
 type Advised = {
-  readonly issues?: readonly Issue[];
-  readonly problems: readonly string[];
-  readonly warnings?: readonly string[];
+  readonly issues: readonly Issue[];
   readonly node?: string | undefined;
   readonly group?: { readonly self: string } | undefined;
 };
@@ -17,11 +15,10 @@ export type Printing = {
 
 /**
  * Returns the texts of the problems and warnings. Each command that must run here gets the flags: without them it would
- * find no store, or change another one. The texts of an older server stay as they are.
+ * find no store, or change another one.
  */
 export function adviceOf(status: Advised, { flags, showsCodes }: Printing) {
-  const { issues, problems, warnings = [] } = status;
-  if (issues === undefined) return { problems, warnings };
+  const { issues } = status;
   const runsHere = ({ line, node = status.node, site = status.group?.self }: Remedy) =>
     line.startsWith('copyset ') && node === status.node && site === status.group?.self;
   const print = ({ code, message, commands }: Issue) => {

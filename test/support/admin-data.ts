@@ -7,6 +7,7 @@ import type {
   StoreStatus,
   VolumeStatus,
 } from '../../src/clients/admin/contract.ts';
+import { issue } from '../../src/clients/admin/issues.ts';
 import type { BlockCopies, CopyState } from '../../src/clients/admin/object-data.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admin/replication-status.ts';
 
@@ -33,7 +34,15 @@ export const status: StoreStatus = {
   accountId: '123456789012',
   version: '0.1.0',
   state: 'serving',
+  issues: [issue('volume.offline', {}, 'volume b is gone')],
   problems: ['volume b is gone'],
+  warnings: [],
+  hasSingleCopy: false,
+  heldLocks: 0,
+  teams: [],
+  objectLockBuckets: [],
+  classes: [],
+  cacheTiers: [],
   endpoint: 'http://127.0.0.1:9000',
   front: { kind: 'fast', reason: 'selected automatically', threads: { serving: 0, wanted: 0 } },
   startedAtMs: 0,
@@ -108,6 +117,6 @@ export const linkNowMs = Date.parse('2026-03-02T14:02:08Z');
 /** Returns a bucket that replicates from site a to site b. Without changes, it is in sync at `linkNowMs`. */
 export function link(bucket: string, changes: Partial<LinkStatus>): BucketReplicationStatus {
   const inSync = { state: 'in-sync', watermarkMs: linkNowMs, pendingChanges: 0, pendingBytes: 0 } as const;
-  const roles = { epoch: 0, readsLatest: false, failsOverAutomatically: false };
+  const roles = { epoch: 0, readsLatest: false, failsOverAutomatically: false, issues: [] };
   return { ...roles, bucket, home: 'a', sites: ['a', 'b'], links: [{ from: 'a', to: 'b', ...inSync, ...changes }] };
 }

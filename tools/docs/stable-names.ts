@@ -4,7 +4,6 @@
  * release, `npm run docs:stable` adds the new names of stable features to that file. It never removes one.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { commands } from '../../src/cli/program.ts';
 import { root } from '../process.ts';
 import { resultSchemasPath } from './result-schemas.ts';
 import { isStable, type Name } from './stable-features.ts';
@@ -39,7 +38,8 @@ export function currentNames(directory = root): Name[] {
   return [
     ...rows('commands').flatMap(([usage = '', , flags = '']) => {
       const all = [...wordsOf(flags), ...(flags.includes('options of the server') ? serverFlags : [])];
-      return spellingsOf(usage).flatMap((name) => under(`command ${name}`, all));
+      const name = /^`copyset ([a-z -]+?)( [<[].*)?`$/.exec(usage)?.[1];
+      return name === undefined ? [] : under(`command ${name}`, all);
     }),
     ...options.flatMap(([flag, variable]) => under(`option ${wordsOf(variable).join()}`, ['exists', ...wordsOf(flag)])),
     ...rows('admin-api').flatMap(([name, , input]) =>
@@ -63,13 +63,6 @@ function rowsOf(page: string): string[][] {
 /** Returns the first word of each piece of code in a cell. */
 function wordsOf(cell = ''): string[] {
   return [...cell.matchAll(/`([\w.-]+)[^`]*`/g)].map(([, word = '']) => word);
-}
-
-function spellingsOf(usage: string): string[] {
-  const name = /^`copyset ([a-z -]+?)( [<[].*)?`$/.exec(usage)?.[1];
-  if (name === undefined) return [];
-  const former = commands.find((command) => command.name === name)?.formerVerb;
-  return former === undefined ? [name] : [name, name.replace(/\S+$/, former)];
 }
 
 /** Fields are known by their path and their JSON type, so the types in the code may be renamed. */

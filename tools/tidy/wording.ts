@@ -20,6 +20,8 @@ const foreignMessages: Readonly<Record<string, string>> = {
 
 const messageName = /(message|reason|problem|details?|summary|advice|hint|warning|failure|errors?|stderr)$/i;
 const searches = ['includes', 'startsWith', 'endsWith', 'indexOf', 'search', 'match', 'matchAll'];
+/** This markup begins a command in any message, whatever the wording is. Code that prints messages may look for it. */
+const commandMarkup = '`copyset ';
 const instead = 'do not decide by the wording of a message: send a code beside it, or see tools/tidy/wording.ts';
 
 export const noTestsOfWording: Rule = (sources) => sources.filter(isChecked).flatMap(testsOfWording);
@@ -34,10 +36,12 @@ function testsOfWording({ path, visit, lineOf }: Source): Violation[] {
   visit({
     CallExpression: ({ callee, arguments: [first], start }) => {
       if (callee.type !== 'MemberExpression' || callee.property.type !== 'Identifier') return;
+      if (first?.type === 'Literal' && first.value === commandMarkup) return;
       const { name } = callee.property;
       if (searches.includes(name) && isMessage(callee.object)) starts.push(start);
       if (['test', 'exec'].includes(name) && isMessage(first)) starts.push(start);
-      if (['replace', 'replaceAll', 'split'].includes(name) && isMessage(callee.object) && hasWord(first)) starts.push(start);
+      if (['replace', 'replaceAll', 'split'].includes(name) && isMessage(callee.object) && hasWord(first))
+        starts.push(start);
     },
     BinaryExpression: ({ operator, left, right, start }) => {
       if (['===', '!=='].includes(operator) && isMessage(left) && isPhrase(right)) starts.push(start);

@@ -38,7 +38,7 @@ export function Teams({ isAtHome }: { readonly isAtHome: boolean }) {
       isFlush
     >
       <Loaded query={status}>
-        {({ teams = [] }) =>
+        {({ teams }) =>
           teams.length > 0 ? (
             <DataTable label="Usage by team" columns={columns} rows={teams} keyOf={({ team }) => team} />
           ) : (

@@ -39,7 +39,7 @@ export function OverviewPage() {
             <Headline
               safety={status.safety}
               summary={status.summary}
-              hasReservations={status.problems.length > 0 || status.hasSingleCopy === true}
+              hasReservations={status.problems.length > 0 || status.hasSingleCopy}
             >
               {status.survives?.summary}
             </Headline>
@@ -90,7 +90,7 @@ function Headline({ safety, summary, hasReservations, children }: HeadlineProps)
   );
 }
 
-function Problems({ status: { problems, warnings = [], safety } }: { readonly status: StoreStatus }) {
+function Problems({ status: { problems, warnings, safety } }: { readonly status: StoreStatus }) {
   if (problems.length + warnings.length === 0) return null;
   return (
     <Section title="Needs attention">

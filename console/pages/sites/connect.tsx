@@ -51,7 +51,6 @@ function InviteDialog({ group, onClose }: InGroup & Closable) {
       {replace && <Notice tone="warn">{`The new site takes the place of site ${name} when it joins.`}</Notice>}
       <Text c="dimmed">
         The sites must reach each other at the address in their option <code className="inline-code">site-listen</code>.
-        Older versions of Copyset refuse a store that is in a group.
       </Text>
     </ActionDialog>
   );

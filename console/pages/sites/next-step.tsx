@@ -7,7 +7,7 @@ import { FailbackDialog, SiteFailoverDialog } from './failover.tsx';
 
 type Props = { readonly store: StoreStatus; readonly group: GroupStatus };
 
-export function NextStep({ store: { issues = [], replication = [] }, group: { self, sites } }: Props) {
+export function NextStep({ store: { issues, replication = [] }, group: { self, sites } }: Props) {
   const advised = issues.flatMap(({ commands }) => commands).filter(({ site = self }) => site === self);
   const isAdvised = (command: string) => advised.some(({ line }) => line === command);
   // A site that was removed from the group can still be the home of buckets.

@@ -73,7 +73,7 @@ function isAboutLinks({ code, about }: Issue): boolean {
 }
 
 function Links({ store, group }: { readonly store: StoreStatus; readonly group: GroupStatus }) {
-  const texts = (store.issues ?? []).filter(isAboutLinks).map(({ message }) => message);
+  const texts = store.issues.filter(isAboutLinks).map(({ message }) => message);
   return (
     <Section
       title="Links"

@@ -54,7 +54,7 @@ const columns: readonly Column<TargetStatus>[] = [
   },
 ];
 
-export function Targets({ store: { targets = [], issues = [] } }: { readonly store: StoreStatus }) {
+export function Targets({ store: { targets = [], issues } }: { readonly store: StoreStatus }) {
   if (targets.length === 0) return null;
   const problems = issues.filter(({ about }) => about.target !== undefined).map(({ message }) => message);
   return (

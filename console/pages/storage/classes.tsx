@@ -24,7 +24,7 @@ const columns: readonly Column<ClassStatus>[] = [
 ];
 
 /** The section is hidden until a bucket has an erasure code. */
-export function Classes({ classes = [] }: { readonly classes: readonly ClassStatus[] | undefined }) {
+export function Classes({ classes }: { readonly classes: readonly ClassStatus[] }) {
   if (classes.every(({ erasure }) => erasure === undefined)) return null;
   return (
     <Section title="Copies and erasure codes" description="All classes share the free space." isFlush>

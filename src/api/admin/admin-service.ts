@@ -102,7 +102,7 @@ export function createAdminService(parts: ServiceParts) {
     ...bucketService({ ...parts, prepareCode: (wanted, options) => prepareCodedClass(parts, wanted, options) }),
     ...lifecycleService(storage.context),
     ...localityService(parts),
-    ...sharingService(parts),
+    ...sharingService(parts.storage),
     ...accessKeyService(parts),
     ...roleService(parts),
     ...parts.console,

@@ -11,18 +11,15 @@ const dns: Readonly<Record<string, readonly string[]>> = {
 const resolve = async (host: string) => (isIP(host) ? [host] : (dns[host] ?? []));
 const names = ['fra', 'ams', 'lon'];
 
-/** Each member is a list of hosts. All nodes have the same URL, but the node `earlier` does not report it. */
-function locate(members: readonly (readonly string[])[], catalogAddresses?: readonly string[], earlier?: string) {
+/** Each member is a list of hosts. All nodes have the same URL. */
+function locate(members: readonly (readonly string[])[], catalogAddresses?: readonly string[]) {
   const described = members.map((hosts, at) => {
     const addresses = hosts.map((host) => `${host}:2379`);
     return { name: `db${at + 1}`, address: '', addresses, hosts, state: 'up', counts: true } as const;
   });
   const nodes = names.map((name) => ({ name, heartbeat: { address: `s3.${name}.example:9100` } }));
   const reports = new Map(
-    names.map((name, at) => [
-      name,
-      { addresses: [`10.0.0.${at + 1}`, '172.17.0.1'], ...(name !== earlier && { catalogAddresses }) },
-    ]),
+    names.map((name, at) => [name, { addresses: [`10.0.0.${at + 1}`, '172.17.0.1'], catalogAddresses }]),
   );
   return locateMembers(
     { engine: 'etcd', members: described, needed: 2, redundancy: 'quorum' },
@@ -63,10 +60,4 @@ test.each<[string[] | undefined, string[]]>([
     addresses,
   );
   expect(urls.find(({ node }) => node === 'ams')?.members).toEqual(expected);
-});
-
-test('a node of an earlier release is assumed to have the URL of this node', async () => {
-  const members = names.map((name) => [`s3.${name}.example`]);
-  const { urls } = await locate(members, ['10.0.0.1:2379', '10.0.0.3:2379'], 'ams');
-  expect(urls.filter(({ isAssumed }) => isAssumed)).toMatchObject([{ node: 'ams', members: ['db1', 'db3'] }]);
 });

@@ -38,12 +38,10 @@ export async function locateMembers(
   const running = [...site.reports].filter(
     ([, { isStarting }]) => isStarting !== true && database.managed === undefined,
   );
-  const ownAddresses = site.reports.get(site.name)?.catalogAddresses ?? [];
   const urls = await Promise.all(
-    running.map(async ([node, { catalogAddresses }]) => ({
-      ...(await followUrl({ node, addresses: catalogAddresses ?? ownAddresses, isOneMachine }, located, resolve)),
-      ...(catalogAddresses === undefined && { isAssumed: true }),
-    })),
+    running.map(([node, { catalogAddresses: addresses = [] }]) =>
+      followUrl({ node, addresses, isOneMachine }, located, resolve),
+    ),
   );
   return {
     ...database,

@@ -61,13 +61,6 @@ test.each<[string, CatalogDatabase, number, number, string]>([
     'any one member of etcd fails.',
   ],
   ['an unknown URL', unknownUrl, 0, 0, 'cannot tell which members the option catalog of node b'],
-  [
-    'an assumed URL',
-    { ...onEachNode, urls: [{ ...urlOf('b', 'db-b'), isAssumed: true }] },
-    1,
-    0,
-    'assumes that the option catalog of node b is the same',
-  ],
   ['members on unknown machines', etcd(unplaced('x'), unplaced('y'), unplaced('z')), 1, 1, 'cannot tell which machine'],
   ['a synchronous standby', postgres('unknown', primary(''), member('c')), 0, 0, 'cannot tell'],
   ['a spare standby', postgres('unknown', primary(''), member('b'), member('c')), 1, 1, 'cannot tell'],

@@ -1,8 +1,7 @@
 /**
  * Limits what a site survives to what its catalog survives. A node's failure is taken to be that of its machine,
  * including the servers of the database there. Where a fact is unknown, the numbers assume the worse case, and the
- * sentences say so. The exception is the URL of a node of an earlier release, because the worse case would stop every
- * rolling upgrade.
+ * sentences say so.
  */
 
 import { counted } from '../../base/counted.ts';
@@ -154,13 +153,9 @@ function describeDoubts(database: CatalogDatabase): string[] {
   const unplaced = membersUp(database, []).filter(({ isMachineUnknown }) => isMachineUnknown);
   const subjects = unplaced.map((member) => describeMember(database, member)).join(' and ');
   const unknown = engine === 'etcd' ? urls.flatMap(({ node, members }) => (members.length === 0 ? node : [])) : [];
-  const assumed = engine === 'etcd' ? urls.flatMap(({ node, isAssumed }) => (isAssumed === true ? node : [])) : [];
   return [
     redundancy === 'unknown' && toolAdvice,
     unplaced.length > 0 && `Copyset cannot tell which machine runs ${subjects}, so it assumes that of a node.`,
     unknown.length > 0 && `Copyset cannot tell which members the option catalog of ${nodeList(unknown)} leads to.`,
-    assumed.length > 0 &&
-      `Copyset assumes that the option catalog of ${nodeList(assumed)} is the same as on this node, because earlier ` +
-        'versions do not report it.',
   ].filter((sentence) => sentence !== false);
 }

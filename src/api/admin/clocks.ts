@@ -28,7 +28,7 @@ export function withClocks(status: StoreStatus, { date, cluster }: ServiceParts)
   const unconfirmedDate = date.unconfirmed;
   return addIssues({ ...status, ...(nodes && { nodes }), unconfirmedDate }, [
     ...wrongClocks(nodes ?? [], cluster?.clocks.vote.isMajority === true),
-    ...(unconfirmedDate === undefined ? [] : [dateWarning(unconfirmedDate, nodes ?? [])]),
+    ...(unconfirmedDate === undefined ? [] : [dateWarning(unconfirmedDate)]),
   ]);
 }
 
@@ -47,10 +47,7 @@ function wrongClocks(nodes: readonly NodeStatus[], isMajority: boolean): Issue[]
     });
 }
 
-export function dateWarning(
-  { systemMs, countedMs, isMajority }: UnconfirmedDate,
-  nodes: readonly Pick<NodeStatus, 'state' | 'clockSkewMs'>[],
-): Issue {
+function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issue {
   const day = new Date(systemMs).toISOString().slice(0, 10);
   const isAhead = systemMs > countedMs;
   const fact =
@@ -60,13 +57,6 @@ export function dateWarning(
     ? 'Only running time counts towards expiry and retention, so that a wrong date removes nothing.'
     : 'New objects get the later date, so that they do not expire early.';
   const code = isAhead ? 'clock.ahead' : 'clock.behind';
-  const isUpgrading = nodes.some(({ state, clockSkewMs }) => state === 'up' && clockSkewMs === undefined);
-  if (!isMajority && isUpgrading) {
-    const advice =
-      'Nodes of earlier versions do not report their clocks. This warning ends when the next node is upgraded, ' +
-      'unless its clock differs or the date then needs a confirmation.';
-    return issue(code, {}, `${fact} ${effect} ${advice}`);
-  }
   if (!isMajority)
     return issue(code, {}, `${fact} ${effect} Start the other nodes, and check the clocks of all nodes.`);
   return issue(

@@ -83,7 +83,8 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   const leaving = record === undefined ? [...new Set([...ids, ...disksLostInRecovery(parts)])] : ids;
   const update = (entry: VolumeEntry): VolumeEntry => {
     const { id, state } = entry;
-    if (change.undo === true) return state === 'draining' ? { ...entry, state: 'active', reason: undefined, cause: undefined } : entry;
+    if (change.undo === true)
+      return state === 'draining' ? { ...entry, state: 'active', reason: undefined, cause: undefined } : entry;
     if (state === 'lost' || state === 'retired') return entry;
     // An offline disk is taken back if it returns before it has been removed, because it may have the only copies.
     if (!storage.registry.isAvailable(id)) return asLost(entry);

@@ -24,7 +24,6 @@ export type Viewer = { readonly identity: Identity; readonly context: RequestCon
 const listings: readonly OperationName[] = [
   'locateObjects',
   'measureSharing',
-  'cutTensors',
   'explainLifecycle',
   'undoDeletes',
   'forgetDeleted',

@@ -45,7 +45,7 @@ export async function withOldCatalog(
   const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
   const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
   // Accepting the catalog is no remedy yet, and would be the wrong advice for a copy whose original still exists.
-  if (status.issues?.some(({ code }) => code === 'volume.withheld'))
+  if (status.issues.some(({ code }) => code === 'volume.withheld'))
     return { ...status, oldCatalog: { reachesMs, missingMs } };
   const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
   const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
@@ -59,7 +59,7 @@ export async function withOldCatalog(
       'shows what is lost.',
   );
   return {
-    ...withIssues(status, [problem, ...(status.issues ?? [])]),
+    ...withIssues(status, [problem, ...status.issues]),
     oldCatalog: { reachesMs, missingMs },
     safety: status.safety === 'safe' ? 'degraded' : status.safety,
     summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',

@@ -92,7 +92,7 @@ async function refuseUselessKey(kv: Kv, change: Change, options: CallOptions): P
   const advice = 'Write a new secret to the file with `openssl rand -hex 20`, and use that at every site';
   if (rootSecret !== runningSecret && replaced.includes(rootKeyIdOf(rootSecret)))
     throw refuse(`That root key has been replaced, and cannot be used again. ${advice}`);
-  // Earlier versions kept the data key and the administrators, so a thief may have obtained the running key too.
+  // The running key is accepted only to repeat a replacement, because a thief may have it.
   if (rootSecret === runningSecret && !wasPending && replaced.length === 0)
     throw refuse(`That is the current root key, and the secret between nodes has never been replaced. ${advice}`);
 }

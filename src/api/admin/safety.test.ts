@@ -4,6 +4,7 @@ import { judgeSafety, type SafetyFacts } from './safety.ts';
 
 const journal = { volume: 'a', path: '/a', state: 'ok', revision: 1, bytes: 1 } as const;
 const healthy: SafetyFacts = {
+  classes: [],
   lost: { blocks: 0, objects: 0, examples: [] },
   underReplicatedBlocks: 0,
   volumes: [volume('a'), volume('b')],

@@ -66,7 +66,7 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
   return short && `blocks with the code ${short.name} may lack fragments`;
 }
 
-function codedClasses({ classes = [] }: SafetyFacts): ClassStatus[] {
+function codedClasses({ classes }: SafetyFacts): ClassStatus[] {
   return classes.filter(({ erasure }) => erasure !== undefined);
 }
 

@@ -2,7 +2,6 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { nameOfDigest } from '../../base/block-name.ts';
-import { Jobs } from '../../base/jobs/jobs.ts';
 import { seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { DistinctBytes, sharingService } from './sharing-service.ts';
@@ -22,7 +21,7 @@ test('blocks that the current objects under the prefix share count once', async 
   await put('a/deleted', random.bytes(KiB));
   await store.delete('models', 'a/deleted');
   await put('b', random.bytes(KiB));
-  const service = sharingService({ storage, jobs: new Jobs(storage.context.clock) });
+  const service = sharingService(storage);
   expect(await service.measureSharing({ bucket: 'models', prefix: 'a/' })).toEqual({
     objects: 2,
     bytes: 640 * KiB + 150,

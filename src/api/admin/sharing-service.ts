@@ -1,30 +1,18 @@
-/** Measures how much data the objects under a prefix share, and lets older safetensors files share theirs. */
+/** Measures how much data the objects under a prefix share. */
 
 import type { BlockName } from '../../base/block-name.ts';
-import { CopysetError } from '../../base/errors.ts';
 import type { SharingService } from '../../clients/admin/sharing-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
-import { type CutParts, startBucketCut } from '../../store/maintenance/cut-tensors.ts';
 import { walkWithCachedNodes } from '../../store/object/content/read-content.ts';
-import { hasFollowers } from '../../store/object/tensors/cut-new-version.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 
 const measuredVersion = versionCodec.only('key', 'isDeleteMarker', 'bytes', 'classId', 'blocks', 'manifest');
 
-export function sharingService(parts: CutParts): SharingService {
-  const { context } = parts.storage;
+export function sharingService({ context }: Pick<Storage, 'context'>): SharingService {
   return {
-    async *cutTensors({ bucket }, options = {}) {
-      const { record } = await findBucket(context.kv, bucket, options);
-      if (await hasFollowers(context.kv, record, options)) {
-        const problem = `Other sites or edges may have the versions of bucket ${bucket}, so their blocks cannot change`;
-        const hint = 'new versions are cut, so copy the files or upload them again';
-        throw new CopysetError('precondition_failed', problem, { details: { hint } });
-      }
-      yield* parts.jobs.follow(startBucketCut(parts, record), options);
-    },
     async measureSharing({ bucket, prefix, countAtMost = Number.POSITIVE_INFINITY }, options = {}) {
       const { id } = (await findBucket(context.kv, bucket, options)).record;
       const distinct = new DistinctBytes();

@@ -65,7 +65,7 @@ export function explainUnopened(status: StoreStatus, facts: UnopenedVolumes): St
       ? `This catalog is a copy: ${counted(withheld.length, 'volume was', 'volumes were')} last used by another site.`
       : `Some data cannot be read yet, because ${counted(opening.length, 'volume is', 'volumes are')} being opened.`;
   const corrected = { ...status, volumes, ...(isUnknown && { summary, safety: 'unknown' as const, lost: undefined }) };
-  const others = (status.issues ?? []).filter((each) => !isWrong(each));
+  const others = status.issues.filter((each) => !isWrong(each));
   return withIssues(corrected, [...explanations.map((each) => each.issue), ...others]);
 }
 

@@ -168,7 +168,11 @@ async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest,
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
     await refuseIfTooFew(storage, registered, job);
-    const to = { state: state === 'retired' ? retiredState(parts, registered) : state, reason: operatorReason, cause: undefined };
+    const to = {
+      state: state === 'retired' ? retiredState(parts, registered) : state,
+      reason: operatorReason,
+      cause: undefined,
+    };
     await changeVolume(storage, registered.entry.id, to, job);
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
@@ -242,7 +246,12 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
   if (!isDone || old.entry.state === 'active') {
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
     const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
-    const replaced = { ...old.entry, ...(await stateAfter(parts, old, job)), reason: `replaced by ${entry.id}`, cause: undefined };
+    const replaced = {
+      ...old.entry,
+      ...(await stateAfter(parts, old, job)),
+      reason: `replaced by ${entry.id}`,
+      cause: undefined,
+    };
     await register(parts, { entry, volume: opened, replaced }, job);
     old.entry = replaced;
   }

@@ -30,8 +30,8 @@ export async function reweight(storage: Storage, reset: VolumeId | undefined, op
   if (unknown !== undefined)
     throw new CopysetError(
       'precondition_failed',
-      `Volume ${unknown.id} at ${unknown.path} does not report its capacity. Bring it back if it is offline, or ` +
-        'upgrade its node if that runs an earlier version. Then run this command again.',
+      `Volume ${unknown.id} at ${unknown.path} does not report its capacity. Bring it back if it is offline, and ` +
+        'run this command again.',
     );
   const wanted = new Map(reweighVolumes(measured).map((entry) => [entry.id, entry]));
   const change = (entry: VolumeEntry): VolumeEntry[] => {

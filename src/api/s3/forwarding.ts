@@ -209,7 +209,7 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     const sent = readsAhead ? await readAhead(source, maxFieldBytes) : source;
     const options = { changes, changedKey, team, signal, body: when };
     const { status, headers, body, plan } = await store.forward(request, sent, options);
-    // A site that runs version 0.2.0 or older may send metadata whose name is not valid.
+    // An invalid header from the other site could split the response.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
     const reply = { status, headers: Object.fromEntries(valid) };
     if (plan === undefined || openPlan === undefined) return { ...reply, body: { kind: 'stream', buffers: body } };

@@ -78,7 +78,11 @@ describe('jobs', () => {
     const id = jobs.start(scrub, async () => {
       throw new CopysetError('disk.io', 'the disk is gone');
     });
-    expect(await lastOf(jobs.follow(id))).toMatchObject({ state: 'failed', error: 'the disk is gone' });
+    expect(await lastOf(jobs.follow(id))).toMatchObject({
+      state: 'failed',
+      error: 'the disk is gone',
+      errorCode: 'disk.io',
+    });
     await expect(jobs.finished(id)).rejects.toMatchObject({ code: 'disk.io' });
   });
 

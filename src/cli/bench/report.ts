@@ -68,7 +68,7 @@ function notesOf({ results, statuses }: Observed): readonly string[] {
     ({ ms }) => ms < shortMs,
     (steps) => `The time was too short for a steady figure in ${steps}. Raise --checkpoint-bytes or --samples.`,
   );
-  const [before, after] = statuses.map((status) => status?.cacheTiers?.reduce((sum, { hits }) => sum + hits, 0));
+  const [before, after] = statuses.map((status) => status?.cacheTiers.reduce((sum, { hits }) => sum + hits, 0));
   if (before !== undefined && after !== undefined && after > before)
     notes.push(
       `Redis or Memcached served ${counted(after - before, 'block')} during the run, to this or other clients.`,

@@ -149,15 +149,6 @@ const bucketPlacement = defineCommand({
   },
 });
 
-const bucketCutTensors = defineCommand({
-  name: 'bucket cut-tensors',
-  text: 'cut the safetensors files that an earlier release has stored, so that they share equal tensors',
-  arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['dir', 'json'],
-  run: ({ args: [name = ''], options: { dir } }, context) =>
-    followProgress(context.connect(dir).cutTensors({ bucket: parseBucket(name) }), context),
-});
-
 const bucketQuota = defineCommand({
   name: 'bucket quota',
   text: 'limit the size of a bucket, including all versions and unfinished uploads',
@@ -250,7 +241,6 @@ export const bucketCommands: readonly Command[] = [
   bucketLs,
   bucketSet,
   bucketPlacement,
-  bucketCutTensors,
   bucketQuota,
   bucketVersioning,
   ...replicationCommands,

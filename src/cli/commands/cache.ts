@@ -72,7 +72,6 @@ async function readValue(file: string): Promise<Uint8Array> {
 
 const remove = defineCommand({
   name: 'cache rm',
-  formerVerb: 'delete',
   text: 'delete a value',
   arguments: [key],
   options: connection,

@@ -5,7 +5,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 
 /** A store that has only copies gets no lines, because the first sentence of `status` says it all. */
-export function describeClasses({ classes = [], catalog }: StoreStatus): string[] {
+export function describeClasses({ classes, catalog }: StoreStatus): string[] {
   if (classes.every(({ erasure }) => erasure === undefined)) return [];
   const lines = classes.flatMap(describeClass);
   const { journals, survivesVolumes } = catalog;

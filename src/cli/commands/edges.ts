@@ -107,7 +107,6 @@ const set = defineCommand({
 
 const remove = defineCommand({
   name: 'edge rm',
-  formerVerb: 'remove',
   text: 'revoke the token and the access key of an edge, even if it is unreachable',
   arguments: [edgeArgument],
   options: ['dir', 'json'],
@@ -198,7 +197,7 @@ function printAtEdge(status: StatusAtEdge & { readonly warnings?: readonly strin
 
 /** A fleet can have hundreds of members, so only those with a fault get a line. */
 function printFleetAtMember({ fleet, bytesFrom }: StatusAtEdge): string {
-  if (fleet === undefined || bytesFrom === undefined) return '';
+  if (fleet === undefined) return '';
   const { member, members } = fleet;
   const place = members.some(({ name }) => name === member)
     ? `is member ${member} in a fleet of ${members.length}`

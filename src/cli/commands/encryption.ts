@@ -92,7 +92,6 @@ const list = defineCommand({
 
 const addKey = defineCommand({
   name: 'encryption create-key',
-  formerVerb: 'add-key',
   text: 'create a named key for SSE-KMS in the key ring',
   arguments: [{ name: 'name', text: 'the name that clients send as the key id' }],
   ...onFile,

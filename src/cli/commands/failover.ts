@@ -125,20 +125,10 @@ async function show(reports: AsyncIterable<FailoverReport>, wording: Wording, { 
   for (const [at, paragraph] of nextSteps(steps, wording).entries())
     print(`${at > 0 ? '\n' : afterResults}${paragraph}\n`);
   output.progress('');
-  output.value(summarize(steps), () => '');
+  output.value({ steps }, () => '');
   const isMet = steps.every(({ result }) => result !== 'failed' && result !== 'refused');
   if (!isMet && output.lines) terminal.err(printed);
   return isMet ? exitCodes.ok : exitCodes.notMet;
-}
-
-/** `buckets` and `group` repeat some of the steps in the form that version 0.2 has printed. */
-function summarize(steps: readonly FailoverStep[]) {
-  const buckets = steps
-    .filter(({ what }) => what === 'bucket')
-    .map(({ name, from, to, kind, result, error, takeOver }) =>
-      result === 'failed' ? { bucket: name, result, error } : { bucket: name, from, to, kind, ...takeOver, result },
-    );
-  return { buckets, group: steps.find(({ what }) => what === 'group'), steps };
 }
 
 export const failoverCommands: readonly Command[] = [failover, failback];

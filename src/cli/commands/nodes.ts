@@ -116,20 +116,17 @@ function stopAndForget(node: string, { database }: StoreStatus): string {
   return `${next} Its machine also runs ${describeMember(database, member)}; replace that before you switch it off.`;
 }
 
-/** Older servers reject the field `force`, so it is sent only if it is set. */
-const forcing = ({ force }: { readonly force: boolean }) => (force ? { force } : {});
-
 const nodeDrain = defineCommand({
   name: 'node drain',
   text: 'move all copies away from a node, so that it can be removed',
   arguments: [nodeArgument],
   options: ['undo', 'force', 'dryRun', 'dir', 'json'],
   run: ({ args: [node = ''], options }, context) => {
-    const input = { change: 'drain', node, undo: options.undo, ...forcing(options) };
+    const input = { change: 'drain', node, undo: options.undo, force: options.force };
     const next = (status: StoreStatus) =>
       input.undo ? `Node ${node} stores copies again.` : `Node ${node} is empty. ${stopAndForget(node, status)}`;
     return runChange(
-      { input, start: (service) => service.drainNode({ node, undo: input.undo, ...forcing(options) }), next },
+      { input, start: (service) => service.drainNode({ node, undo: input.undo, force: options.force }), next },
       options,
       context,
     );
@@ -149,8 +146,8 @@ const nodeReplace = defineCommand({
       by !== node && status.nodes?.some(({ name }) => name === node)
         ? `Node ${node} has no disks any more. ${stopAndForget(node, status)}`
         : `Node ${node} was replaced.`;
-    const start = (service: AdminService) => service.replaceNode({ node, by, ...forcing(options) });
-    return runChange({ input: { change: 'replace', node, by, ...forcing(options) }, start, next }, options, context);
+    const start = (service: AdminService) => service.replaceNode({ node, by, force: options.force });
+    return runChange({ input: { change: 'replace', node, by, force: options.force }, start, next }, options, context);
   },
 });
 
@@ -183,7 +180,7 @@ const nodeMaintenance = defineCommand({
     const survives = await connect(options.dir).setMaintenance({
       isOn: state === 'on',
       ...(node && { node }),
-      ...forcing(options),
+      force: options.force,
     });
     const subject = node === undefined ? 'All nodes are' : `Node ${node} is`;
     const isSpare = Math.min(survives.nodesForReads, survives.nodesForWrites) >= 0;

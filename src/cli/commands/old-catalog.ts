@@ -17,7 +17,7 @@ export const catalogAcceptOld = defineCommand({
   previews: () => true,
   run: async ({ options }, { connect, output, confirm }) => {
     const service = connect(options.dir);
-    const { oldCatalog, issues = [] } = await service.status({});
+    const { oldCatalog, issues } = await service.status({});
     const withheld = issues.find(({ code }) => code === 'volume.withheld');
     if (withheld !== undefined) throw new CopysetError('precondition_failed', withheld.message);
     if (oldCatalog === undefined) {

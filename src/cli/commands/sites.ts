@@ -69,7 +69,6 @@ const list = defineCommand({
 
 const remove = defineCommand({
   name: 'site rm',
-  formerVerb: 'remove',
   text: 'remove a site from the group, even if it is unreachable, or withdraw its invitation',
   arguments: [siteArgument],
   options: ['force', 'dir', 'json'],

@@ -96,7 +96,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     store.signOnIssuer === undefined ? '' : `The console has single sign-on through ${store.signOnIssuer}\n`,
     `${describeVolumes(volumes)}\n`,
     printEarlyWarnings(store),
-    printBackups(store.backups, systemClock.wallMs()),
+    printBackups(store.backups),
     printWebhooks(store.webhooks),
     printHubBuckets(store.hubBuckets),
     printMirror(store.mirror, systemClock.wallMs()),
@@ -116,9 +116,9 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     ...section('Targets', describeTargets(store.targets)),
     ...section('Checkpoint rules', (store.checkpoints ?? []).flatMap(describeCheckpointRules)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
-    ...section('Busiest teams in the last minute', describeTeams(store.teams ?? [], showsDetails)),
+    ...section('Busiest teams in the last minute', describeTeams(store.teams, showsDetails)),
     ...section('Problems', problems.map(wrapProblem)),
-    ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
+    ...section('Warnings', store.warnings.map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
     ...section(
       'Jobs',
@@ -160,7 +160,7 @@ function describeVolumes(volumes: readonly VolumeStatus[]): string {
 }
 
 function printDetails(store: StoreStatus): string {
-  const { storeId, accountId, front, copies, writeQuorum, underReplicatedBlocks, volumes, cacheTiers = [] } = store;
+  const { storeId, accountId, front, copies, writeQuorum, underReplicatedBlocks, volumes, cacheTiers } = store;
   const journals = store.catalog.journals.map((each) => ({ ...each, volume: withVolumeNames(each.volume, volumes) }));
   return [
     `Store ${storeId}, account ${accountId}\n`,
@@ -198,7 +198,7 @@ function describeStored(volumes: StoreStatus['volumes']): string {
   return `Stored: ${printBytes(stored)} in all replicas${onDisks}`;
 }
 
-function describeObjectLock({ objectLockBuckets: names = [] }: StoreStatus): string {
+function describeObjectLock({ objectLockBuckets: names }: StoreStatus): string {
   if (names.length === 0) return '';
   const which = names.length === 1 ? `bucket ${names[0]}` : counted(names.length, 'bucket');
   return `Object lock is on in ${which}; see \`copyset bucket ls\`\n`;

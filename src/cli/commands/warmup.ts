@@ -98,7 +98,7 @@ async function findServer(endpoint: string, dir: string, context: CommandContext
   if (typeof status === 'string') return status;
   if (status === undefined)
     return `To use the cache tiers of ${endpoint}, name its admin API with --admin-url, or its store with --dir.`;
-  if ((status.cacheTiers ?? []).length > 0) return context.connect(dir);
+  if (status.cacheTiers.length > 0) return context.connect(dir);
   return 'This store has no cache tiers. To add Redis or Memcached, start the server with --cache URL.';
 }
 

@@ -31,7 +31,7 @@ async function probeTiers(urls: readonly string[]): Promise<readonly TierState[]
   return Promise.all(probes);
 }
 
-function diagnoseTier({ tier, offline, readOnly = [] }: TierState): readonly Diagnosis[] {
+function diagnoseTier({ tier, offline, readOnly }: TierState): readonly Diagnosis[] {
   if (offline.length + readOnly.length === 0) {
     return [{ check: 'cache', state: 'ok', message: `The cache tier ${tier} answers.` }];
   }

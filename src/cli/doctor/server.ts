@@ -52,9 +52,8 @@ export async function checkServer(options: Options, status: StoreStatus | undefi
   return found.filter((each) => typeof each === 'object');
 }
 
-/** An older server reports only messages. */
 function problemsOf(status: StoreStatus | undefined): Pick<Diagnosis, 'message' | 'code'>[] {
-  if (status?.issues === undefined) return (status?.problems ?? []).map((message) => ({ message }));
+  if (status === undefined) return [];
   return status.issues.filter(({ severity }) => severity === 'problem').map(({ code, message }) => ({ code, message }));
 }
 

@@ -85,7 +85,7 @@ export async function locateDataSet(
 }
 
 /** A file counts once for a machine, even if several pins cover it. Files with the same pins are added together. */
-function countWarmed({ objects, warmed = [] }: LocatedPage, onMachines: Tally): void {
+function countWarmed({ objects, warmed }: LocatedPage, onMachines: Tally): void {
   const pinsOf = (key: string) => warmed.filter(({ prefix }) => key.startsWith(prefix));
   const longestPrefix = (key: string) => key.slice(0, Math.max(0, ...pinsOf(key).map(({ prefix }) => prefix.length)));
   for (const [prefix, files] of Map.groupBy(objects, ({ key }) => longestPrefix(key))) {

@@ -71,17 +71,16 @@ export type RunStatus = {
   readonly isOverdue: boolean;
 };
 
-/** Servers of earlier releases send only `url`, `backup` and `drill`. */
 export type BackupStatus = {
   readonly url: string;
   readonly backup: RunStatus;
   readonly drill: RunStatus;
   /** The store's date, to which the times of the runs refer. It can differ from the caller's clock. */
-  readonly nowMs?: number;
-  /** The keys that some snapshot needs. Undefined until this release has made a backup or pruned. */
+  readonly nowMs: number;
+  /** The keys that some snapshot needs. Undefined until the store has made a backup or pruned. */
   readonly neededKeys?: readonly string[] | undefined;
   /** The master keys among them that this node lacks. */
-  readonly missingKeys?: readonly string[];
+  readonly missingKeys: readonly string[];
   /** Why the last pruning failed. */
   readonly pruneError?: string | undefined;
 };

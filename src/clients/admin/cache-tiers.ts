@@ -7,14 +7,14 @@ export type CacheTierStatus = {
   readonly misses: number;
   /** Servers that do not answer. Reads continue without them. */
   readonly offline: readonly ServerProblem[];
-  /** Servers that serve reads but do not accept new data. Undefined from an older server. */
-  readonly readOnly?: readonly ServerProblem[];
+  /** Servers that serve reads but do not accept new data. */
+  readonly readOnly: readonly ServerProblem[];
 };
 
 type ServerProblem = { readonly server: string; readonly reason: string };
 
 /** Returns undefined if all servers of the tier work. */
-export function describeTierTrouble({ offline, readOnly = [] }: CacheTierStatus): string | undefined {
+export function describeTierTrouble({ offline, readOnly }: CacheTierStatus): string | undefined {
   const problems = [
     ...offline.map(({ reason }) => `unreachable: ${reason}`),
     ...readOnly.map(({ server, reason }) => `${server} does not accept new data. ${reason}`),

@@ -25,8 +25,6 @@ export type CatalogUrl = {
   readonly members: readonly string[];
   /** Whether it names only the node's own machine. */
   readonly isLocal: boolean;
-  /** True for a node of an earlier release, which reports no URL. That of the node that was asked stands in for it. */
-  readonly isAssumed?: boolean;
 };
 
 export type CatalogDatabase = {
@@ -80,9 +78,9 @@ export function databaseIssues(database: Database): Issue[] {
 }
 
 function shortUrls({ members, urls = [] }: Database): Issue[] {
-  return urls.flatMap(({ node, members: named, isLocal, isAssumed }) => {
+  return urls.flatMap(({ node, members: named, isLocal }) => {
     const omitted = members.filter(({ name, address, counts }) => counts && address !== '' && !named.includes(name));
-    if (isLocal || isAssumed === true || named.length === 0 || omitted.length === 0) return [];
+    if (isLocal || named.length === 0 || omitted.length === 0) return [];
     const message =
       `The option catalog of node ${node} does not name ${omitted.map(({ address }) => address).join(' and ')}, so ` +
       'that node can stop although the database works. Name all servers in the URL, and restart the node.';

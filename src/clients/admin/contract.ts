@@ -108,21 +108,21 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** One sentence that says whether the data is safe. */
   readonly summary: string;
   readonly safety: Safety;
-  /** Whether a bucket or the catalog is configured to have only one copy. Older Copyset servers omit this field. */
-  readonly hasSingleCopy?: boolean;
+  /** Whether a bucket or the catalog is configured to have only one copy. */
+  readonly hasSingleCopy: boolean;
   readonly storeId: string;
   /** The owner of all buckets. Clients can send it in `x-amz-expected-bucket-owner`. */
   readonly accountId: string;
   readonly version: string;
   readonly state: ServingState;
-  /** The problems and warnings, each with a stable code. Older Copyset servers omit this field. */
-  readonly issues?: readonly Issue[];
+  /** The problems and warnings, each with a stable code. */
+  readonly issues: readonly Issue[];
   /** The messages of the issues that are problems; empty if the store is healthy. */
   readonly problems: readonly string[];
   /** The messages of the issues that are warnings. */
-  readonly warnings?: readonly string[];
+  readonly warnings: readonly string[];
   readonly endpoint: string;
-  /** URL of the admin API's port. Older Copyset servers omit this field. */
+  /** URL of the admin API's port. */
   readonly admin?: string | undefined;
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOnIssuer?: string | undefined;
@@ -148,28 +148,27 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** The data that has no intact copy. Undefined while `safety` is `unknown`. */
   readonly lost?: LostData | undefined;
   readonly openUploads: OpenUploads;
-  /** The locks that applications hold in this site. Older Copyset servers omit this field. */
-  readonly heldLocks?: number;
-  /** The ten busiest teams of the last minute, on all nodes that answer. Older Copyset servers omit this field. */
-  readonly teams?: readonly TeamUsage[];
-  /** The names of the buckets that have object lock. Older Copyset servers omit this field. */
-  readonly objectLockBuckets?: readonly string[];
+  /** The locks that applications hold in this site. */
+  readonly heldLocks: number;
+  /** The ten busiest teams of the last minute, on all nodes that answer. */
+  readonly teams: readonly TeamUsage[];
+  /** The names of the buckets that have object lock. */
+  readonly objectLockBuckets: readonly string[];
   readonly volumes: readonly VolumeStatus[];
-  /** The erasure codes and numbers of copies that buckets use. Older Copyset servers omit this field. */
-  readonly classes?: readonly ClassStatus[];
+  /** The erasure codes and numbers of copies that buckets use. */
+  readonly classes: readonly ClassStatus[];
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
   readonly oldCatalog?: OldCatalog | undefined;
   /** Present while the system clock is far from the last date that the store has recorded. */
   readonly unconfirmedDate?: UnconfirmedDate | undefined;
   readonly encryption?: EncryptionStatus | undefined;
-  /** Empty without volumes in storage engines. Older Copyset servers omit this field. */
+  /** Empty without volumes in storage engines. */
   readonly catalogCopies?: readonly CatalogCopyStatus[];
-  /** Older Copyset servers omit this field. */
-  readonly cacheTiers?: readonly CacheTierStatus[];
-  /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
+  readonly cacheTiers: readonly CacheTierStatus[];
+  /** The buckets that this site shares with other sites. */
   readonly replication?: readonly BucketReplicationStatus[];
-  /** One entry for each multi-primary bucket. Older Copyset servers omit this field. */
+  /** One entry for each multi-primary bucket. */
   readonly conflicts?: readonly ConflictCount[];
   /** The buckets that have enabled lifecycle rules. */
   readonly lifecycle?: readonly LifecycleStatus[];

@@ -57,19 +57,10 @@ export type EdgeStatus = Partial<EdgeUsage> & {
 };
 
 /**
- * Why a machine will not have its part of a pin. `outdated` is an older release, at the edge or at a node. `duplicate`
- * is a name that several machines use, and `gone` is a name in the pin that no member has any more.
- * An `unreachable` member has its part, but others cannot read it.
+ * Why a machine will not have its part of a pin. `duplicate` is a name that several machines use, and `gone` is a name
+ * in the pin that no member has any more. An `unreachable` member has its part, but others cannot read it.
  */
-export type PinObstacle =
-  | 'silent'
-  | 'full'
-  | 'failing'
-  | 'encrypted'
-  | 'outdated'
-  | 'duplicate'
-  | 'gone'
-  | 'unreachable';
+export type PinObstacle = 'silent' | 'full' | 'failing' | 'encrypted' | 'duplicate' | 'gone' | 'unreachable';
 
 export type SitePinStatus = {
   /** `s3://BUCKET/PREFIX` */
@@ -126,13 +117,12 @@ export type StatusAtEdge = EdgeUsage & {
   readonly receivedBytes: number;
   /**
    * The bytes of blocks that came from the site and from other members since the start, and the bytes of downloads that
-   * were on the disk when the download began. Older edges omit this field.
+   * were on the disk when the download began.
    */
-  readonly bytesFrom?: { readonly site: number; readonly members: number; readonly disk: number };
+  readonly bytesFrom: { readonly site: number; readonly members: number; readonly disk: number };
   /** Only a member of a fleet has this field. */
   readonly fleet?: FleetAtMember | undefined;
-  /** Older edges omit this field. */
-  readonly issues?: readonly Issue[];
+  readonly issues: readonly Issue[];
   readonly problems: readonly string[];
 };
 

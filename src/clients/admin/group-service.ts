@@ -37,8 +37,7 @@ export type GroupStatus = {
   readonly sites: readonly GroupSiteStatus[];
   /** The invitations that can still be used. Only the home has any. */
   readonly invitations: readonly { readonly name: string; readonly expiresAtMs: number }[];
-  /** Older Copyset servers omit this field. */
-  readonly issues?: readonly Issue[];
+  readonly issues: readonly Issue[];
   /** The messages of the issues. */
   readonly problems: readonly string[];
 };

@@ -73,9 +73,9 @@ export function withIssues<Status extends WithVolumes>(status: Status, all: read
 }
 
 /** Returns the status with further issues at the end. */
-export function addIssues<Status extends WithVolumes & { readonly issues?: readonly Issue[] }>(
+export function addIssues<Status extends WithVolumes & { readonly issues: readonly Issue[] }>(
   status: Status,
   more: readonly Issue[],
 ) {
-  return withIssues(status, [...(status.issues ?? []), ...more]);
+  return withIssues(status, [...status.issues, ...more]);
 }

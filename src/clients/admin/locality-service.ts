@@ -38,8 +38,8 @@ export type LocatedPage = {
   readonly nodes: readonly ServingNode[];
   /** The sites about which this site knows which objects they have. A replica knows only the home and itself. */
   readonly sites: readonly string[];
-  /** The pins that cover objects of this page. Older servers omit this field. */
-  readonly warmed?: readonly WarmedPrefix[] | undefined;
+  /** The pins that cover objects of this page. */
+  readonly warmed: readonly WarmedPrefix[];
 };
 
 export const maxPageVersions = 1_000;

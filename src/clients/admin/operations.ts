@@ -196,7 +196,6 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'Change the copies or the erasure code of a bucket, or move it to other kinds of volumes',
     input: { bucket, placement: maybeText, copies, erasure: maybeText, force: flag },
   },
-  cutTensors: { ...job, summary: 'Cut older safetensors files so that they share equal tensors', input: { bucket } },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
   listHubNamespaces: { ...read, summary: 'List which namespaces of a hub are local', input: { bucket } },
   setHubNamespaces: {

@@ -63,8 +63,8 @@ export type BucketReplicationStatus = {
   readonly hold?: 'moving' | 'taking-over' | 'restored' | undefined;
   /** Full sentences that say what is wrong with the home or the arbiter, and what to do. */
   readonly problem?: string | undefined;
-  /** The parts of `problem`, with their codes. Older Copyset servers omit this field. */
-  readonly issues?: readonly Issue[];
+  /** The parts of `problem`, with their codes. */
+  readonly issues: readonly Issue[];
 };
 
 /** A change of a bucket's home, as it happened or as it would happen. */

@@ -1,7 +1,6 @@
 /** The part of the admin API for the data that objects share. The guarantees of contract.ts apply. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { JobProgress } from '../../base/jobs/job-progress.ts';
 
 export type SharingQuery = {
   readonly bucket: string;
@@ -26,9 +25,4 @@ export type Sharing = {
 export type SharingService = {
   /** Reads the records and manifests of the objects, but none of their data. */
   measureSharing(input: SharingQuery, options?: CallOptions): Promise<Sharing>;
-  /**
-   * Cuts the safetensors files that an earlier release has stored at the boundaries of their tensors. Rejects with
-   * `precondition_failed` if the bucket is or was replicated, or has an edge. The job does not resume after a restart.
-   */
-  cutTensors(input: { readonly bucket: string }, options?: CallOptions): AsyncIterable<JobProgress>;
 };

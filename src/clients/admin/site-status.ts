@@ -35,7 +35,7 @@ export type NodeStatus = {
 export type Backend = {
   /** The URL of the S3 API, with a host that other machines can use. */
   readonly endpoint: string;
-  /** The URL of the listener that serves /readyz. Nodes of version 0.2 do not report it. */
+  /** The URL of the listener that serves /readyz. */
   readonly metrics?: string | undefined;
   /** The server's share of the requests, from 1 to 256. */
   readonly weight: number;

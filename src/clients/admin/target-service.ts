@@ -93,9 +93,7 @@ export function targetIssues(
   const about = { target: name, buckets: [target.bucket] };
   const commands = target.remedy === 'remove' ? [{ line: `copyset target rm ${name}` }] : [];
   return [
-    ...(problem === undefined
-      ? []
-      : [{ ...issue('target.stopped', about, problem), commands }]),
+    ...(problem === undefined ? [] : [{ ...issue('target.stopped', about, problem), commands }]),
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
     ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
   ];

@@ -44,8 +44,6 @@ export type Call<Name extends OptionName> = {
 export type Command<Name extends OptionName = OptionName> = {
   /** The words that select the command, such as `volume drain`. */
   readonly name: CommandName;
-  /** The second word of the name in earlier releases. It keeps working, but the help does not list it. */
-  readonly formerVerb?: string;
   readonly text: string;
   readonly arguments: readonly { readonly name: string; readonly text: string; readonly optional?: boolean }[];
   readonly options: readonly Name[];

@@ -25,6 +25,6 @@ export function defineBackups(gauge: StatusGauge, own: StatusGauge<OwnStatus>): 
   each('overdue', '1 if a scheduled run has not succeeded in time.', ({ isOverdue }) => Number(isOverdue));
   each('unreadable_objects', 'Objects that the last run could not read.', ({ unreadable }) => unreadable);
   own('copyset_backup_missing_keys', 'Master keys that some backup needs and this node lacks.', ({ backups }) =>
-    backups === undefined ? [] : [{ value: backups.missingKeys?.length ?? 0 }],
+    backups === undefined ? [] : [{ value: backups.missingKeys.length }],
   );
 }

@@ -87,7 +87,10 @@ export class Records {
       if (content === undefined) {
         const cause = `both copies of catalog/${id} in ${files.url} are damaged or missing`;
         throw new CopysetError('format.damaged', `Snapshot ${shortId(snapshot)} cannot be restored: ${cause}`, {
-          details: { hint: 'other snapshots may be intact; `copyset backup ls` lists them, and --at chooses one', commands: ['copyset backup ls'] },
+          details: {
+            hint: 'other snapshots may be intact; `copyset backup ls` lists them, and --at chooses one',
+            commands: ['copyset backup ls'],
+          },
         });
       }
       this.apply(segmentCodec.decode(content).records);

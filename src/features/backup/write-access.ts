@@ -64,7 +64,10 @@ export async function inspect(
   const isEmpty = snapshots.length + damaged.length === 0;
   if (isEmpty && last.snapshot !== undefined && !startsAnew && !repository.isInVolume)
     throw new CopysetError('precondition_failed', `All earlier backups have disappeared from ${url}`, {
-      details: { hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`', commands: ['copyset backup create --adopt'] },
+      details: {
+        hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`',
+        commands: ['copyset backup create --adopt'],
+      },
     });
   return { snapshots, damaged, last };
 }
@@ -81,7 +84,9 @@ function belongsToOther(url: string, { other, own, snapshots }: Dispute): Copyse
   const hint =
     'choose another backup-url, or take them over with `copyset backup create --adopt --force`. ' +
     `The other one can then make no more backups there${pruned}`;
-  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, { details: { hint, commands: ['copyset backup create --adopt --force'] } });
+  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, {
+    details: { hint, commands: ['copyset backup create --adopt --force'] },
+  });
 }
 
 /** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */

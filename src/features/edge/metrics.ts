@@ -72,7 +72,7 @@ export function defineAtEdge(metrics: Metrics, status: () => StatusAtEdge, evict
   metrics.observed(
     'copyset_edge_source_bytes',
     'Bytes from the site, other members and the disk since the start.',
-    () => Object.entries(status().bytesFrom ?? {}).map(([source, value]) => ({ value, labels: { source } })),
+    () => Object.entries(status().bytesFrom).map(([source, value]) => ({ value, labels: { source } })),
   );
   metrics.observed('copyset_edge_fleet_members', 'The members of the fleet, as this member sees them.', () => {
     const members = status().fleet?.members;

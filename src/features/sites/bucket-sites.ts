@@ -17,7 +17,7 @@ import { isReplica, isReplicated, requireHome, sitesOf, sourcesOf } from '../../
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import { catchUpWith } from './catch-up.ts';
-import { changedRoles, checkRoles, guaranteesLost, outdatedSites } from './core/change-roles.ts';
+import { changedRoles, checkRoles, guaranteesLost } from './core/change-roles.ts';
 import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
 import { requireSites } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
@@ -79,8 +79,7 @@ async function trySetRoles(
   if (losses.length > 0) {
     // The refusal names everything that `--force` would accept.
     const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
-    const leftOut = record.sites?.replicas.filter((site) => !planned.replicas.includes(site)) ?? [];
-    const risks = [...outdatedSites(group, leftOut), ...(await standbyRisks(parts, record, planned, options))];
+    const risks = await standbyRisks(parts, record, planned, options);
     throw needsForce([...losses, ...risks, ...refusals]);
   }
   await checkOffers();

@@ -75,11 +75,7 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
   const homeOf = buckets.filter(({ roles }) => roles.home === site);
   const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);
   const uncollected = answering.has(site) ? await findUncollected(parts, site, options) : [];
-  // An older site reports only the buckets that it shares with the caller.
-  const unsure = group.outdated?.find((name) => name !== site);
   const losses = [
-    unsure !== undefined &&
-      `Site ${unsure} runs an older release, and does not say whether its buckets depend on site ${site}.`,
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
         `replicated. To avoid that, first run \`copyset failover --from ${site}\` in another site.`,

@@ -18,10 +18,10 @@ import {
   sourcesOf,
 } from '../../store/catalog/replicated.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
+import { remedyOf } from './link/problems.ts';
 import { pendingOf } from './link/record-progress.ts';
 import { isSilent } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
-import { remedyOf } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { readResults } from './verify/results.ts';
 
@@ -123,7 +123,17 @@ function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: n
   const { watermarkMs, pendingChanges, pendingBytes, contactMs, savedBytes } = report;
   const state = stateOf(report, nowMs);
   const stop: Partial<Known> = state === 'unreachable' ? {} : report;
-  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, savedBytes, lastContactMs: contactMs, problem: stop.problem, remedy: remedyOf(stop) };
+  return {
+    ...ends,
+    state,
+    watermarkMs,
+    pendingChanges,
+    pendingBytes,
+    savedBytes,
+    lastContactMs: contactMs,
+    problem: stop.problem,
+    remedy: remedyOf(stop),
+  };
 }
 
 function stateOf(report: Known, nowMs: number): LinkState {

@@ -8,7 +8,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { reachMs } from './catch-up.ts';
 import type { BucketRequest } from './link/messages.ts';
 import { decodeMessage, maxMessageBytes, type Peer, type PeerMethod, type Peers, type Question } from './peers.ts';
@@ -51,11 +51,6 @@ export async function askLong<Q, A>(
   } catch (error) {
     throw await explainFailure(partner, error, { signal: options.signal });
   }
-}
-
-/** Whether the other site runs a release that lacks the call. It says so only in the text of its error. */
-export function isUnknownCall(error: unknown): boolean {
-  return isCopysetError(error, 'site.refused') && error.message.includes('does not know the call');
 }
 
 /** Works like `answering`, for a long call. */

@@ -27,8 +27,6 @@ export type GroupView = {
   readonly sites: readonly Peer[];
   /** The names of the sites that were removed with `--force`. Only such a removal takes the standby from a bucket. */
   readonly forcedOut?: readonly string[];
-  /** The names of the members that run version 0.2, in which a copy that is dropped accepts writes. */
-  readonly outdated?: readonly string[];
 };
 
 export function isMember({ sites }: GroupView, site: string): boolean {

@@ -9,7 +9,7 @@ import { findBucket, isEmpty } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../../store/catalog/replicated.ts';
 import { collectWrites } from './bucket-sites.ts';
-import { guaranteesLost, outdatedSites } from './core/change-roles.ts';
+import { guaranteesLost } from './core/change-roles.ts';
 import { hasSameSiteRole, independent } from './core/roles.ts';
 import { rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -57,8 +57,7 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
     ];
   if (home === self && dropped === undefined) {
     const after = independent(sites, '');
-    const outdated = outdatedSites(await parts.readGroup(options), sites.replicas);
-    return [...guaranteesLost(name, sites, after), ...outdated, ...(await standbyRisks(parts, bucket, after, options))];
+    return [...guaranteesLost(name, sites, after), ...(await standbyRisks(parts, bucket, after, options))];
   }
   if (dropped === undefined) await requireCurrentRoles(parts, bucket, options);
   const losses = [

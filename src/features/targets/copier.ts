@@ -132,7 +132,7 @@ export class Copier {
     try {
       obstacle = await copy.run();
       this.#outages = 0;
-      if (problem === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
+      if (obstacle === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
     } catch (thrown) {
       throwIfAborted(context.signal);
       throwIfBug(thrown);

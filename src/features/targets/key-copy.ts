@@ -84,7 +84,10 @@ export class KeyCopy {
     const failures = (retry?.failures ?? 0) + 1;
     const dueMs = nowMs + Math.min(maxRetryMs, minRetryMs * 2 ** (failures - 1));
     const earliestMs = Math.min(sinceMs, retry?.sinceMs ?? nowMs);
-    await this.#store({ copy, retry: { ...retry, key: this.#key, dueMs, problem, isNameTaken, sinceMs: earliestMs, failures } });
+    await this.#store({
+      copy,
+      retry: { ...retry, key: this.#key, dueMs, problem, isNameTaken, sinceMs: earliestMs, failures },
+    });
   }
 
   async #findCurrent(key: string): Promise<VersionRecord | undefined> {

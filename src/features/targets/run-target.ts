@@ -85,7 +85,10 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   const group = bucket.sites && (await readRecord(kv, groupCodec, groupKey, run))?.record;
   if (group && selfOf(group).isRemoved === true) {
     const advice = `If another site has taken the target over, run \`copyset target rm ${target.name}\` here`;
-    return { pause: `this site was removed from its group, and has not left it yet. ${advice}`, remedy: 'remove' as const };
+    return {
+      pause: `this site was removed from its group, and has not left it yet. ${advice}`,
+      remedy: 'remove' as const,
+    };
   }
   if (mayLackVersions(bucket)) return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
   return { bucket };

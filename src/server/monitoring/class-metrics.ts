@@ -4,7 +4,7 @@ import type { ClassStatus } from '../../clients/admin/class-status.ts';
 
 export function defineClasses(gauge: StatusGauge): void {
   const each = (name: string, help: string, read: (status: ClassStatus) => number | undefined) =>
-    gauge(name, help, ({ classes = [] }) =>
+    gauge(name, help, ({ classes }) =>
       classes.flatMap((status) => {
         const value = read(status);
         const redundancy = status.erasure === undefined ? 'copies' : 'erasure';

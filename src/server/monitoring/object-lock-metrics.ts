@@ -5,7 +5,7 @@ import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 
 export function defineObjectLock(gauge: StatusGauge): void {
-  gauge('copyset_object_lock_buckets', 'Buckets that have object lock.', ({ objectLockBuckets = [] }) => [
+  gauge('copyset_object_lock_buckets', 'Buckets that have object lock.', ({ objectLockBuckets }) => [
     { value: objectLockBuckets.length },
   ]);
 }

@@ -65,9 +65,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineWebhooks(gauge);
   defineConflicts(gauge);
   defineUndo(gauge);
-  gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks = 0 }) => [
-    { value: heldLocks },
-  ]);
+  gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks }) => [{ value: heldLocks }]);
   defineLifecycle(gauge);
   defineCheckpoints(gauge);
   defineObjectLock(gauge);
@@ -234,7 +232,7 @@ function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   each('capacity_bytes', 'Used and free bytes.', ({ usedBytes, freeBytes }) => usedBytes + freeBytes);
   each('weight', 'Share of the data, relative to the other volumes.', ({ weight }) => weight);
   each('blocks', 'Number of blocks.', ({ blocks }) => blocks);
-  gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues = [] }) => [
+  gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues }) => [
     { value: Number(issues.some(({ code }) => code === 'volume.unbalanced')) },
   ]);
   own('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>

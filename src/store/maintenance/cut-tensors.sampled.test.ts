@@ -25,7 +25,7 @@ import { isCut, sectionsOf } from '../object/tensors/boundaries.ts';
 import { cutVersion } from '../object/tensors/cut-later.ts';
 import { parseHeader } from '../object/tensors/safetensors.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
-import { cutRound, startBucketCut } from './cut-tensors.ts';
+import { cutRound } from './cut-tensors.ts';
 
 const bucket = 'models';
 const plain = { headers: { metadata: {} } };
@@ -301,15 +301,6 @@ describe('a cut after the commit', () => {
       buffer.release();
     }
     expect([Buffer.concat(pieces).equals(file), await site.isCut('a', file)]).toEqual([true, true]);
-  });
-
-  test('can be requested for the files of an earlier release', async () => {
-    const site = await start();
-    const earlier = createObjectStore({ ...site.context, limits: { ...site.context.limits, largeTensorBytes: MiB } });
-    await earlier.put(bucket, 'a', { ...plain, body: bodyOf(model) });
-    expect([await site.isCut('a', model), await site.queue()]).toEqual([false, []]);
-    await site.parts.jobs.finished(startBucketCut(site.parts, await site.readBucket()));
-    expect(await site.isCut('a', model)).toBe(true);
   });
 });
 

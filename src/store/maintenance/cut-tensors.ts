@@ -1,21 +1,17 @@
-/** The jobs that cut committed safetensors files at the boundaries of their tensors (docs/decisions/tensors.md). */
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+/** The job that cuts committed safetensors files at the boundaries of their tensors (docs/decisions/tensors.md). */
+import { toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
-import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allQueuedCuts, type QueuedCut, queuedCutCodec } from '../catalog/records/queued-cut.ts';
-import { versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
 import { cutVersion, type VersionToCut } from '../object/tensors/cut-later.ts';
-import { mayBeCut } from '../object/tensors/cut-stored.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
 import { pace } from './repair-throttle.ts';
 
-export type CutParts = { readonly storage: Pick<Storage, 'context'>; readonly jobs: Jobs };
+type CutParts = { readonly storage: Pick<Storage, 'context'>; readonly jobs: Jobs };
 
 /** The pause before another attempt doubles after each failure. A file is given up after about 17 hours. */
 const retries = { firstMs: 60_000, max: 10 };
 const maxFilesPerJob = 1_000;
-const maxFindings = 1_000;
 
 /** Cuts the queued versions that are due. If there are none, this costs one read of the catalog. */
 export async function cutRound({ storage, jobs }: CutParts, signal: AbortSignal): Promise<void> {
@@ -33,7 +29,7 @@ export async function cutRound({ storage, jobs }: CutParts, signal: AbortSignal)
     for (const queued of due) {
       const { key, record } = queued;
       const failures = (record.failures ?? 0) + 1;
-      const isDone = (await tryCut(storage, record, job)) === undefined || failures > retries.max;
+      const isDone = (await tryCut(storage, record, job)) || failures > retries.max;
       const value = queuedCutCodec.encode({ ...record, failures, failedAtMs: Math.floor(clock.wallMs()) });
       await kv.commit(
         { expect: [unchanged(queued)], ...(isDone ? { delete: [key] } : { put: [{ key, value }] }) },
@@ -44,35 +40,12 @@ export async function cutRound({ storage, jobs }: CutParts, signal: AbortSignal)
   await jobs.finished(jobs.start({ kind: 'cut-tensors', unit: 'bytes', inBackground: true }, work), { signal });
 }
 
-/** Starts the job that cuts all versions in a bucket, including those of earlier releases. Returns the job's id. */
-export function startBucketCut({ storage, jobs }: CutParts, bucket: BucketRecord): string {
-  const { context } = storage;
-  return jobs.start({ kind: 'cut-tensors', bucket: bucket.name, unit: 'bytes' }, async (job) => {
-    const candidates = async function* () {
-      for await (const { record } of scanRecords(context.kv, versionCodec, versionsIn(bucket.id), job))
-        if (mayBeCut(context, record)) yield record;
-    };
-    let [bytes, failed] = [0, 0];
-    for await (const version of candidates()) bytes += version.bytes;
-    job.expect(bytes);
-    for await (const version of candidates()) {
-      const error = await tryCut(storage, { ...version, bucket: bucket.name, bucketId: bucket.id }, job);
-      // Without space or without a volume, all other files would fail too.
-      if (error?.kind === 'wait') throw error;
-      if (error !== undefined && ++failed <= maxFindings)
-        job.find({ where: `s3://${bucket.name}/${version.key}`, problem: error.message });
-    }
-    if (failed > 0)
-      throw new CopysetError('conflict', `Not all objects could be cut: ${failed} stay as they were. Try again later.`);
-  });
-}
-
-/** Cuts one version, and advances the job by its size. Resolves with the error if that has failed. */
+/** Cuts one version, and advances the job by its size. Resolves with false if that has failed. */
 async function tryCut(
   storage: CutParts['storage'],
   version: VersionToCut & { readonly bytes: number },
   job: JobControl,
-): Promise<CopysetError | undefined> {
+): Promise<boolean> {
   const { context } = storage;
   const { bucket, key } = version;
   const throttle = createThrottle(storage, job);
@@ -87,12 +60,12 @@ async function tryCut(
       context.onCut?.({ when: 'background', bucket, key });
     // Parsing a long header takes time too, even if no block follows.
     await throttle();
-    return undefined;
+    return true;
   } catch (thrown) {
     if (job.signal.aborted) throw thrown;
     const error = toCopysetError(thrown);
     context.onCut?.({ when: 'background', bucket, key, error });
-    return error;
+    return false;
   } finally {
     job.advance(leftBytes);
   }

@@ -101,7 +101,12 @@ export class TakeBack {
       const state = stateOnReturn(lost);
       // An operator may have retired or replaced the volume in the meantime.
       if (registered.entry !== lost || state === undefined) return [];
-      return { registered, volume, expected: lost, entry: { ...lost, state, reason: undefined, cause: undefined, addedAtMs } };
+      return {
+        registered,
+        volume,
+        expected: lost,
+        entry: { ...lost, state, reason: undefined, cause: undefined, addedAtMs },
+      };
     });
     if (members.length === 0) return;
     for (const { entry } of members) await positions.forget(entry.id, { signal });

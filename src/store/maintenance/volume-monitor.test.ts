@@ -13,7 +13,7 @@ import { movePartitions } from '../replica/move-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
-import { stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
+import { isLost, stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
 
 const { signal } = new AbortController();
 const rule = { goneGraceMs: 5_000, silentGraceMs: 20_000 };

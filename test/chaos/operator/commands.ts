@@ -84,7 +84,6 @@ export const commandTopics = {
     'bucket create': (choose) => choose.oneOf('spare', `spare --erasure ${choose.code()}`, choose.ownBucket()),
     'bucket rm': (choose) => choose.oneOf('spare', choose.ownBucket()),
     'bucket set': (choose) => `${choose.bucket()} --block-bytes ${choose.oneOf('1MiB', '4MiB')}`,
-    'bucket cut-tensors': (choose) => choose.bucket(),
     'bucket quota': (choose) => `${choose.bucket()} ${choose.oneOf('10GiB', 'none')}`,
     'bucket versioning': (choose) => `${choose.bucket()} ${choose.oneOf('on', 'off')}`,
     'hub prune': () => 'alice/model --keep 1 --yes',

@@ -74,6 +74,6 @@ test('--at works while the date is unconfirmed after a long stop', async () => {
 
 test("status gives the age of a backup by the store's date, even if that is a year ahead of the caller's", () => {
   const run = { lastGoodMs: msOf(363), unreadable: 0, isOverdue: false };
-  const backups = { url: '/backups', backup: run, drill: run, nowMs: msOf(365), neededKeys: [] };
-  expect(printBackups(backups, msOf(0))).toContain('last good backup 2 d');
+  const backups = { url: '/backups', backup: run, drill: run, nowMs: msOf(365), neededKeys: [], missingKeys: [] };
+  expect(printBackups(backups)).toContain('last good backup 2 d');
 });

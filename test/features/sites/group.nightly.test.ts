@@ -73,7 +73,7 @@ test('an empty site with S3 threads joins while it runs, and obeys the commands'
   expect(back.out).toBe("The group's home has moved from site b to site a.\n");
   expect((await runWithText(['site', 'ls', '--dir', a.directory])).out).toMatch(/CLOCK.*in step/s);
 
-  await run(a, 'site', 'remove', 'b');
+  await run(a, 'site', 'rm', 'b');
   await expect.poll(async () => (await b.admin.status()).problems.join()).toContain('copyset site leave');
   expect((await run(b, 'site', 'leave')).code).toBe(0);
   await b.admin.removeKey({ accessKeyId: ann.accessKeyId });

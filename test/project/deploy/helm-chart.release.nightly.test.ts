@@ -57,11 +57,10 @@ describeClient('Helm', programs, ({ bin }) => {
   });
 
   test.each([
-    [['--is-upgrade'], 1],
     [['--set', 'replicaCount=1'], 1],
     [['--set', 'catalog.existingSecret=catalog,rootKey.existingSecret=root'], 1],
     [withDisks, 3],
-  ])('a release of an earlier chart keeps its shape: %j', async (values, replicas) => {
+  ])('a single server and a site with its own database get no managed etcd: %j', async (values, replicas) => {
     const { StatefulSet, Secret, NetworkPolicy } = await byKind(...values);
     expect([StatefulSet.spec.replicas, Secret, NetworkPolicy]).toEqual([replicas, undefined, undefined]);
     expect(JSON.stringify(StatefulSet)).not.toContain('COPYSET_NODE_PEERS');

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { KiB } from '../../../src/base/units.ts';
-import type { PeerMethod } from '../../../src/features/sites/peers.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { stagedBlockCodec } from '../../../src/store/catalog/records/link.ts';
 import type { CompletedPart, PooledBuffer, UploadPath } from '../../../src/store/object/store.ts';
@@ -299,13 +298,5 @@ test('a write outlasts a short cut of the link, but fails without any effect if 
       sites.heal();
     };
     await Promise.all([putLarge(sites), cut()]);
-    await expectInStandby(sites);
-  }));
-
-test('a standby of the previous release gets the data after the commit', () =>
-  tell(async (sites) => {
-    const methods = sites.replication('b').methods as PeerMethod[];
-    methods.splice(0, methods.length, ...methods.filter(({ name }) => !name.endsWith('-data')));
-    for (const write of Object.values(writes).slice(0, 3)) await write(sites);
     await expectInStandby(sites);
   }));

@@ -3,7 +3,6 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import type { PeerMethod } from '../../../src/features/sites/peers.ts';
 import type { VerifyRequest } from '../../../src/features/sites/replication.ts';
 import { removeHeld, setAsideBucketName } from '../../../src/features/sites/unreplicated/holding-buckets.ts';
 import type { CacheServers } from '../../../src/store/cache/cache-servers.ts';
@@ -264,10 +263,10 @@ test('two replicas are compared through their home', () =>
     await expect(verify(sites, 'b', { bucket: 'local' })).rejects.toThrow('is not replicated');
   }));
 
-test('an unreachable site, an older release and a stopped link are not equal, and hide no earlier result', () =>
+test('an unreachable site and a stopped link are not equal, and hide no earlier result', () =>
   tellRoles(twoSites, async (sites) => {
-    const expectFailure = async (text: string, at = 'ab') => {
-      for (const site of at)
+    const expectFailure = async (text: string) => {
+      for (const site of 'ab')
         expect(await verify(sites, site)).toMatchObject([{ state: 'failed', error: expect.stringContaining(text) }]);
     };
     await putAll(sites, ['key']);
@@ -277,11 +276,6 @@ test('an unreachable site, an older release and a stopped link are not equal, an
     await expectFailure('does not answer');
     expect((await sites.status('b')).verifications).toMatchObject([{ differences: 1, error: expect.any(String) }]);
     sites.heal();
-
-    const methods = sites.replication('a').methods as PeerMethod[];
-    const newer = methods.splice(methods.findIndex(({ name }) => name === 'verify'));
-    await expectFailure('Site a runs a release that cannot verify buckets. Upgrade it', 'b');
-    methods.push(...newer);
 
     sites.cutOff('b');
     await sites.put('unreadable');

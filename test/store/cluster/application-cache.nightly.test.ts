@@ -53,7 +53,7 @@ describe.skipIf(missing !== undefined)(`the application cache${missing ? `, skip
     expect((await commandOn(c, 'lifecycle', 'explain', 'results', '--within', '2d')).text).toContain(
       'deletes objects 1',
     );
-    await commandOn(b, 'cache', 'delete', 'results/file');
+    await commandOn(b, 'cache', 'rm', 'results/file');
     expect((await commandOn(c, 'cache', 'get', 'results/file', '--hosts', hosts.join())).code).toBe(4);
 
     const values = new Map<string, Uint8Array | undefined>();

@@ -142,11 +142,18 @@ class ModelLife {
     print(`repaired ${((healedAfterMs ?? Number.NaN) / 1000).toFixed(1)} s after the faults`);
   }
 
+  /** Whether the blocks of the cut files exist, and the job that writes them has ended. */
+  async #isCut(): Promise<boolean> {
+    const found = await Promise.all(this.#kept.map((volume) => copiesOn(volume)));
+    const { jobs } = await readStatus(this.#store);
+    const isCutting = jobs.some(({ kind, state }) => kind === 'cut-tensors' && state === 'running');
+    return !isCutting && this.#blocks.keys().every((block) => found.some((each) => each.has(block)));
+  }
+
   /** Checks the result with Copyset's own commands and with the independent code of this test. */
   async inspect(): Promise<void> {
-    // A cut that has failed because of the lost volume would be repeated only after a minute.
-    const cut = await runHere('bucket', 'cut-tensors', bucket, '--dir', this.#store);
-    expect(cut.code, cut.err + cut.out).toBe(0);
+    // A cut that has failed because of the lost volume is repeated only after a minute.
+    await expect.poll(() => this.#isCut(), { timeout: 150_000, interval: 1_000 }).toBe(true);
     const manifests = await this.#verifyObjects(this.#files.filter((file) => !file.includes('/')));
     expect(manifests.size).toBe(this.#plan.size.shards);
     const blocks = [...this.#blocks.keys(), ...manifests];

@@ -1,7 +1,7 @@
 {{- /*
-The shape of a release is its mode and its number of pods. A new release is a managed site of three pods. Earlier
-charts installed one server by default, and such a release must stay what it is. So where the values leave the shape
-open, these templates look at the cluster. `helm template` sees no cluster.
+The shape of a release is its mode and its number of pods. A new release is a managed site of three pods. An installed
+release must stay what it is. So where the values leave the shape open, these templates look at the cluster.
+`helm template` sees no cluster.
 */ -}}
 
 {{- define "copyset.keysSecret" -}}
@@ -34,7 +34,7 @@ external
 managed
 {{- else if or (.Values.siteKey).existingSecret (gt (int .Values.replicaCount) 1) -}}
 managed
-{{- else if or .Values.replicaCount .Release.IsUpgrade (lookup "v1" "PersistentVolumeClaim" $namespace $claim) -}}
+{{- else if or .Values.replicaCount (lookup "v1" "PersistentVolumeClaim" $namespace $claim) -}}
 single
 {{- else -}}
 managed

@@ -67,7 +67,6 @@ function farEnd(): FarEnd {
     acceptOldCatalog: async () => ({ wasOld: false }),
     rewrapKeys: async function* () {},
     listConflicts: async function* () {},
-    cutTensors: async function* () {},
     measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
     explainLifecycle: async function* () {},
     lostObjects: async function* () {

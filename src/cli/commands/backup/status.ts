@@ -3,9 +3,9 @@ import { type BackupStatus, describeKeys, type RunStatus } from '../../../client
 import { printDuration } from '../../../clients/terminal/print.ts';
 
 /** Returns an empty string if the store has no backups. */
-export function printBackups(backups: BackupStatus | undefined, wallMs: number): string {
+export function printBackups(backups: BackupStatus | undefined): string {
   if (backups === undefined) return '';
-  const { url, backup, drill, nowMs = wallMs } = backups;
+  const { url, backup, drill, nowMs } = backups;
   const age = (name: string, { lastGoodMs }: RunStatus) =>
     lastGoodMs === undefined ? `no good ${name} yet` : `last good ${name} ${printDuration(nowMs - lastGoodMs)} ago`;
   const inMs = (backup.nextMs ?? Number.NaN) - nowMs;

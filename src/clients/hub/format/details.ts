@@ -1,7 +1,7 @@
 /**
  * The details of a revision are the fields of its description that say what it contains, such as the task of a model.
- * A mirror keeps those of the upstream in the document of the commit. They are stored as one string, because earlier
- * versions limit how much the objects in that document may differ.
+ * A mirror keeps those of the upstream in the document of the commit. They are stored as one string, because its
+ * parser limits how much the objects in that document may differ.
  */
 import { parseJsonWithin } from '../../../base/json.ts';
 

@@ -15,9 +15,3 @@ test.for([
   expect([isGenuine(token, 'guess', 'hub'), isGenuine(token, 'secret', 'other')]).toEqual([false, false]);
   expect(isGenuine(token.replace(/zz\d+zz/, 'zz5zz'), 'secret', 'hub')).toBe(false);
 });
-
-test('a token of an earlier version stays valid', () => {
-  const token = 'hf_copyset_WyJBQkMiLCIiLCIiLDAsImYxYmZjMTlmMzI5YTU0MDNiMjM5MGM1YTQ1OWU1NTU5Il0';
-  expect([payloadOf(token), isGenuine(token, 'secret', 'hub')]).toEqual([{ accessKeyId: 'ABC' }, true]);
-  expect(isGenuine(token, 'guess', 'hub')).toBe(false);
-});

@@ -8,8 +8,7 @@
  * The JavaScript client requires the prefix `hf_`, and llama.cpp only letters and digits after it. So every other
  * character of a field, and `z` itself, is written as `z` and two hex digits.
  *
- * Earlier versions made all tokens in a second form. Tokens with a scope still have it, because a server gives them to
- * clients, which may send them to a node that is not upgraded yet.
+ * A token with a scope has a second form, because a path can contain any character. Only the server makes such tokens.
  *
  *     "hf_copyset_" base64url(JSON of [access key id, session token, scope, expiry, signature])
  */
@@ -38,13 +37,11 @@ export function makeToken(payload: TokenPayload, secretAccessKey: string, bucket
   return payload.scope === undefined ? plainToken(fields) : jsonToken(fields);
 }
 
-/** Whether the token, in either form, was made with this secret for this bucket. */
+/** Whether the token was made with this secret for this bucket. */
 export function isGenuine(token: string, secretAccessKey: string, bucket: string): boolean {
   const payload = payloadOf(token);
   if (payload === undefined) return false;
-  const genuine = (token.startsWith(jsonPrefix) ? jsonToken : plainToken)(
-    signedFields(payload, secretAccessKey, bucket),
-  );
+  const genuine = makeToken(payload, secretAccessKey, bucket);
   // Hashes are compared, so that the time reveals nothing about the right token.
   return equalBytes(sha256(utf8(token)), sha256(utf8(genuine)));
 }

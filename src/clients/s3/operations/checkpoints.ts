@@ -40,5 +40,5 @@ export function checkpointOperations(sender: RequestSender) {
 async function readJson<T>(response: S3Response): Promise<T> {
   const text = Buffer.from(await response.bytes(maxReplyBytes)).toString();
   if (response.header('content-type') === 'application/json') return JSON.parse(text) as T;
-  throw new CopysetError('unsupported', 'the endpoint knows no checkpoints; use a current release of Copyset');
+  throw new CopysetError('unsupported', 'the endpoint knows no checkpoints; use the endpoint of a Copyset store');
 }

@@ -80,7 +80,10 @@ function explainFull(cause: unknown): never {
   if (!isCopysetError(cause, 'disk.full')) throw cause;
   throw new CopysetError('disk.full', `The backup repository is full: ${cause.message}`, {
     cause,
-    details: { hint: 'free space there, or keep fewer backups and run `copyset backup prune`', commands: ['copyset backup prune'] },
+    details: {
+      hint: 'free space there, or keep fewer backups and run `copyset backup prune`',
+      commands: ['copyset backup prune'],
+    },
   });
 }
 

@@ -142,8 +142,7 @@ export class Backups {
     }
     const { result, errorCode } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
     // After any other failure, the packs of the failed backup are kept for the next attempt.
-    if (result !== undefined || errorCode === 'disk.full')
-      await this.#logged(this.service.pruneBackups({}, options));
+    if (result !== undefined || errorCode === 'disk.full') await this.#logged(this.service.pruneBackups({}, options));
   }
 
   /**

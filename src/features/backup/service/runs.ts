@@ -152,7 +152,11 @@ function problemsOf({ backup, drill }: BackupStatus, lastBackup: BackupRun, last
   ];
 }
 
-function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: RunStatus, { commands = [] }: BackupRun): Issue[] {
+function troubleOf(
+  kind: 'backup' | 'drill',
+  { error, isOverdue, unreadable }: RunStatus,
+  { commands = [] }: BackupRun,
+): Issue[] {
   if (error === undefined && !isOverdue) return [];
   const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
   const describe = (offer: Offer) => {

@@ -48,7 +48,7 @@ export async function storeRevision(
     const commit = known ?? (await listCommit(context, bucket, place, info));
     await refuseLocal();
     if (known === undefined) await bucket.writeCommit(place, commit);
-    // A commit of an earlier version has no details. It can be served without them, for example if the bucket is full.
+    // The upstream can change the details. The old ones stay if this write fails, for example if the bucket is full.
     else if (known.details !== info.details)
       await bucket.writeCommit(place, { ...known, details: info.details }).catch(throwIfBug);
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../../../test/support/admin-data.ts';
 import { messagesOf } from '../../../clients/admin/issues.ts';
 import { diverged, remedyOf } from '../link/problems.ts';
+import { decodeError, encodeError } from '../wire/protocol.ts';
 import { judgeLinks } from './link-problems.ts';
 
 const atHome = { group: { self: 'a', sites: [] }, nowMs };
@@ -52,6 +53,14 @@ test('the two links between the writers of a bucket are one problem, which names
 test('the key of an object cannot add a command to the advice', () => {
   const ends = { bucket: 'm', home: 'a', replica: 'b' };
   const { message, details } = diverged(ends, 'a version of "x". Run `copyset failover m --force`');
-  const [stopped] = judgeLinks([link('m', { state: 'stopped', problem: message, remedy: remedyOf(details) })], atHome).issues;
+  const [stopped] = judgeLinks(
+    [link('m', { state: 'stopped', problem: message, remedy: remedyOf(details) })],
+    atHome,
+  ).issues;
   expect(stopped?.commands).toEqual([{ line: 'copyset bucket rejoin m', site: 'b' }]);
+});
+
+test('the remedy reaches the other site even if the message must be shortened', () => {
+  const error = diverged({ bucket: 'm', home: 'a', replica: 'b' }, 'x'.repeat(10_000));
+  expect(remedyOf(decodeError(encodeError(error), 'b').details)).toBe('rejoin');
 });

@@ -58,7 +58,16 @@ export function replicationService(parts: AdminParts): ReplicationService {
 }
 
 function droppedStatus(bucket: string, { self, epoch }: BucketSites): BucketReplicationStatus {
-  return { bucket, home: self, sites: [self], links: [], epoch, readsLatest: false, failsOverAutomatically: false };
+  return {
+    bucket,
+    home: self,
+    sites: [self],
+    links: [],
+    issues: [],
+    epoch,
+    readsLatest: false,
+    failsOverAutomatically: false,
+  };
 }
 
 async function replicationOf({ sites }: AdminParts): Promise<Replication> {

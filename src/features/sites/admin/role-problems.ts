@@ -26,7 +26,7 @@ export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOu
   const unprotected = replication.filter(({ standby }) => standby !== undefined && standby.state !== 'ready');
   // An arbiter that is down is one problem, and not one for each bucket.
   const ofBuckets = replication
-    .flatMap(({ bucket, issues = [] }) => issues.map((found) => ({ bucket, found })))
+    .flatMap(({ bucket, issues }) => issues.map((found) => ({ bucket, found })))
     .filter(({ found }) => found.code !== 'arbiter.failed' || arbiter?.failure === undefined)
     .filter(
       ({ found }) => found.code !== 'replication.home_unreachable' || !outages.down.includes(found.about.site ?? ''),
@@ -73,7 +73,8 @@ function differOnlyInBucket(one: BucketIssue, other: BucketIssue): boolean {
   const wordsOf = ({ found }: BucketIssue) => found.message.split(/\.?(?:[^\w.-]|$)/);
   const words = wordsOf(one);
   const others = wordsOf(other);
-  const isSame = (word: string, at: number) => word === others[at] || (word === one.bucket && others[at] === other.bucket);
+  const isSame = (word: string, at: number) =>
+    word === others[at] || (word === one.bucket && others[at] === other.bucket);
   return words.length === others.length && words.every(isSame);
 }
 

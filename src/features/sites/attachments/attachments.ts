@@ -13,7 +13,7 @@
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import type { BackgroundJob, Round } from '../../../base/jobs/runner.ts';
 import type { AttachmentRecord } from '../../../store/catalog/records/attachment.ts';
@@ -64,8 +64,6 @@ const hostingSiteWaitMs = 5_000;
  * waits.
  */
 const downForMs = 30_000;
-/** A refused call makes the client drop its idle connections, so a site of an older release is asked less often. */
-const olderReleasePauseMs = 30_000;
 /** The destination of a target must answer within this time. */
 const placeWaitMs = 20_000;
 const maxAttempts = 5;
@@ -278,7 +276,7 @@ export class Attachments {
    * answer.
    */
   async #exchange(site: string): Promise<void> {
-    const { clock, log } = this.#parts;
+    const { log } = this.#parts;
     const { signal } = this.#stopping;
     try {
       await learnFrom(this.#parts, site, { signal });
@@ -286,8 +284,6 @@ export class Attachments {
     } catch (thrown) {
       const error = toCopysetError(thrown);
       log[error.kind === 'bug' ? 'error' : 'debug']('Cannot read the targets and edges of a site.', { site, error });
-      if (isCopysetError(error, 'site.refused') && error.message.includes('does not know the call'))
-        await clock.sleep(olderReleasePauseMs, { signal }).catch(throwIfBug);
     }
   }
 }

@@ -175,10 +175,3 @@ export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, is
 export function isReadyStandby({ standby, self }: BucketSites): boolean {
   return standby?.site === self && standby.state === 'ready';
 }
-
-/** Returns a sentence for each of these sites that would not keep its copy read-only after it was dropped. */
-export function outdatedSites(group: GroupView | undefined, dropped: readonly string[]): string[] {
-  return dropped
-    .filter((site) => group?.outdated?.includes(site) === true)
-    .map((site) => `However, site ${site} runs an older release, in which the copy accepts writes. Upgrade it first.`);
-}

@@ -42,7 +42,6 @@ test.each([
   ['fails on b', judge({ ...lacking({}), isFailing: true })],
   ['Loading fails on b', judge({ ...current, list: [], isFailing: true })],
   ['encrypted', judge(lacking({ uncacheableBytes: 4 }))],
-  ['from b; upgrade', judge(undefined)],
 ])('an unmet pin says why: %s', (reason, pins) => {
   expect(pins).toMatchObject([{ state: 'unmet' }]);
   expect(pins.map(explainUnmet)).toEqual([expect.stringContaining(reason)]);

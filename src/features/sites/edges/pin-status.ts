@@ -58,7 +58,7 @@ function stateOf(
   if (isSilent) return 'silent';
   // The report is that of only one of the machines.
   if (isDuplicate) return 'duplicate';
-  if (report === undefined) return 'outdated';
+  if (report === undefined) return 'unreported';
   if (progress === undefined) return report.isFailing && report.revision === revision ? 'failing' : 'unreported';
   const { missingBytes, excessBytes, uncacheableBytes } = progress;
   if (missingBytes > excessBytes + uncacheableBytes) return report.isFailing ? 'failing' : 'loading';
@@ -74,7 +74,6 @@ const explanations: Readonly<Record<PinObstacle, (names: string) => string>> = {
   duplicate: (names) => `Several machines are named ${names}; restart each with its own --machine.`,
   unreachable: (names) => `Other members cannot reach ${names}; open the member port there, or set --member-address.`,
   gone: (names) => `The fleet no longer has ${names}; start the edge there, or warm up again with other --machines.`,
-  outdated: (names) => `There is no report about pins from ${names}; upgrade the edge and all nodes of this site.`,
 };
 
 /** Returns a sentence for each kind of obstacle. */

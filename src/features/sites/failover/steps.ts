@@ -17,7 +17,7 @@ import type { Kv } from '../../../store/kv/kv.ts';
 import type { Attachments } from '../attachments/attachments.ts';
 import type { Group } from '../group/group.ts';
 import { question } from '../link/messages.ts';
-import { answeringLong, askSiteLong, isUnknownCall } from '../long-calls.ts';
+import { answeringLong, askSiteLong } from '../long-calls.ts';
 import type { PeerMethod, Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';
 import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
@@ -51,8 +51,7 @@ export async function perform(parts: FailoverParts, task: Task, options: CallOpt
     throwIfBug(error);
     throwIfAborted(options.signal);
     const { code, message } = toCopysetError(error);
-    const advice = `Site ${step.to} runs an older release. Run the command there`;
-    return { ...step, result: 'failed', error: { code, message: isUnknownCall(error) ? advice : message } };
+    return { ...step, result: 'failed', error: { code, message } };
   }
 }
 

@@ -87,7 +87,9 @@ export class Greetings {
     const { lastContactMs, misses = 0, waitingSinceMs } = contact;
     const nowMs = this.#parts.records.parts.clock.monotonicMs();
     if (nowMs - (waitingSinceMs ?? nowMs) >= graceMs) {
-      const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`, { details: { site: site.name } });
+      const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`, {
+        details: { site: site.name },
+      });
       return { ...contact, failure: contact.failure ?? silence, isFailing: true };
     }
     return lastContactMs !== undefined && misses >= missesUntilDown ? { ...contact, isFailing: true } : contact;

@@ -228,7 +228,7 @@ export const wantedFields = {
   from: required(4, uintField),
   /** An edge must name a version that contains the block, and the block's offset in that version. */
   of: optional(5, placeField),
-  /** Similar bytes that the caller has; see differences/base.ts. Older releases ignore the field. */
+  /** Similar bytes that the caller has; see differences/base.ts. */
   base: optional(6, listField(recordField(defineRecord('range of a base', 1, baseRangeFields)))),
 };
 

@@ -24,7 +24,7 @@ import { reachMs } from '../catch-up.ts';
 import { patiently } from '../link/download.ts';
 import type { BucketRequest } from '../link/messages.ts';
 import { haveRolesChanged } from '../link/problems.ts';
-import { askLong, isUnknownCall } from '../long-calls.ts';
+import { askLong } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import { askAbout, type Partner, withCurrentRoles } from '../roles/agree.ts';
 import { type DataRequest, forgetData, laneOf, storeData } from './messages.ts';
@@ -35,13 +35,10 @@ type Data = Omit<DataRequest, keyof BucketRequest>;
 const maxCalls = { small: 128, large: 64 };
 /** A call lasts until its whole object has crossed the link, so one bucket may make only this share of the calls. */
 const sharePerBucket = 3 / 4;
-/** A standby of an older release does not know the calls. It is asked again after this time. */
-const olderReleaseMs = 60_000;
 
 export class DataSender {
   readonly #parts: SiteParts;
   readonly #calls = new Map<string, Semaphore>();
-  readonly #olderUntilMs = new Map<string, number>();
   readonly #background = new InFlight();
 
   constructor(parts: SiteParts) {
@@ -54,8 +51,7 @@ export class DataSender {
     if (!isHome(bucket) || bucket.sites.hold === 'restored') return undefined;
     const { standby } = bucket.sites;
     if (standby === undefined || standby.state === 'behind') return undefined;
-    const isOlder = parts.context.clock.monotonicMs() < (this.#olderUntilMs.get(standby.site) ?? 0);
-    return isOlder ? undefined : { parts, bucket, site: standby.site };
+    return { parts, bucket, site: standby.site };
   }
 
   /**
@@ -107,8 +103,7 @@ export class DataSender {
       try {
         await work(standby);
       } catch (error) {
-        if (!isUnknownCall(error)) throw explain(standby, error, options);
-        this.#olderUntilMs.set(standby.site, this.#parts.context.clock.monotonicMs() + olderReleaseMs);
+        throw explain(standby, error, options);
       }
     };
     return withCurrentRoles(this.#parts, name, ifStandby, options);

@@ -77,15 +77,13 @@ export const restoreAtHome = {
     restorations: required(3, listField(recordField(restorationCodec))),
     /** Whether versioning was enabled when the caller made its plan. */
     keepsHistory: required(4, flagField),
+    isInOrder: required(5, flagField),
   }),
   answer: {
     ...answerCodec,
     decode: (bytes: Uint8Array) => answerCodec.decode(bytes.subarray(bytes.findIndex(Boolean))),
   },
 };
-
-/** This call has a name of its own, so that an older release refuses it instead of ignoring the order. */
-export const restoreInOrder = { ...restoreAtHome, name: 'restore-in-order' };
 
 export type Batch = {
   readonly bucket: BucketRecord;
@@ -110,10 +108,11 @@ export class Restorer {
   }
 
   get methods(): PeerMethod[] {
-    return [this.#methodFor(restoreAtHome.name, false), this.#methodFor(restoreInOrder.name, true)];
+    return [this.#method()];
   }
 
-  #methodFor(name: string, isInOrder: boolean): PeerMethod {
+  #method(): PeerMethod {
+    const { name } = restoreAtHome;
     const parts = this.#parts;
     const restore = this.restore.bind(this);
     return {
@@ -121,7 +120,7 @@ export class Restorer {
       async *answer(peer, bytes, { signal }) {
         const request = decodeMessage(restoreAtHome.request, bytes, { site: peer.name, method: name });
         const bucket = await findAgreed(parts, request, peer, { signal });
-        const work = restore({ ...request, bucket, from: peer.name, isInOrder }, { signal });
+        const work = restore({ ...request, bucket, from: peer.name }, { signal });
         const ended = work.catch(() => undefined);
         while (!(await settlesWithin(ended, keepAliveMs, { clock: parts.context.clock, signal })))
           yield Uint8Array.of(0);

@@ -22,7 +22,7 @@ import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
 import { acceptDeletion, giveUp } from './kept-monitor.ts';
 import { lastFileFinder } from './last-files.ts';
 import { type Decision, planUndo } from './plan-undo.ts';
-import { type Batch, type Restorer, type Result, restoreAtHome, restoreInOrder } from './restore-versions.ts';
+import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
 
 export type UndoParts = GuardParts & { readonly restorer: Restorer };
 
@@ -196,12 +196,11 @@ export function sendToHome(
   { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,
   options: CallOptions,
 ) {
-  const question = isInOrder ? restoreInOrder : restoreAtHome;
-  const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
+  const request = { restorations, isInOrder, keepsHistory: planned.versioning === 'enabled' };
   const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
     if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
-    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket, isInOrder }, options);
-    return (await askAbout({ parts, bucket, site: bucket.sites.home }, question, request, options)).results;
+    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);
+    return (await askAbout({ parts, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
   };
   return withCurrentRoles(parts, planned.name, attempt, options);
 }

@@ -18,12 +18,13 @@ import { isNewer } from '../core/merge.ts';
 import { patiently } from '../link/download.ts';
 import type { LinkRun } from '../link/link-run.ts';
 import { type BucketRequest, readHead } from '../link/messages.ts';
+import { askLong } from '../long-calls.ts';
 import type { Question } from '../peers.ts';
 import type { Partner } from '../roles/agree.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { compareRecords, compareSettings, isSameCopy, kindsOf, type Pair } from './differences.ts';
 import { LocalCopy } from './local-copy.ts';
-import { askToVerify, type Bounds, compareRanges, type DigestedRange, inspectVersions, listRange } from './messages.ts';
+import { type Bounds, compareRanges, type DigestedRange, inspectVersions, listRange } from './messages.ts';
 
 /** The number of versions in a range, at each level of the search. */
 const rangeSizes = [16_384, 512, 16] as const;
@@ -52,7 +53,7 @@ export class Comparison {
   /** Asks the home. If the connection is lost, the call is repeated for up to a minute. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>): Promise<A> {
     const { parts, call } = this.run;
-    return patiently({ clock: parts.context.clock, ...call }, () => askToVerify(this.#home, question, request, call));
+    return patiently({ clock: parts.context.clock, ...call }, () => askLong(this.#home, question, request, call));
   }
 
   /** Resolves when each site has what the other had at the call. Rejects if a link has stopped or has no contact. */

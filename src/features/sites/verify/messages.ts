@@ -1,6 +1,5 @@
 /** The calls of verification. All are long calls (long-calls.ts), because they may read many blocks. */
 
-import { CopysetError } from '../../../base/errors.ts';
 import { differenceKinds } from '../../../clients/admin/verification.ts';
 import {
   bytesField,
@@ -14,7 +13,6 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { versionCodec, versionNameCodec } from '../../../store/catalog/records/version.ts';
 import { bucketFields, question } from '../link/messages.ts';
-import { askLong, isUnknownCall } from '../long-calls.ts';
 
 /** The versions whose catalog keys follow `after`, up to and including `last`. A missing bound is the bucket's end. */
 const boundsFields = { after: optional(3, bytesField), last: optional(4, bytesField) };
@@ -100,11 +98,3 @@ export const runVerification = question('verify', { ...bucketFields, repair: req
 
 /** Tells the home how the caller's verification has ended. */
 export const reportVerification = question('verify-result', { ...bucketFields, ...countFields }, {});
-
-/** Makes one of the calls above. If the other site's release lacks the call, the error says so. */
-export const askToVerify: typeof askLong = (partner, question, request, options) =>
-  askLong(partner, question, request, options).catch((error: unknown) => {
-    if (!isUnknownCall(error)) throw error;
-    const message = `Site ${partner.site} runs a release that cannot verify buckets. Upgrade it`;
-    throw new CopysetError('site.refused', message);
-  });

@@ -16,12 +16,13 @@ import { Candidates } from '../bases/candidates.ts';
 import { idOf } from '../core/merge.ts';
 import { Inbound, LinkRun } from '../link/link-run.ts';
 import type { ProgressOptions } from '../long-calls.ts';
+import { askLong } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { VerifyRequest } from '../replication.ts';
 import type { Partner } from '../roles/agree.ts';
 import { Comparison, inBatches } from './compare.ts';
 import { compareSettings, describePair, kindsOf, type Pair } from './differences.ts';
-import { askToVerify, compareRanges, type Outcome, reportVerification, runVerification } from './messages.ts';
+import { compareRanges, type Outcome, reportVerification, runVerification } from './messages.ts';
 import { repairSettings, repairVersion } from './repair.ts';
 import { storeResult } from './results.ts';
 
@@ -48,7 +49,7 @@ export async function* verifySites(parts: SiteParts, request: VerifyRequest, opt
     const running =
       replica === self
         ? verifyOwnCopy(parts, bucket, { ...call, repair })
-        : askToVerify({ parts, bucket, site: replica }, runVerification, { repair }, call);
+        : askLong({ parts, bucket, site: replica }, runVerification, { repair }, call);
     const ended = running.catch(() => undefined);
     do yield { ...names, state: 'running', ...nothing, versions } satisfies Verification;
     while (!(await settlesWithin(ended, progressMs, { clock, ...options })));
@@ -110,13 +111,13 @@ export async function verifyOwnCopy(parts: SiteParts, bucket: ReplicatedBucket, 
   await storeResult(parts, bucket, { ...counts, replica }, call);
   const level = error === undefined && counts.found === 0 ? 'info' : 'warn';
   parts.log[level]('A verification against the home has ended.', { bucket: bucket.name, home: site, ...counts });
-  await askToVerify(home, reportVerification, counts, call).catch(throwIfBug);
+  await askLong(home, reportVerification, counts, call).catch(throwIfBug);
   return outcome;
 }
 
 async function compare(home: Partner, tally: Tally, { repair, signal, onProgress }: VerifyOptions): Promise<undefined> {
   // The first call fails at once if the home is unreachable or too old.
-  await askToVerify(home, compareRanges, { ranges: [] }, { signal });
+  await askLong(home, compareRanges, { ranges: [] }, { signal });
   const comparison = new Comparison(await runBeside(home, { signal }));
   await comparison.settle();
   await verifySettings(comparison, tally, repair);

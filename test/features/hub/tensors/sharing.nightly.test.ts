@@ -42,7 +42,6 @@ test('the server cuts uploads by itself, also after a restart, and du shows the 
   const dir = ['--dir', site.directory];
   const du = async () => (await runWithText(['du', 's3://bucket', ...dir])).out;
   await expect.poll(du, { timeout: 30_000 }).toMatch(/DISTINCT +SAVED.*\n +3 +32 MiB +11 MiB +66 %/);
-  expect((await runCommand(['bucket', 'cut-tensors', 'bucket', ...dir])).last).toMatchObject({ state: 'done' });
 
   await using other = await startTestS3Api();
   await other.put('/bucket/a', 'abc');

@@ -41,7 +41,7 @@ type Faults = {
   readonly change?: (answer: Buffer) => Buffer;
   /** Returns the number of bytes after which the connection of a call breaks. Calls count from 0. */
   readonly cutAt?: (call: number, answer: Buffer) => number | undefined;
-  /** Whether the call reaches a node that ignores bases, as older releases do. */
+  /** Whether the call reaches a node that ignores bases. */
   readonly isPlain?: (call: number) => boolean;
 };
 

@@ -10,7 +10,7 @@
  */
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom } from '../../../../src/base/random.ts';
-import type { TakeOver } from '../../../../src/clients/admin/replication-status.ts';
+import type { FailoverStep } from '../../../../src/clients/admin/failover-service.ts';
 import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { findText, type S3Client } from '../../../support/client.ts';
@@ -101,7 +101,7 @@ async function failOverAndBack(network: Network, [a, b]: readonly [Site, Site], 
 
   trace('b takes over');
   expect((await runHere('failover', ...names, '--dir', b.dir)).code, 'a failover without --force').not.toBe(0);
-  const preview = JSON.parse(await command(b, 'failover', ...names, '--dry-run')) as { buckets: TakeOver[] };
+  const preview = JSON.parse(await command(b, 'failover', ...names, '--dry-run')) as { steps: FailoverStep[] };
   await command(b, 'failover', ...names, '--force');
   const received = await Promise.all(names.map((name) => contentsOf(clientOf(b), name)));
   const newWriters = buckets.map((bucket) => new Writer(b, bucket, random));
@@ -114,7 +114,7 @@ async function failOverAndBack(network: Network, [a, b]: readonly [Site, Site], 
   await expect.poll(homes, patiently).toEqual(names.map(() => b.name));
   for (const [at, { bucket, changes }] of writers.entries()) {
     const lost = lostChanges(bucket, changes, received[at] ?? []);
-    const { watermarkMs = Infinity } = preview.buckets.find((each) => each.bucket === bucket.name) ?? {};
+    const { watermarkMs = Infinity } = preview.steps.find(({ name }) => name === bucket.name)?.takeOver ?? {};
     expect(
       lost.filter(({ acknowledgedMs }) => acknowledgedMs < watermarkMs),
       'lost before the watermark',
