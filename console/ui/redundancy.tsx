@@ -3,7 +3,6 @@ import { NativeSelect } from '@mantine/core';
 import { counted } from '../../src/base/counted.ts';
 import { allCodes, printCode, spaceFactor } from '../../src/base/erasure-code.ts';
 import type { BucketStatus, NewBucket } from '../../src/clients/admin/contract.ts';
-import { Notice } from './notice.tsx';
 
 const groups = [
   { group: 'Whole copies', items: ['1', '2', '3', '4', '5'] },
@@ -46,9 +45,6 @@ export function RedundancySelect({ value, onChange, isNew = false }: Props) {
         onChange={(event) => onChange(event.currentTarget.value)}
         data-autofocus={isNew ? undefined : true}
       />
-      {value.includes('+') && (
-        <Notice tone="accent">Once a store has used an erasure code, older releases cannot open it.</Notice>
-      )}
     </>
   );
 }

@@ -72,9 +72,11 @@ function isMessage(node: Node | undefined): boolean {
   }
 }
 
-/** Code may change the punctuation and the line breaks of a message. */
+/** Code may change the punctuation and the line breaks of a message, and add flags to its commands. */
 function hasWord(node: Node | undefined): boolean {
-  return node?.type === 'Literal' && /[a-z]{3}/i.test(String(node.value));
+  return (
+    node?.type === 'Literal' && /[a-z]{3}/i.test(String(node.value)) && !String(node.value).includes(commandMarkup)
+  );
 }
 
 /** A single word is a code. */

@@ -42,7 +42,7 @@ export async function prepareNewBucket(
     checkPlacement(storage, { copies, rule: [] });
     return {};
   }
-  // The first coded class locks older releases out, which a mistake in the name should not do.
+  // A mistake in the name should not leave a coded class behind.
   checkBucketName(bucket);
   if ((await storage.context.kv.get(bucketKey(bucket), options)) !== undefined)
     throw new CopysetError('already_exists', `bucket ${bucket} already exists`, {

@@ -26,7 +26,7 @@ export type Advice = { readonly message: string; readonly steps: readonly Step[]
 type Naming = { readonly flags: readonly string[]; readonly catalogFlags: readonly string[] };
 
 /** Finds the problem of a running server that must be solved first. */
-export function judgeStatus({ issues = [] }: Pick<StoreStatus, 'issues'>): CatalogFinding {
+export function judgeStatus({ issues }: Pick<StoreStatus, 'issues'>): CatalogFinding {
   const problems = issues.filter(({ severity }) => severity === 'problem').map(({ code }) => code);
   if (problems.includes('catalog.read_only'))
     return { state: 'degraded', message: 'Too few journals work, so writes are rejected.' };
@@ -69,7 +69,9 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
     case 'needs_server':
       return [{ text: 'Run this command on the server, with --dir or --config.' }];
     case 'waiting':
-      return [{ text: `Next, ${found.hint.replace(/(?<=`)copyset (catalog [^`]*)/g, (_, words) => copyset(words))}.` }];
+      return [
+        { text: `Next, ${found.hint.replace(/`copyset (catalog [^`]*)/g, (_, words) => `\`${copyset(words)}`)}.` },
+      ];
     case 'database_damaged':
       return [
         { text: 'Stop the server, and rebuild the database. Nothing is lost.', command: copyset('catalog rebuild') },
