@@ -1,7 +1,7 @@
 /**
  * Keeps the bucket's list of namespaces (clients/hub/format/namespaces.ts) in step with its repositories. A namespace
- * enters the list before its first repository is created. Repositories that were
- * copied in over S3 have no entry, so the bucket is searched whenever the list does not know a namespace.
+ * enters the list before its first repository is created. Repositories that were copied in over S3 have no entry, so
+ * the bucket is searched whenever the list does not know a namespace.
  */
 import { afterTurn } from '../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
