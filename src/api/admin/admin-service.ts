@@ -3,11 +3,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
+import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, withIssues } from '../../clients/admin/issues.ts';
+import { type Issue, issue, withIssues } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
 import { busiestTeams } from '../../clients/admin/teams.ts';
+import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -36,10 +38,10 @@ import { dependsOnOneNode } from './code-problems.ts';
 import { prepareCodedClass } from './coded-classes.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
-import { encryptionService, keyReport } from './encryption.ts';
+import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
 import { jobIssues } from './failing-jobs.ts';
 import { joinReports } from './feature.ts';
-import { lifecycleService } from './lifecycle-service.ts';
+import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
 import { gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
@@ -48,7 +50,6 @@ import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
 import { rootKeyProblems } from './replace-root-key.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
-import { serviceHealth } from './service-health.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
 import { clonedNodes, nodeStatuses } from './site-status.ts';
@@ -180,6 +181,35 @@ async function storeStatus(
   const ofSite = siteIssues(parts, status, byNode);
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
+}
+
+type HealthSources = {
+  readonly buckets: readonly BucketRecord[];
+  /** The reports of the other nodes, by name. */
+  readonly reports: ReadonlyMap<string, NodeReport>;
+};
+
+/** The part of `status` about lifecycle rules, encryption and cache tiers. */
+async function serviceHealth(parts: ServiceParts, { buckets, reports }: HealthSources, options: CallOptions) {
+  const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, buckets, options);
+  const encryption = await encryptionStatus(parts, options);
+  const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
+  return {
+    fields: { encryption, lifecycle: lifecycle.statuses, cacheTiers },
+    issues: [...encryptionProblems(encryption, reports), ...lifecycle.issues, ...cacheTiers.flatMap(tierWarnings)],
+  };
+}
+
+async function tierStatus(tier: CacheTier): Promise<CacheTierStatus> {
+  await tier.check();
+  const { hits, misses } = tier.usage();
+  return { tier: tier.name, hits, misses, offline: tier.offline, readOnly: tier.readOnly };
+}
+
+/** Reads continue without a cache tier, so its failure is only a warning. */
+function tierWarnings(tier: CacheTierStatus): Issue[] {
+  const trouble = describeTierTrouble(tier);
+  return trouble === undefined ? [] : [issue('cache.failed', {}, `Cache tier ${tier.tier}: ${trouble}`)];
 }
 
 async function uploadsAndLocks(storage: Storage, buckets: readonly BucketRecord[], options: CallOptions) {

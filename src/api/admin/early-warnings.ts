@@ -1,9 +1,11 @@
 /** Combines what the nodes have observed into the early warnings of `status`, and says what to do about each. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { partitionCount } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { dayMs, KiB } from '../../base/units.ts';
+import type { VolumeStatus } from '../../clients/admin/contract.ts';
 import type {
   DiskErrorStatus,
   EarlyWarnings,
@@ -12,10 +14,12 @@ import type {
   SpaceForecast,
 } from '../../clients/admin/early-warnings.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
+import { diskOf } from '../../clients/admin/shared-disks.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import { copysetOfPartition } from '../../store/layout/layout.ts';
 import { wasDrainedForErrors } from '../../store/maintenance/failing-disks.ts';
+import { readGrowth } from '../../store/maintenance/growth.ts';
 import type { Storage } from '../../store/startup/storage.ts';
-import { type FillingVolume, forecastSpace } from './forecast.ts';
 
 export type WarningSources = {
   readonly volumes: readonly FillingVolume[];
@@ -112,6 +116,39 @@ function failingDisk({ registry }: Storage, { volume, errors, incidents, state, 
     );
   };
   return [issue('volume.failing', { volume, node }, describe)];
+}
+
+type FillingVolume = Pick<VolumeStatus, 'id' | 'node' | 'device' | 'state' | 'freeBytes'>;
+
+/**
+ * Forecasts when the first volume will be full. Writes to its partitions fail then, however empty the others are. The
+ * current layouts divide the growth among the volumes, so a new volume changes the forecast at once.
+ */
+async function forecastSpace(
+  { layouts, repair }: Storage,
+  volumes: readonly FillingVolume[],
+  call: CallOptions = {},
+): Promise<SpaceForecast | undefined> {
+  const growth = await readGrowth(repair.kv, call);
+  if (growth === undefined) return undefined;
+  const rates = new Map<string, number>();
+  let totalRate = 0;
+  for (const [classId, rate] of growth.bytesPerMs) {
+    const layout = await layouts.current(classId, call);
+    totalRate += rate * layout.copies;
+    for (let partition = 0; partition < partitionCount; partition++)
+      for (const id of copysetOfPartition(layout, partition))
+        rates.set(id, (rates.get(id) ?? 0) + rate / partitionCount);
+  }
+  const measured = volumes.filter(({ state }) => state === 'active' || state === 'full');
+  const [firstFull] = [...Map.groupBy(measured, diskOf).values()]
+    .flatMap((sharing) => {
+      const rate = sharing.reduce((sum, { id }) => sum + (rates.get(id) ?? 0), 0);
+      const [{ id, freeBytes }] = sharing as [FillingVolume];
+      return rate > 0 && Number.isFinite(freeBytes) ? { volume: id, inMs: Math.round(freeBytes / rate) } : [];
+    })
+    .sort((left, right) => left.inMs - right.inMs);
+  return { historyMs: growth.historyMs, bytesPerDay: Math.round(totalRate * dayMs), firstFull };
 }
 
 function shortSpace(forecast: SpaceForecast | undefined): Issue[] {

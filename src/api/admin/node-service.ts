@@ -4,23 +4,27 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { supportedFormatLevel } from '../../base/format-level.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { JobKind } from '../../clients/admin/contract.ts';
+import type { Finding, JobKind } from '../../clients/admin/contract.ts';
 import type { MoveEstimate, NodeService } from '../../clients/admin/node-service.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
 import { raiseFormatLevel, readAvailableLevel, readFormatLevel } from '../../store/catalog/format-level.ts';
 import { removeNode, setMaintenance } from '../../store/catalog/nodes.ts';
 import { endAdmission } from '../../store/catalog/records/site.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
+import { disksByNode } from '../../store/cluster/lost-nodes.ts';
+import type { NewDisks } from '../../store/cluster/node-calls.ts';
+import { isDiskUnmounted } from '../../store/maintenance/adopt.ts';
 import { asLost } from '../../store/maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../../store/replica/change-volumes.ts';
 import { findIncomplete } from '../../store/replica/stored-slots.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
 import { withCatalog } from './catalog-survival.ts';
 import { giveUpOwnDisks } from './gone-disks.ts';
-import { useNewDisks } from './new-disks.ts';
 import {
   checkNodeChange,
   clusterOf,
@@ -39,7 +43,7 @@ import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { listBackends, nodePlaces, nodeStatuses } from './site-status.ts';
 import { servingNodes, siteSurvival } from './survival.ts';
-import { operatorReason } from './volume-service.ts';
+import { operatorReason, register } from './volume-service.ts';
 import { checkFreeSpace } from './volume-status.ts';
 import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
@@ -155,6 +159,53 @@ async function createVolumes(
     `Node ${node} has no new disks at the paths of its former ones. Mount them there, or add them on that node with ` +
       '`copyset volume add PATH`. Then run this command again.',
   );
+}
+
+/**
+ * Creates volumes on the new, empty disks of this node, in place of the volumes that were at the same paths. Returns
+ * what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk seems not to
+ * be mounted. It is safe to repeat.
+ */
+async function useNewDisks(parts: ServiceParts, { former, force }: NewDisks, call: CallOptions): Promise<Finding[]> {
+  const { storage, directory } = parts;
+  const node = parts.cluster?.name ?? '';
+  const own = () => disksByNode(storage.registry).get(node) ?? [];
+  const isInUse = (path: string) =>
+    own().some(({ entry }) => entry.path === path && storage.registry.isAvailable(entry.id));
+  const missing = own().filter(({ entry }) => former.includes(entry.id));
+  for (const { path } of missing.map(({ entry }) => entry)) {
+    if (force || isInUse(path) || !(await isDiskUnmounted({ storage, directory, node }, path))) continue;
+    throw new CopysetError(
+      'precondition_failed',
+      `${path} on node ${node} is on the system disk, so its own disk is probably not mounted. Mount the old or the ` +
+        'new disk there. To give up the volume that was there anyway, add --force.',
+    );
+  }
+  const findings: Finding[] = [];
+  for (const old of missing) {
+    const { path } = old.entry;
+    const problem = isInUse(path) ? undefined : await replaceDisk(parts, old, force, call);
+    if (problem !== undefined) findings.push({ where: path, problem });
+  }
+  return findings;
+}
+
+async function replaceDisk(
+  parts: ServiceParts,
+  old: RegisteredVolume,
+  force: boolean,
+  call: CallOptions,
+): Promise<string | undefined> {
+  const { id, path, state } = old.entry;
+  const added = await parts.adopt({ path, replaces: id, force }, call).catch((error: unknown) => {
+    throwIfBug(error);
+    return toCopysetError(error).message;
+  });
+  if (typeof added === 'string') return `gets no new volume. ${added}`;
+  const replaced = state === 'lost' || state === 'retired' ? old.entry : asLost(old.entry);
+  await register(parts, { ...added, replaced }, call);
+  const other = await sharesDiskWith(path, { others: [], clock: parts.storage.repair.clock });
+  return other && 'is on the root file system. If its disk is not mounted, move it with `copyset volume replace`.';
 }
 
 async function estimate(parts: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {

@@ -2,11 +2,14 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import type { AdminCall } from '../../clients/admin/caller.ts';
 import type { ObjectPath, StoreStatus } from '../../clients/admin/contract.ts';
 import type { LostObject } from '../../clients/admin/object-data.ts';
 import type { OperationName } from '../../clients/admin/operations.ts';
 import type { UncopiedObject } from '../../clients/admin/target-service.ts';
+import type { KeptVersions } from '../../clients/admin/undo-service.ts';
 import {
   type Action,
   type ConditionValues,
@@ -17,9 +20,10 @@ import {
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
-import { hidden, withoutNamesInTexts } from './names-in-texts.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
+
+const hidden = '(hidden)';
 
 const listings: readonly OperationName[] = [
   'locateObjects',
@@ -91,4 +95,53 @@ async function may(viewer: Viewer, { action, resource, prefix }: Question, optio
   const { policy, isRootOnly } = await viewer.accessOf(resource.bucket, options);
   const context = withValues(viewer.context, (key) => (key === 's3:prefix' ? prefix : viewer.context(key)));
   return !isRootOnly && decide(viewer.identity, action, { resource, policy, context }) === 'allow';
+}
+
+/** Resolves with whether the viewer may list the whole bucket, or with undefined if there is no such bucket. */
+type MayList = (bucket: string) => Promise<boolean | undefined>;
+
+/** These fields have the location of a volume, a target or a backup, which can also begin with `s3://`. */
+const locations = ['path', 'url'];
+/** The findings of all other jobs can be the keys of objects. */
+const jobsWithoutObjects: readonly JobKind[] = ['scrub', 'journal-scrub', 'catalog-verify', 'catalog-rebuild'];
+
+/**
+ * Hides the names of objects in the sentences of a reply, such as problems, errors and the findings of jobs. It relies
+ * on one rule: a sentence names an object only as `s3://BUCKET/KEY`. The result is a copy.
+ */
+function withoutNamesInTexts(reply: unknown, ask: MayList): Promise<unknown> {
+  const answers = new Map<string, ReturnType<MayList>>();
+  return hideInValue(reply, (bucket) => getOrCreate(answers, bucket, () => ask(bucket)));
+}
+
+async function hideInValue(value: unknown, mayList: MayList): Promise<unknown> {
+  if (typeof value === 'string') return shortened(value, mayList);
+  if (Array.isArray(value)) return Promise.all(value.map((item) => hideInValue(item, mayList)));
+  if (typeof value !== 'object' || value === null) return value;
+  const fields = Object.entries({ ...value, ...(await hiddenFields(value, mayList)) }).map(async ([name, field]) => [
+    name,
+    locations.includes(name) ? field : await hideInValue(field, mayList),
+  ]);
+  return Object.fromEntries(await Promise.all(fields));
+}
+
+async function hiddenFields(value: Partial<JobProgress & KeptVersions>, mayList: MayList): Promise<object> {
+  const { bucket, massDeletion, kind, findings } = value;
+  if (massDeletion !== undefined && (await mayList(bucket ?? '')) !== true)
+    return { massDeletion: { ...massDeletion, prefix: hidden } };
+  if (findings === undefined || jobsWithoutObjects.some((each) => each === kind)) return {};
+  const show = async (finding: Finding): Promise<Finding> => {
+    const [, named] = /^s3:\/\/([a-z0-9.-]+)/.exec(finding.where) ?? [];
+    if (named !== undefined && (await mayList(named)) === true) return finding;
+    return { where: hidden, problem: 'only a full administrator can see this finding' };
+  };
+  return { findings: await Promise.all(findings.map(show)) };
+}
+
+/** A key can contain any character, so nothing says where it ends. The rest of the text is hidden with it. */
+async function shortened(text: string, mayList: MayList): Promise<string> {
+  for (const { 0: start, 1: bucket = '', index } of text.matchAll(/s3:\/\/([a-z0-9.-]+)\//g))
+    if ((await mayList(bucket)) === false)
+      return `${text.slice(0, index + start.length)}… (the rest needs s3:ListBucket for the whole bucket)`;
+  return text;
 }

@@ -11,6 +11,7 @@ import {
   bucketGrants,
   decide,
   decideForSome,
+  isPublicAcl,
   joinPolicies,
   objectGrants,
   publicAcls,
@@ -18,7 +19,6 @@ import {
 import type { Policy } from '../../store/access/policy.ts';
 import { StepBudget } from '../../store/access/step-budget.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
-import { refuseUnlessPublic } from './anonymous-requests.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { limitToEdge, needsOwnCopy } from './edge-requests.ts';
 import { accessDenied, lacking, s3Error } from './errors.ts';
@@ -31,8 +31,7 @@ import { type AnyOperation, actionOf, type Permission, type RequestInput } from 
 import { copySource } from './operations/copies.ts';
 import { formOperation } from './operations/form-uploads.ts';
 import { hubPermissions } from './operations/permissions.ts';
-import type { SignedRequest } from './request.ts';
-import { type HeaderFields, parseHead, type RequestHead, type Target } from './request.ts';
+import { type HeaderFields, parseHead, type RequestHead, type SignedRequest, type Target } from './request.ts';
 import { RouteTable } from './routes.ts';
 import { contextOf, type Sender } from './sender-context.ts';
 import { type Authenticated, Authenticator, type AuthenticatorOptions } from './signature/authenticate.ts';
@@ -259,6 +258,30 @@ export class Authorizer {
       return undefined;
     }
   }
+}
+
+type AnonymousRequest = {
+  readonly request: Authenticated;
+  readonly target: Target;
+  readonly policies: Policies;
+};
+
+/**
+ * Refuses an anonymous request unless something in the bucket can be public. The error is always the same, so it does
+ * not even reveal which operations are supported.
+ */
+async function refuseUnlessPublic(
+  { request: { head, query }, target, policies }: AnonymousRequest,
+  options: CallOptions,
+): Promise<void> {
+  const creates = target.level === 'bucket' && head.method === 'PUT' && query.size === 0;
+  if (creates) throw s3Error('AccessDenied', 'Anonymous requests cannot create buckets');
+  const bucket = target.level === 'service' ? undefined : target.bucket;
+  if (bucket !== undefined) await policies.read(bucket, options);
+  const { policy, acl, hasObjectAcls } = policies.get(bucket);
+  const readsObject = target.level === 'object' && ['GET', 'HEAD'].includes(head.method);
+  if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && readsObject)) return;
+  throw s3Error('AccessDenied', 'Anonymous requests are not allowed');
 }
 
 function bucketsOf({ bucket = '', key }: Resource, permissions: readonly Permission[]) {

@@ -1,6 +1,7 @@
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
+import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type {
   CacheTierStatus,
   JournalStatus,
@@ -8,24 +9,31 @@ import type {
   StoreStatus,
   VolumeStatus,
 } from '../../clients/admin/contract.ts';
+import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
 import { withVolumeNames } from '../../clients/admin/volume-names.ts';
+import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeCheckpointRules } from '../../clients/terminal/describe-checkpoint-rules.ts';
 import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
 import { describeProgress } from '../../clients/terminal/describe-job.ts';
-import { type Column, printBytes, printCount, printLine, printTable } from '../../clients/terminal/print.ts';
+import {
+  type Column,
+  printBytes,
+  printCount,
+  printDuration,
+  printLine,
+  printTable,
+} from '../../clients/terminal/print.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';
 import { adviceOf } from '../store-advice.ts';
 import { printBackups } from './backup/status.ts';
-import { describeClasses } from './class-lines.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
-import { printHubBuckets, printMirror } from './mirror-line.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
@@ -33,7 +41,6 @@ import { describeTargets } from './targets.ts';
 import { describeTeams } from './teams.ts';
 import { describeKept } from './undo.ts';
 import { describeVerifications } from './verify-sites.ts';
-import { printWebhooks } from './webhook-lines.ts';
 
 export const status = defineCommand({
   name: 'status',
@@ -188,6 +195,29 @@ function wrapProblem(text: string): string {
 }
 
 /**
+ * The lines of `status` about erasure codes and copies. A store that has only copies gets no lines, because the first
+ * sentence of `status` says it all.
+ */
+function describeClasses({ classes, catalog }: StoreStatus): string[] {
+  if (classes.every(({ erasure }) => erasure === undefined)) return [];
+  const lines = classes.flatMap(describeClass);
+  const { journals, survivesVolumes } = catalog;
+  if (survivesVolumes === undefined) return lines;
+  const spare = survivesVolumes > 0 ? `Any ${counted(survivesVolumes, 'disk')}` : 'No further disk';
+  return [...lines, `Catalog: ${counted(journals.length, 'journal')}. ${spare} may fail.`];
+}
+
+function describeClass({ name, buckets, spaceFactor, storedBytes, usableBytes, summary }: ClassStatus): string[] {
+  const users = buckets.length === 1 ? `bucket ${buckets[0]}` : counted(buckets.length, 'bucket');
+  const stored = storedBytes === undefined ? '' : `${printBytes(storedBytes)} on disk. `;
+  const factor = Number(spaceFactor.toFixed(2));
+  return [
+    `${name} (${users}): ${summary}`,
+    `  ${stored}Large objects take ${factor} times their size, and ${printBytes(usableBytes)} more fit.`,
+  ];
+}
+
+/**
  * Describes how much data is stored. The internal copies of a storage engine such as HDFS or Ceph take up space too,
  * but do not count as replicas.
  */
@@ -208,6 +238,31 @@ function describeObjectLock({ objectLockBuckets: names }: StoreStatus): string {
 function describeUploads({ parts, bytes, isAll }: OpenUploads): string {
   if (parts === 0) return '';
   return `Unfinished uploads: ${isAll ? '' : 'more than '}${printBytes(bytes)} in ${counted(parts, 'part')}\n`;
+}
+
+function printHubBuckets(buckets: readonly string[] | undefined): string {
+  if (buckets === undefined) return '';
+  return buckets.length === 0 ? 'The Hub API is off\n' : `The Hub API is on only for ${buckets.join(', ')}\n`;
+}
+
+function printMirror(mirror: MirrorStatus | undefined, nowMs: number): string {
+  if (mirror === undefined) return '';
+  const { upstream, bucket, lastRequest: last, fetches } = mirror;
+  const ago = `${printDuration(Math.max(0, nowMs - (last?.atMs ?? 0)))} ago`;
+  const health = last?.error === undefined ? `answered ${ago}` : `failed ${ago}`;
+  const work = fetches === 0 ? '' : `; fetching ${counted(fetches, 'file')}`;
+  const state = last === undefined ? 'has not been asked yet' : health;
+  return `Bucket ${bucket} mirrors ${upstream}, which ${state}${work}\n`;
+}
+
+function printWebhooks(webhooks: readonly WebhookStatus[] = []): string {
+  return webhooks.map((webhook) => `Webhook ${webhook.name}: ${describeWebhook(webhook)}\n`).join('');
+}
+
+function describeWebhook({ waiting, delayMs, error, dropped }: WebhookStatus): string {
+  const queue = `${counted(waiting, 'event waits', 'events wait')}, the oldest for ${printDuration(delayMs)}`;
+  const loss = dropped === 0 ? '' : `; it has missed ${counted(dropped, 'event')}`;
+  return `${waiting === 0 ? 'no events wait' : queue}${error === undefined ? '' : ` (${error})`}${loss}`;
 }
 
 function section(name: string, lines: readonly string[]): string[] {

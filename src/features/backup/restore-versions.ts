@@ -1,9 +1,10 @@
 /** Writes the versions of a snapshot, with their blocks, into the buckets of a running store. */
 
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { describeKeys } from '../../clients/admin/backup-service.ts';
@@ -18,16 +19,18 @@ import { maxAttempts, readRecord, type Stored, unchanged } from '../../store/cat
 import { reloadBucket } from '../../store/catalog/versions.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
+import { writeContent } from '../../store/object/content/write-content.ts';
 import { WriteSession } from '../../store/object/content/write-session.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
+import { chooseEncryption, wrapContentKey } from '../../store/object/encryption/content-keys.ts';
 import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
+import type { PooledBuffer } from '../../store/object/store.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
 import type { WorkOptions } from './repository.ts';
-import { needsEncryption, storeEncrypted } from './restore-encrypted.ts';
 import { lostInBackup } from './verify.ts';
 
 /** A batch of versions shares one commit. */
@@ -289,6 +292,55 @@ export class Restore {
 }
 
 const differsInStore = 'the store has another object with this name';
+
+function needsEncryption(bucket: BucketRecord, version: VersionRecord): boolean {
+  return version.encryption === undefined && bucket.encryption?.kind !== undefined;
+}
+
+type EncryptionTask = {
+  readonly session: WriteSession;
+  readonly bucket: BucketRecord;
+  readonly version: VersionRecord;
+  readonly read: ReadBlock;
+  readonly onBytes: (bytes: number) => void;
+};
+
+/**
+ * Encrypts a version while it is restored, because it was saved unencrypted and its bucket now has a default. Returns
+ * the version with its new blocks, or undefined if the backup lacks a block. The ETag stays the same, so that a
+ * repeated restore recognizes the object.
+ */
+async function storeEncrypted(
+  context: ObjectContext,
+  { session, bucket, version, read, onBytes }: EncryptionTask,
+  options: CallOptions,
+): Promise<VersionRecord | undefined> {
+  const wanted = present(chooseEncryption(bucket, undefined), 'the default encryption');
+  const { key, record: encryption } = await wrapContentKey(context, wanted, options);
+  let isWhole = true;
+  async function* plainBlocks(): AsyncGenerator<PooledBuffer> {
+    for await (const block of blocksOf(version, read)) {
+      const bytes = block.isManifest ? block.content : await read(block.name);
+      isWhole = bytes !== undefined;
+      if (bytes === undefined) return;
+      if (!block.isManifest) yield { bytes, release: () => undefined };
+      onBytes(block.bytes);
+    }
+  }
+  const seal = async () => ({ checksum: undefined });
+  const body = { buffers: plainBlocks(), declaredBytes: version.bytes, md5: undefined, seal };
+  // The limit for the body of a request does not apply to a restore.
+  const unlimited = { ...context, limits: { ...context.limits, maxBodyBytes: version.bytes } };
+  const rule = { ...options, blockBytes: bucket.blockBytes, md5Etags: false, stream: { key, number: 0 } };
+  try {
+    const { content } = await writeContent(unlimited, session, body, rule);
+    return { ...version, manifest: undefined, manifestDepth: undefined, ...content, encryption };
+  } catch (error) {
+    if (isWhole) throw error;
+    throwIfBug(error);
+    return undefined;
+  }
+}
 
 /** A new version gets what is left of the saved one's lock, if its bucket has object lock. */
 function remainingLock({ objectLock }: BucketRecord, { lock }: VersionRecord, nowMs: number) {

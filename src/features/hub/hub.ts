@@ -12,11 +12,15 @@ import type { RequestHead } from '../../api/s3/request.ts';
 import { storeForRequest } from '../../api/s3/request-store.ts';
 import type { S3Api, S3ApiOptions } from '../../api/s3/s3-api.ts';
 import { joinTinyPieces } from '../../api/s3/tiny-pieces.ts';
-import { charged } from '../../api/s3/transfer-memory.ts';
+import { charged, TransferMemory } from '../../api/s3/transfer-memory.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
+import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
 import { systemRandom } from '../../base/random.ts';
+import { MiB } from '../../base/units.ts';
+import { maxDocumentBytes } from '../../clients/hub/format/documents.ts';
 import { hubEndpoint } from '../../clients/hub/format/layout.ts';
 import { noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { anonymous } from '../../store/access/credentials.ts';
@@ -28,7 +32,6 @@ import { authenticate, scopedToken, unverifiedKeyOf } from './authenticate.ts';
 import { DocumentCache } from './document-cache.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { HubBucket, readBytes } from './hub-bucket.ts';
-import { type HubMemory, newHubMemory } from './memory.ts';
 import { type AskHome, questionOf } from './mirror/at-replica.ts';
 import type { MirrorSettings } from './mirror/contract.ts';
 import { MirroredReads } from './mirror/mirrored-reads.ts';
@@ -36,6 +39,7 @@ import { Permissions } from './permissions.ts';
 import { bodyBytes } from './request-lines.ts';
 import type { HubCall, Route } from './route.ts';
 import { findRoute } from './routes.ts';
+import { maxShardBytes } from './xet/shard.ts';
 
 export class Hub implements HubApi {
   readonly #api: S3Api;
@@ -200,6 +204,24 @@ export class Hub implements HubApi {
     const origin = { requestId, clientAddress, isSecure, tlsVersion, team: outcome.team };
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
+}
+
+/** The memory of the Hub API in one thread. It is separate, so that the documents of S3 requests need not wait. */
+type HubMemory = ReturnType<typeof newHubMemory>;
+
+function newHubMemory(clock: Clock, maxWaitMs: number) {
+  const budget = (capacityBytes: number, reservedForSmallBytes: number) => {
+    const shares = { capacityBytes, smallBytes: MiB / 4, reservedForSmallBytes, reservedForLargeBytes: 0 };
+    return new MemoryBudget({ ...shares, clock, maxWaitMs });
+  };
+  return {
+    /** The bodies of commits and Xet shards. */
+    bodies: new TransferMemory({ clock, maxWaitMs, capacityBytes: 2 * maxShardBytes, largestBytes: maxShardBytes }),
+    /** The lists of files of running commits. */
+    fileLists: budget(96 * MiB, 16 * MiB),
+    /** The stored documents that are being read and parsed. */
+    parsing: budget(maxDocumentBytes + 4 * MiB, 4 * MiB),
+  };
 }
 
 type BodyOptions = { requester: Requester; held: DisposableStack; maxBytes: number };

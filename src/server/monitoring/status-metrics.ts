@@ -12,6 +12,7 @@ import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import type { DiskErrorStatus } from '../../clients/admin/early-warnings.ts';
 import { defineBackups } from '../../features/backup/metrics.ts';
@@ -24,12 +25,7 @@ import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
-import { defineClasses } from './class-metrics.ts';
-import { defineClocks } from './clock-metrics.ts';
-import { defineEncryption } from './encryption-metrics.ts';
-import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
-import { defineRecovery } from './recovery-metrics.ts';
 
 const statusTimeoutMs = 5_000;
 
@@ -154,6 +150,26 @@ function defineStore(gauge: StatusGauge): void {
   );
 }
 
+/** The metrics of the placement classes that hold data. */
+function defineClasses(gauge: StatusGauge): void {
+  const each = (name: string, help: string, read: (status: ClassStatus) => number | undefined) =>
+    gauge(name, help, ({ classes }) =>
+      classes.flatMap((status) => {
+        const value = read(status);
+        const redundancy = status.erasure === undefined ? 'copies' : 'erasure';
+        return value === undefined ? [] : [{ value, labels: { class: status.name, redundancy } }];
+      }),
+    );
+  each(
+    'copyset_class_survivable_disk_failures',
+    'How many more disks can fail; -1 if some data may be unreadable already.',
+    ({ survives }) => survives.volumes,
+  );
+  each('copyset_class_incomplete_blocks', 'Blocks that wait for a copy or a fragment.', (of) => of.incompleteBlocks);
+  each('copyset_class_stored_bytes', 'Bytes on the volumes; only with a coded bucket.', (of) => of.storedBytes);
+  each('copyset_class_usable_bytes', 'Bytes of large objects that still fit.', (of) => of.usableBytes);
+}
+
 function defineNodes(gauge: StatusGauge): void {
   gauge('copyset_node_up', '1 if the node holds its lease and answers this one.', ({ nodes = [] }) =>
     nodes.map(({ name, state }) => ({ value: state === 'up' ? 1 : 0, labels: { node: name } })),
@@ -186,6 +202,41 @@ function defineNodes(gauge: StatusGauge): void {
           { value: survives.nodesForReads, labels: { operation: 'read' } },
           { value: survives.nodesForWrites, labels: { operation: 'write' } },
         ],
+  );
+}
+
+function defineClocks(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
+  gauge('copyset_node_clock_skew_seconds', "How far the node's clock is ahead of the site's.", ({ nodes = [] }) =>
+    nodes.flatMap(({ name, clockSkewMs }) =>
+      clockSkewMs === undefined ? [] : [{ value: clockSkewMs / 1000, labels: { node: name } }],
+    ),
+  );
+  own('copyset_date_unconfirmed', '1 while the clock is far from the last date that was recorded.', (status) => [
+    { value: status.unconfirmedDate === undefined ? 0 : 1 },
+  ]);
+}
+
+function defineEncryption(gauge: StatusGauge<OwnStatus>): void {
+  const help = 'Master keys that this node lacks, plus key sources that it cannot use.';
+  gauge('copyset_encryption_key_problems', help, ({ encryption }) => [
+    { value: (encryption?.missingKeys.length ?? 0) + (encryption?.failures.length ?? 0) },
+  ]);
+}
+
+/** The metric of lifecycle passes. It comes from the catalog, so all nodes report the same values. */
+function defineLifecycle(gauge: StatusGauge): void {
+  gauge('copyset_lifecycle_behind', '1 if a pass fails, or none has ended for two days.', ({ lifecycle = [] }) =>
+    lifecycle.map(({ bucket, problem }) => ({ value: Number(problem !== undefined), labels: { bucket } })),
+  );
+}
+
+/** The metrics about losing and restoring the catalog. */
+function defineRecovery(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
+  own('copyset_catalog_old', '1 if the catalog is older than the volumes, so no blocks are deleted.', (status) => [
+    { value: Number(status.isCatalogOld) },
+  ]);
+  gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
+    (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
   );
 }
 

@@ -16,11 +16,15 @@ import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { changeAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
+import type { RecordCodec } from '../catalog/codec/record.ts';
+import { accessKeyCodec, accessKeyRange } from '../catalog/records/access-key.ts';
+import { allAttachments, attachmentCodec } from '../catalog/records/attachment.ts';
 import { type DataKeyRecord, dataKeyCodec, dataKeyKey, type Replacement } from '../catalog/records/data-key.ts';
-import { asRead, readRecord, type Stored, transact } from '../catalog/stored.ts';
+import { allEdges, edgeCodec } from '../catalog/records/edge.ts';
+import { groupCodec, groupKey, groupSecretsLabel } from '../catalog/records/group.ts';
+import { asRead, type KeyRange, readRecord, type Stored, scanRecords, transact, unchanged } from '../catalog/stored.ts';
 import type { Commit, Kv } from '../kv/kv.ts';
 import { SecretBox } from './credentials.ts';
-import { reencryptSecrets } from './reencrypt-secrets.ts';
 
 const label = utf8('copyset data key');
 const oldKeyLabel = utf8('copyset old data key');
@@ -211,4 +215,51 @@ async function updateSecrets({ kv, random }: DataKeyParts, box: SecretBox, optio
     const updated = box.update(accessKeyId, encryptedSecret, random);
     if (updated !== undefined) await changeAccessKey(kv, accessKeyId, { encryptedSecret: updated }, options);
   }
+}
+
+type KeyChange = { readonly kv: Kv; readonly random: Random; readonly from: Uint8Array; readonly to: Uint8Array };
+
+/**
+ * Moves all secrets in the catalog from one key to another. A new kind of record with a secret must be added here.
+ * It skips the secrets that the old key does not decrypt, so the call can be interrupted and repeated.
+ */
+async function reencryptSecrets({ kv, random, from, to }: KeyChange, options: CallOptions): Promise<void> {
+  const move = (encrypted: Uint8Array, label: Uint8Array) => {
+    const text = decrypt(from, encrypted, label);
+    return text && encrypt(to, { text, label, random });
+  };
+  const change = <R>(codec: RecordCodec<R>, key: Uint8Array, edit: (record: R) => R | undefined) => {
+    const attempt = async () => {
+      const stored = await readRecord(kv, codec, key, options);
+      const edited = stored && edit(stored.record);
+      const commit = edited ? { expect: [unchanged(stored)], put: [{ key, value: codec.encode(edited) }] } : {};
+      return { commit, value: undefined };
+    };
+    return transact(kv, attempt, options);
+  };
+  const changeAll = async <R extends { readonly encryptedSecret: Uint8Array }>(
+    codec: RecordCodec<R>,
+    range: KeyRange,
+    idOf: (record: R) => string,
+  ) => {
+    const edit = (record: R) => {
+      const encryptedSecret = move(record.encryptedSecret, utf8(idOf(record)));
+      return encryptedSecret && { ...record, encryptedSecret };
+    };
+    for await (const { key, record } of scanRecords(kv, codec, range, options))
+      if (decrypt(from, record.encryptedSecret, utf8(idOf(record))) !== undefined) await change(codec, key, edit);
+  };
+
+  await changeAll(accessKeyCodec, accessKeyRange, ({ accessKeyId }) => accessKeyId);
+  await changeAll(edgeCodec, allEdges, ({ id }) => id);
+  for await (const { key } of scanRecords(kv, attachmentCodec, allAttachments, options)) {
+    await change(attachmentCodec, key, ({ edge, ...attachment }) => {
+      const encryptedSecret = edge && move(edge.encryptedSecret, utf8(edge.id));
+      return encryptedSecret && { ...attachment, edge: { ...edge, encryptedSecret } };
+    });
+  }
+  await change(groupCodec, groupKey, (group) => {
+    const encryptedSecrets = move(group.encryptedSecrets, groupSecretsLabel);
+    return encryptedSecrets && { ...group, encryptedSecrets };
+  });
 }

@@ -7,12 +7,24 @@
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseJsonWithin } from '../../base/json.ts';
+import { type OperationName, operationNames, operations } from '../../clients/admin/operations.ts';
 import { type Action, actions, emptyContext, type RequestContext, type Resource } from './action.ts';
-import { type AdminAction, adminActions, readOnlyActions, readOnlyGroup } from './admin-actions.ts';
 import { findMisfit } from './applicability.ts';
 import { type Condition, matchesPattern, parseCondition, substitute, variablesIn } from './conditions.ts';
 import { isExistingTagKey } from './tag-keys.ts';
 import { unsupportedActions } from './unsupported-actions.ts';
+
+/** The actions of the admin API: one for each operation. Only the policies of access keys can name them. */
+type AdminAction = `admin:${OperationName}`;
+
+const adminActions: readonly AdminAction[] = operationNames.map((name) => `admin:${name}` as const);
+
+/** In a policy, this name stands for all operations that change nothing, including those of later versions. */
+const readOnlyGroup = 'admin:ReadOnly';
+
+const readOnlyActions: readonly AdminAction[] = operationNames
+  .filter((name) => !operations[name].changes)
+  .map((name) => `admin:${name}` as const);
 
 export type AnyAction = Action | AdminAction | 'sts:AssumeRole';
 

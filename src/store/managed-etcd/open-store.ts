@@ -3,16 +3,18 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { BackgroundJob } from '../../base/jobs/runner.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { leaseCodec, lockKeys } from '../catalog/records/lease.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { type NodeEnvironment, type NodeOptions, openNode } from '../cluster/open-node.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
 import { connectRpc } from '../rpc/connect.ts';
-import { loadRootKey, readRootKey } from '../startup/directory/root-key.ts';
+import { loadRootKey, readRootKey, setRootKeyCopies } from '../startup/directory/root-key.ts';
+import type { StoreDirectory } from '../startup/directory/store-directory.ts';
 import { parseAddress } from './addresses.ts';
 import { refreshSiteFile } from './follow-site.ts';
 import type { ManagedNode } from './managed-node.ts';
-import { keepRootKeyCopies } from './root-key-copies.ts';
 
 /** Waits until the catalog answers and lists this node. Everything that was opened is closed by `stack`. */
 export async function openManagedStore(
@@ -81,4 +83,29 @@ async function storedRootKey({ own }: NodeOptions): Promise<AccessKey> {
   if ((await readRootKey(own.home)) !== undefined) return await loadRootKey({ ...own, volumes: [] });
   const advice = 'Copy it from another node, or set root-access-key-id and root-secret-key-file';
   throw new CopysetError('not_found', `${own.path}/root-key.json is missing. ${advice}`);
+}
+
+const enoughNodes = 3;
+const pauseMs = 2_000;
+/** A disk that was offline is put right after this time. */
+const repeatMs = 600_000;
+
+/**
+ * The copies of the catalog are useless without the root key. A site of one or two nodes therefore keeps that key on
+ * its disks, as a single server does. Three data directories are enough, so a larger site removes it, and a disk that
+ * is stolen or sent back opens nothing.
+ */
+function keepRootKeyCopies(node: ManagedNode, directory: StoreDirectory): BackgroundJob {
+  const { log } = node;
+  let done = '';
+  const round = async () => {
+    const isWanted = node.file.record.nodes.length < enoughNodes;
+    const key = isWanted ? await readRootKey(openOsDisk(node.directory)) : undefined;
+    // If the data directory has just failed, the copies are all that is left.
+    if (isWanted && key === undefined) return;
+    const wanted = JSON.stringify([key, directory.local, Math.floor(systemClock.monotonicMs() / repeatMs)]);
+    if (wanted !== done) await setRootKeyCopies({ volumes: directory.local, log }, key);
+    done = wanted;
+  };
+  return node.runner.every('copies of the root key', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
 }

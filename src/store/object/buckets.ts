@@ -8,11 +8,12 @@ import { utf8 } from '../../base/bytes.ts';
 import { codeOfClass, isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
-import type { BucketChangeOptions } from '../../base/notifications.ts';
+import type { BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
 import { changedNamespaces, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { changedRules } from '../catalog/checkpoints.ts';
+import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
@@ -28,7 +29,6 @@ import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
 import { checkBucketName, refuseReservedName } from './names.ts';
-import { queueTestEvents, requireWebhooks } from './notifications.ts';
 import type {
   BucketChange,
   BucketInfo,
@@ -110,6 +110,25 @@ export async function changeBucket(
   const changed = await changeBucketRecord(context.kv, name, change, request);
   if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
   return bucketInfo(changed);
+}
+
+/** Rejects rules for webhooks that the operator has not configured. */
+function requireWebhooks({ webhooks = [] }: ObjectContext, rules: readonly NotificationRule[]): void {
+  const unknown = rules.find(({ webhook }) => !webhooks.includes(webhook));
+  if (unknown !== undefined) {
+    const problem = `Unable to validate the destination ${unknown.arn}: the server has no webhook ${unknown.webhook}`;
+    throw new CopysetError('request.invalid', `${problem}. An operator can add it with the option \`webhooks\``, {
+      details: { s3: 'InvalidArgument' },
+    });
+  }
+}
+
+async function queueTestEvents(
+  { kv, stamps }: ObjectContext,
+  bucket: BucketRecord,
+  { origin, signal }: BucketChangeOptions,
+): Promise<void> {
+  await kv.commit({ put: testEventPuts(bucket, stamps, origin) }, { signal });
 }
 
 /** Returns the record to store. Suspending versioning cancels an unfinished attempt to turn object lock on. */

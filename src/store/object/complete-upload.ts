@@ -1,6 +1,7 @@
 /** Completes multipart uploads, and answers a repeated completion like the first one. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
+import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
+import type { ChecksumValue } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { findBucket } from '../catalog/buckets.ts';
@@ -26,7 +27,6 @@ import {
 } from '../catalog/uploads.ts';
 import type { Kv } from '../kv/kv.ts';
 import { announceWrite } from './announcement.ts';
-import { checksumText, chooseParts } from './choose-parts.ts';
 import { checksumOfParts } from './content/checksums.ts';
 import { declaredHash, verifyDeclaredHash, withoutDeclaredHash } from './content/declared-hash.ts';
 import { multipartEtag } from './content/etags.ts';
@@ -37,7 +37,7 @@ import { openContentKey, openUploadKey } from './encryption/content-keys.ts';
 import type { CustomerKey } from './encryption/encryption.ts';
 import { newObjectInfo } from './info.ts';
 import { checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
-import type { CompleteOptions, Completion, ObjectHeaders, ObjectInfo, UploadPath } from './store.ts';
+import type { CompletedPart, CompleteOptions, Completion, ObjectHeaders, ObjectInfo, UploadPath } from './store.ts';
 import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { checkWriter, forgetParts, placedAs } from './uploads.ts';
 
@@ -95,6 +95,51 @@ async function tryCompletion(
   const upload = await markCompleting(context.kv, open, { signal, reserveId });
   const isRepeated = open.record.isCompleting;
   return commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
+}
+
+/** Returns the stored parts that the client lists. */
+function chooseParts(
+  { limits }: Pick<ObjectContext, 'limits'>,
+  recorded: readonly PartRecord[],
+  { parts: named, bytes: expectedBytes }: Completion,
+): PartRecord[] {
+  if (named.length === 0) throw refusal('part_order', 'completing an upload needs at least one part');
+  const byNumber = new Map(recorded.map((part) => [part.number, part]));
+  const chosen = named.map((part) => recordedPart(part, byNumber.get(part.number)));
+  checkOrder(chosen);
+  checkSizes(chosen, limits.minPartBytes);
+  const bytes = totalPartBytes(chosen);
+  if (expectedBytes !== undefined && expectedBytes !== bytes) {
+    throw refusal('upload_size', `the parts have ${bytes} bytes, not ${expectedBytes}`);
+  }
+  return chosen;
+}
+
+function recordedPart({ number, etag, checksum }: CompletedPart, part: PartRecord | undefined): PartRecord {
+  const isRight = checksum === undefined || checksumText(checksum) === checksumText(part?.checksum);
+  if (part !== undefined && part.etag === etag && isRight) return part;
+  throw new CopysetError('not_found', `part ${number} with this ETag and checksum was not uploaded`, {
+    details: { what: 'part' },
+  });
+}
+
+function checkOrder(parts: readonly PartRecord[]): void {
+  const unordered = parts.find((part, at) => part.number <= (parts[at - 1]?.number ?? 0));
+  if (unordered !== undefined) throw refusal('part_order', `part ${unordered.number} is not in ascending order`);
+}
+
+function checkSizes(parts: readonly PartRecord[], minPartBytes: number): void {
+  const small = parts.slice(0, -1).find((part) => part.bytes < minPartBytes);
+  if (small === undefined) return;
+  throw refusal('part_size', `part ${small.number} has ${small.bytes} bytes; all but the last need ${minPartBytes}`);
+}
+
+function refusal(what: string, message: string): CopysetError {
+  return new CopysetError('request.invalid', message, { details: { what } });
+}
+
+function checksumText(checksum: ChecksumValue | undefined): string | undefined {
+  return checksum && `${checksum.kind}:${hex(checksum.digest)}`;
 }
 
 /** Returns the function that chooses the version id. It keeps the id of an earlier completion that may still run. */

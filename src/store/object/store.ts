@@ -38,8 +38,9 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
-import type { ChecksumKind, ObjectChecksum } from '../../base/checksum.ts';
+import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../base/checksum.ts';
 import type { UploadId } from '../../base/ids.ts';
+import type { FileSpan } from '../../base/libc.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
 import type { HubNamespaces, NamespacesChange } from '../../clients/hub/format/namespaces.ts';
@@ -47,20 +48,70 @@ import type { BucketPage } from '../catalog/buckets.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
-import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
-import type { Completion } from './completion.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { LimitCalls } from './limits/contract.ts';
-import type { ObjectHeaders } from './object-headers.ts';
-import type { RangeRequest, ReadRange } from './ranges.ts';
 import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
 
-export type { CompletedPart, Completion } from './completion.ts';
-export type { Body, BodySeal, BodySource, FileRange, ObjectHeaders, Piece, PooledBuffer, RangeRequest, ReadRange };
+/**
+ * A piece of a body in pooled memory. The receiver owns the buffer and must call `release` exactly once. If something
+ * may still be reading the memory, call `abandon` instead, so that the memory is never reused.
+ */
+export type PooledBuffer = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
+
+/**
+ * A verified piece of a body in the page cache, which the kernel can send directly from its file. The receiver owns it
+ * and must call `release` exactly once; the file stays open and unchanged until then.
+ */
+export type FileRange = {
+  readonly span: FileSpan;
+  /** Reads and verifies everything after the first `sent` bytes. Use it if the unsent data has left the page cache. */
+  rest(sent: number): AsyncIterable<PooledBuffer>;
+  release(): void;
+};
+
+export type Piece = PooledBuffer | FileRange;
+
+export type BodySource = AsyncIterable<PooledBuffer> & {
+  /**
+   * Allows the source to fetch this many more bytes before they are read. A negative number revokes that many bytes of
+   * the last grant. If this function is never called, the source decides how far to fetch ahead.
+   */
+  readonly grant?: ((bytes: number) => void) | undefined;
+};
+
+export type Body = {
+  readonly buffers: BodySource;
+  /** Size of the decoded body, if the client sent it. */
+  readonly declaredBytes: number | undefined;
+  /** The MD5 that the client sent (Content-MD5). It is verified before the commit. */
+  readonly md5: Uint8Array | undefined;
+  /** Verifies signature and checksums of the body. Call it once, after the last buffer. */
+  seal(): Promise<BodySeal>;
+};
+
+/** What is known after the whole body was received. */
+export type BodySeal = {
+  /** The verified checksum that the client sent. It is stored with the object. */
+  readonly checksum: ObjectChecksum | undefined;
+};
+
+/** The headers that are stored with an object. */
+export type ObjectHeaders = {
+  readonly contentType?: string | undefined;
+  readonly contentEncoding?: string | undefined;
+  readonly cacheControl?: string | undefined;
+  readonly contentDisposition?: string | undefined;
+  readonly contentLanguage?: string | undefined;
+  readonly expires?: string | undefined;
+  /** The header x-amz-website-redirect-location. It is stored and returned, but never causes a redirect. */
+  readonly websiteRedirect?: string | undefined;
+  /** The x-amz-meta-* headers. The names are in lower case and have no prefix. */
+  readonly metadata: Readonly<Record<string, string>>;
+};
 
 export type ObjectInfo = Expiring & {
   readonly key: string;
@@ -210,6 +261,14 @@ export type BucketOptions = {
   readonly md5Etags: boolean;
 };
 
+/** A requested byte range. `first` and `last` are inclusive. `resolveRange` clips the range to the object's size. */
+export type RangeRequest =
+  | { readonly kind: 'from'; readonly first: number; readonly last: number | undefined }
+  | { readonly kind: 'suffix'; readonly bytes: number };
+
+/** A range, or one part of a multipart object (any other object has only part 1). */
+export type ReadRange = RangeRequest | { readonly kind: 'part'; readonly number: number };
+
 /** With `part`, a part of an open upload of this key is read as if it were an object. */
 export type GetOptions = VersionOptions &
   Charged &
@@ -294,6 +353,22 @@ export type UploadInfo = Expiring &
   };
 
 export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
+
+/** A part that a completion request lists. If `checksum` is given, it must match the stored part's checksum. */
+export type CompletedPart = {
+  readonly number: number;
+  readonly etag: string;
+  readonly checksum?: ChecksumValue | undefined;
+};
+
+/** The request that completes an upload. */
+export type Completion = CustomerKey & {
+  readonly parts: readonly CompletedPart[];
+  /** Expected checksum of the whole object. */
+  readonly checksum?: ChecksumValue | undefined;
+  /** Expected size of the whole object. */
+  readonly bytes?: number | undefined;
+};
 
 export type UploadQuery = Omit<ListQuery, 'after'> & {
   readonly after: { readonly key: string; readonly id: UploadId | undefined } | undefined;

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import type { UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
-import { describeGivenUp } from '../../../src/features/sites/admin/deletion-problems.ts';
+import { describeGivenUp } from '../../../src/features/sites/admin/group-health.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { stampsPerMs } from '../../../src/store/catalog/stamps.ts';

@@ -8,16 +8,16 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { getRequestListener, type HttpBindings } from '@hono/node-server';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { Hono } from 'hono';
-import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError, toWire } from '../../../base/errors.ts';
 import { jsonLine } from '../../../base/json-line.ts';
-import type { AuditLog } from '../../../base/observe/audit.ts';
+import type { AuditEntry, AuditLog } from '../../../base/observe/audit.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import type { Gate } from '../../../clients/admin/caller.ts';
-import type { AdminService } from '../../../clients/admin/contract.ts';
+import { withoutPasswords } from '../../../base/without-passwords.ts';
+import type { Caller, Gate } from '../../../clients/admin/caller.ts';
+import type { AdminService, JobProgress } from '../../../clients/admin/contract.ts';
 import { parseInput } from '../../../clients/admin/input.ts';
 import { type OperationName, operationNames, operations } from '../../../clients/admin/operations.ts';
 import { type Line, maxInputBytes, openApiPath, pathPrefix, statusOf } from '../../../clients/admin/wire.ts';
-import { CallAudit } from './audit.ts';
 import type { Handler } from './listener.ts';
 
 /** Half of the connections of a listener, so that the calls of one key cannot lock out the others. */
@@ -159,4 +159,59 @@ function refusal(error: unknown): Response {
 function json(status: number, body: unknown): Response {
   const headers = { ...commonHeaders, 'content-type': 'application/json' };
   return new Response(`${JSON.stringify(body)}\n`, { status, headers });
+}
+
+const jobResults = { running: 'started', done: 'ok', failed: 'failed' } as const;
+
+/**
+ * The audit entries of one call. A job gets one entry when it starts, and another when it ends if the caller is still
+ * waiting. Only calls that change something or are refused are recorded.
+ */
+class CallAudit {
+  input: Readonly<Record<string, unknown>> = {};
+  readonly #log: AuditLog;
+  readonly #name: OperationName;
+  readonly #changes: boolean;
+  readonly #caller: Caller;
+  #lastResult: AuditEntry['result'] | undefined;
+
+  constructor(log: AuditLog, name: OperationName, caller: Caller) {
+    this.#log = log;
+    this.#name = name;
+    this.#changes = operations[name].changes;
+    this.#caller = caller;
+  }
+
+  succeeded(reply: unknown): void {
+    const created = this.#name === 'createKey' ? (reply as { accessKeyId: string }).accessKeyId : undefined;
+    if (this.#changes) this.#write({ result: 'ok', created });
+  }
+
+  /** Records one line of a streamed reply. If the operation changes something, each line is the progress of a job. */
+  progressed(value: unknown): void {
+    if (!this.#changes) return;
+    const { state, error } = value as JobProgress;
+    this.#write({ result: jobResults[state], reason: error && withoutPasswords(error) });
+  }
+
+  failed(thrown: unknown): void {
+    const { code, kind, message } = toCopysetError(thrown);
+    if (!this.#changes && !isCopysetError(thrown, 'access.denied')) return;
+    this.#write({ result: kind === 'request' ? 'refused' : 'failed', code, reason: withoutPasswords(message) });
+  }
+
+  #write(outcome: Pick<AuditEntry, 'result' | 'created' | 'code' | 'reason'>): void {
+    if (outcome.result === this.#lastResult) return;
+    this.#lastResult = outcome.result;
+    const shown = Object.entries(this.input).filter(([name]) => !/secret|password|token|invitation/i.test(name));
+    this.#log({
+      who: this.#caller.who,
+      action: `admin:${this.#name}`,
+      input: Object.fromEntries(
+        shown.map(([name, value]) => [name, typeof value === 'string' ? withoutPasswords(value) : value]),
+      ),
+      ...outcome,
+      source: this.#caller.source,
+    });
+  }
 }

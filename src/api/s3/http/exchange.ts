@@ -1,8 +1,11 @@
 /** Handles one request from its head to the end of the response. Both HTTP servers use this code. */
 
-import { throwIfAborted } from '../../../base/async/abort.ts';
+import { raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Requester } from '../../../base/async/fair-shares.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
 import { anonymous, type Identity } from '../../../store/access/credentials.ts';
@@ -15,20 +18,20 @@ import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
 import { hubFailureReply, type SideCall } from '../hub-api.ts';
+import type { S3Limits } from '../limits.ts';
 import { explainMinioPath, refuseMinioExtension } from '../minio-requests.ts';
 import { actionOf, errorReply, type Reply } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
-import type { RequestHead } from '../request.ts';
+import type { HeaderFields, RequestHead } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
 import type { Client } from '../trusted-proxies.ts';
+import { declaration } from '../xml.ts';
 import { Admission, type Queues } from './admission.ts';
 import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
-import { chooseReply, sendWhiteSpace } from './late-reply.ts';
 import type { Outcome } from './request-record.ts';
-import { checkForwardedHead, checkFraming, originForm } from './request-syntax.ts';
 import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
 import type { ReplyHead, Transport } from './transport.ts';
 
@@ -389,4 +392,59 @@ export class Exchange {
       firstByteMs: this.#firstByteMs,
     });
   }
+}
+
+type Timing = { readonly clock: Clock; readonly limits: Pick<S3Limits, 'lateReplyMs'> };
+
+/**
+ * Replaces a late reply with the ordinary one if that is ready within `lateReplyMs`, or before the headers are known.
+ * Otherwise it adds the headers, which are then final.
+ */
+async function chooseReply(reply: Reply, timing: Timing, { signal }: Transport): Promise<Reply> {
+  if (reply.body.kind !== 'late') return reply;
+  const { reply: work, headers } = reply.body;
+  if (await settlesWithin(work, timing.limits.lateReplyMs, { clock: timing.clock, signal })) return await work;
+  const ordinary = await raceAbort(Promise.race([work, headers.proposed]), signal);
+  return ordinary ?? { ...reply, headers: { ...reply.headers, ...headers.send() } };
+}
+
+/**
+ * Sends the XML declaration, which must come first, and then white space until the work has ended. This keeps the
+ * client waiting. The response starts with status 200, so an error is returned in the document, as in S3
+ * (docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html).
+ */
+async function sendWhiteSpace(work: Promise<Reply>, timing: Timing, transport: Transport): Promise<void> {
+  await transport.send(utf8(declaration));
+  do await transport.send(utf8(' '));
+  while (!(await settlesWithin(work, timing.limits.lateReplyMs, { clock: timing.clock, signal: transport.signal })));
+}
+
+/** Rejects unknown transfer encodings, because the encoded bytes would be stored as data. */
+function checkFraming(headers: HeaderFields): void {
+  headers.required('host');
+  const coding = headers.get('transfer-encoding');
+  if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
+    throw s3Error('NotImplemented', `Transfer-Encoding: ${coding} is not supported; only chunked is`);
+  }
+  const expected = headers.get('expect');
+  if (expected !== undefined && expected.toLowerCase() !== '100-continue') {
+    throw s3Error('InvalidRequest', `Expect: ${expected} is not supported; only 100-continue is`);
+  }
+}
+
+/** Checks a head that another site or an edge has forwarded, because no HTTP parser of this server has seen it. */
+function checkForwardedHead({ method, target, headers }: RequestHead): void {
+  const isValid = (name: string) => isHeaderName(name) && headers.all(name).every(isHeaderValue);
+  if (!isHeaderName(method) || !/^[!-~\x80-\xff]+$/.test(target) || !headers.names.every(isValid))
+    throw s3Error('InvalidRequest', 'The forwarded request contains characters that HTTP does not allow');
+}
+
+/**
+ * Reduces an absolute URL to its path and query. Clients that use a proxy send such a URL as the request target, and
+ * servers must accept it (RFC 9112, section 3.2.2). The host can be dropped, because the Host header repeats it.
+ */
+function originForm(target: string): string {
+  const [, rest] = /^https?:\/\/[^/?]*(.*)$/i.exec(target) ?? [];
+  if (rest === undefined) return target;
+  return rest.startsWith('/') ? rest : `/${rest}`;
 }

@@ -16,7 +16,6 @@ import { uriEncode } from '../sigv4/canonical.ts';
 import { type HeaderPair, presignTarget, type SignedHeaders, type Signer, signHeaders } from '../sigv4/sign.ts';
 import { type Endpoint, locate, parseEndpoint } from './endpoint.ts';
 import { exchange, type Transport } from './exchange.ts';
-import { fenceHeaders, lostLockError } from './fences.ts';
 import { type Payload, payloadOf } from './payload.ts';
 import { isTransient, responseError, type S3Response } from './response.ts';
 import { findText, type XmlNode } from './xml.ts';
@@ -221,6 +220,34 @@ function newAgent(
   if (!isSecure) return new http.Agent(options);
   const tls = { ...(ca !== undefined && { ca }), ...clientCertificate, rejectUnauthorized: !trustsAnyCertificate };
   return new SecureAgent({ ...options, ...tls });
+}
+
+const fenceHeader = 'x-amz-meta-copyset-lock';
+
+/** Requests with other parameters change tags or settings. The store refuses a token on those. */
+const fencedParameters: readonly string[] = ['delete', 'partNumber', 'uploadId', 'uploads', 'versionId'];
+
+type FencedRequest = { readonly method: string; readonly key?: string; readonly query?: object };
+
+/** Adds the fencing token of a lock to the writes that Copyset can fence. See docs/locks.md. */
+function fenceHeaders({ method, key, query = {} }: FencedRequest, fence: string | undefined): HeaderPair[] {
+  if (fence === undefined || method === 'GET' || method === 'HEAD') return [];
+  const isOnObjects = key !== undefined || 'delete' in query;
+  return isOnObjects && Object.keys(query).every((name) => fencedParameters.includes(name))
+    ? [[fenceHeader, fence]]
+    : [];
+}
+
+/**
+ * Returns an error if the store has refused the token. Its code is `conflict`, because callers take
+ * `precondition_failed` to mean that the object has changed.
+ */
+function lostLockError(document: XmlNode | undefined): CopysetError | undefined {
+  if (document === undefined || findText(document, 'Condition') !== fenceHeader) return undefined;
+  const hint = 'take the lock again; to write without the lock of `copyset lock`, unset COPYSET_LOCKS';
+  return new CopysetError('conflict', findText(document, 'Message') ?? 'The lock is no longer held', {
+    details: { what: 'lock', hint },
+  });
 }
 
 /** Merges headers with the same name, in order. So `aws-chunked` precedes the object's own Content-Encoding. */

@@ -14,11 +14,13 @@ import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
 import { MemoryBudget } from '../../../base/async/memory-budget.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
-import type { Clock } from '../../../base/clock.ts';
-import { throwIfBug } from '../../../base/errors.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import { throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId, parseId } from '../../../base/ids.ts';
 import { memoize } from '../../../base/memoize.ts';
-import { hubError } from '../errors.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
+import { errorReply, hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContents, storeIncoming } from '../incoming.ts';
 import { isQuotaError } from '../quota.ts';
@@ -29,7 +31,6 @@ import { findWritable } from '../writable.ts';
 import { assemble, checkExpansion } from './assemble.ts';
 import { XetSession } from './session.ts';
 import { maxShardBytes, readShard, type Shard, type ShardFile } from './shard.ts';
-import { eventsReply, type Progress } from './shard-reply.ts';
 import { tokenReply, xetRepository, xetScope } from './tokens.ts';
 
 const filesAtOnce = 4;
@@ -82,6 +83,36 @@ async function receiveShard(
   const memory = held.move();
   const work = finishShard(call, upload, shard, progress).finally(() => memory.dispose());
   return await answer(work, progress);
+}
+
+/** The number of files that are stored, and the number of all files. */
+type Progress = { verified: number; readonly total: number };
+
+/**
+ * Answers version 2 of the route for shards. Assembling files can take minutes, so the reply shows signs of life. The
+ * body consists of lines of JSON. The last one is the result, or an error that the client shows to its user.
+ */
+function eventsReply(call: HubCall, work: Promise<void>, progress: Progress): Reply {
+  const last = work.then(
+    () => ({ type: 'result' }),
+    (thrown: unknown) => {
+      call.outcome.error = toCopysetError(thrown);
+      const { status, headers } = errorReply(call.outcome.error);
+      return { type: 'error', message: headers['x-error-message'], retryable: status >= 500 };
+    },
+  );
+  async function* buffers() {
+    while (!(await settlesWithin(last, call.limits.lateReplyMs, call)))
+      yield eventLine({ type: 'validating', ...progress });
+    yield eventLine(await last);
+  }
+  // The second header turns off the buffering of nginx.
+  const headers = { 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
+  return { status: 200, headers, body: { kind: 'stream', buffers: buffers() } };
+}
+
+function eventLine(event: object): PooledBuffer {
+  return { bytes: utf8(`${JSON.stringify(event)}\n`), release: () => undefined };
 }
 
 /** Skips the files that the repository has, so a shard can be repeated even after its xorbs were discarded. */

@@ -3,26 +3,27 @@
 import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { counted } from '../../../base/counted.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import type { Issue } from '../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import {
   type BucketReplicationStatus,
+  bucketsOf,
   type LinkStatus,
   nameBuckets,
   type UnreplicatedWrites,
 } from '../../../clients/admin/replication-status.ts';
+import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { warnAboutEdge } from '../edges/edge-issues.ts';
 import { warnAboutPins } from '../edges/pin-status.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
-import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import type { AdminParts } from './parts.ts';
 import { describeUnreplicated, judgeRoles } from './role-problems.ts';
-import { judgeVerifications } from './verification-problems.ts';
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
 const maxCounted = 1_000;
@@ -111,4 +112,68 @@ async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], option
     if (entries.length > 0) found.push({ bucket: name, versions: entries.length, isAll: !more });
   }
   return found;
+}
+
+function describeMassDeletion({ bucket, massDeletion }: KeptVersions): Issue[] {
+  if (massDeletion === undefined) return [];
+  const { objects, objectsBefore, prefix, sinceMs } = massDeletion;
+  const since = `${new Date(sinceMs).toISOString().slice(0, 19)}Z`;
+  // The command must be safe to paste into a shell, so it names only the plain directories of the prefix.
+  const plain = /^(?:[\w@%+=:,.-]*\/)*/.exec(prefix)?.[0] ?? '';
+  return [
+    issue(
+      'data.mass_deletion',
+      { buckets: [bucket] },
+      (offer) =>
+        `Bucket ${bucket} has lost ${objects.toLocaleString('en-US')} of its ` +
+        `${counted(objectsBefore, 'object')} since ` +
+        `${since}. To get them back, run ${offer(`copyset undo s3://${bucket}/${plain} --since ${since}`)} in ` +
+        `this site. If the deletes were intended, run ${offer(`copyset undo s3://${bucket} --accept`)}.`,
+    ),
+  ];
+}
+
+/** Reports deleted versions that were not kept. */
+export function describeGivenUp({ bucket, givenUpAtMs }: KeptVersions): Issue[] {
+  if (givenUpAtMs === undefined) return [];
+  return [
+    issue(
+      'data.undo_incomplete',
+      { buckets: [bucket] },
+      `Some deletes in bucket ${bucket} cannot be undone from this site, because a volume was nearly full or the ` +
+        'bucket had more deleted versions than max-log-changes. ' +
+        `That last happened at ${new Date(givenUpAtMs).toISOString()}.`,
+    ),
+  ];
+}
+
+/** Says what the last verifications between sites have found. */
+function judgeVerifications(replication: readonly BucketReplicationStatus[]) {
+  const results = replication.flatMap(({ bucket, home, verifications = [] }) =>
+    verifications.map((last) => ({ ...last, bucket, sites: `${home} and ${last.replica}` })),
+  );
+  const bySites = (chosen: typeof results) => [...Map.groupBy(chosen, ({ sites }) => sites)];
+  const different = bySites(results.filter(({ differences }) => differences > 0));
+  const problems = different.map(([sites, affected]) => {
+    const count = affected.reduce((sum, { differences }) => sum + differences, 0);
+    return issue(
+      'replication.differs',
+      { site: affected[0]?.replica, buckets: bucketsOf(affected) },
+      (offer, show) =>
+        `The last verification found ${counted(count, 'difference')} between sites ${sites} in ` +
+        `${nameBuckets(affected)}. ` +
+        `${show('copyset site verify')} lists them, and ${offer('copyset site verify --repair')} fixes them.`,
+    );
+  });
+  const warnings = bySites(results.filter(({ isOverdue }) => isOverdue)).map(([sites, affected]) => {
+    const reason = affected.find(({ error }) => error !== undefined)?.error?.replace(/\.?$/, '. ') ?? '';
+    return issue(
+      'replication.unverified',
+      { site: affected[0]?.replica, buckets: bucketsOf(affected) },
+      (offer) =>
+        `The verification of ${nameBuckets(affected)} between sites ${sites} is overdue. ${reason}` +
+        `Run ${offer('copyset site verify')}.`,
+    );
+  });
+  return { issues: [...problems, ...warnings], degradation: different.map(([sites]) => `sites ${sites} differ`)[0] };
 }

@@ -4,7 +4,7 @@
  * receiver lacks a block of a large version, it searches the same bucket:
  *
  * 1. It lists the versions of about the same size, and ranks them by their keys (candidates.ts).
- * 2. It compares samples of the new version with the best candidates that it has (samples.ts).
+ * 2. It compares samples of the new version with the best candidates that it has (`Samples`).
  * 3. For each block, it names the corresponding bytes of the most similar candidate (receiver.ts).
  *
  * A wrong choice only costs time, because the downloader checks the hash of every block that it rebuilds.
@@ -12,6 +12,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import { concatBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
@@ -22,7 +23,6 @@ import { idOf } from '../core/merge.ts';
 import type { Base } from '../differences/base.ts';
 import { type Candidate, type Candidates, folderOf, mayHaveBase, rankCandidates, withSameName } from './candidates.ts';
 import { alignedRanges, type Receiver } from './receiver.ts';
-import { Samples } from './samples.ts';
 
 /** A smaller block gets no base, because it would hardly pay for the samples. */
 export const minBlockBytes = 16 * KiB;
@@ -134,5 +134,65 @@ export class BaseFinder {
       left -= matches.length;
     }
     return best.base;
+  }
+}
+
+const sampleBytes = 2 * KiB;
+/** A fine-tune has 29 to 50 % of its bytes in common with its model, and another layer at most 15 %. */
+const minEqualShare = 0.2;
+
+/** Compares small samples of a version that is still at the sender with the same places in other versions. */
+class Samples {
+  readonly #receiver: Receiver;
+  readonly #version: VersionRecord;
+  /** The samples are the ends of these blocks, because senders of every release can send the end of a block. */
+  readonly #blocks: readonly PlacedRef[];
+  readonly #downloads = new Map<PlacedRef, Promise<Uint8Array>>();
+
+  private constructor(receiver: Receiver, version: VersionRecord, blocks: readonly PlacedRef[]) {
+    this.#receiver = receiver;
+    this.#version = version;
+    this.#blocks = blocks;
+  }
+
+  /**
+   * Chooses two places, because one may hold zeros or a constant tensor. An edge may have only the part of a base that
+   * its clients read, so one place is the wanted block, unless that may be a header or an index.
+   */
+  static async choose(receiver: Receiver, version: VersionRecord, wanted: PlacedRef, options: CallOptions) {
+    const third = Math.floor(version.bytes / 3);
+    const isInner = wanted.at > 0 && wanted.at + wanted.ref.bytes < version.bytes;
+    const first = isInner ? wanted.at : third;
+    const blocks: PlacedRef[] = [];
+    for (const from of [first, first < version.bytes / 2 ? 2 * third : third]) {
+      const [block] = (await receiver.blocksIn(version, { from, to: from + 1 }, options).catch(throwIfBug)) ?? [];
+      if (block !== undefined && block.ref.bytes >= sampleBytes && block.at !== blocks[0]?.at) blocks.push(block);
+    }
+    return new Samples(receiver, version, blocks.length > 0 ? blocks : [wanted]);
+  }
+
+  /**
+   * Returns the share of equal bytes, or 0 if no sample is similar. Returns undefined, without using the link, if the
+   * receiver has none of the places in `base`. Rejects if a sample cannot be fetched.
+   */
+  async compareWith(base: VersionRecord, options: CallOptions): Promise<number | undefined> {
+    const compare = async (block: PlacedRef) => {
+      const own = await this.#readIn(base, block, options).catch(throwIfBug);
+      if (own?.byteLength !== sampleBytes) return undefined;
+      const download = () => this.#receiver.downloadEnd(this.#version, block, sampleBytes);
+      const sample = await getOrCreate(this.#downloads, block, download);
+      return sample.reduce((equal, byte, at) => equal + Number(byte === own[at]), 0) / sampleBytes;
+    };
+    const shares = (await Promise.all(this.#blocks.map(compare))).filter((share) => share !== undefined);
+    if (shares.length === 0) return undefined;
+    if (Math.max(...shares) < minEqualShare) return 0;
+    return shares.reduce((sum, share) => sum + share) / this.#blocks.length;
+  }
+
+  async #readIn(base: VersionRecord, { at, ref }: PlacedRef, options: CallOptions): Promise<Uint8Array> {
+    const window = { from: at + ref.bytes - sampleBytes, to: at + ref.bytes };
+    const ranges = await alignedRanges(this.#receiver, { version: this.#version, base }, window, options);
+    const pieces = await Promise.all(ranges.map((range) => this.#receiver.read(base, range, options)));
+    return concatBytes(...pieces.filter((piece) => piece !== undefined));
   }
 }

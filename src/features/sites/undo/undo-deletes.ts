@@ -9,6 +9,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { matchKey, parsePattern } from '../../../base/checkpoints/pattern.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../clients/admin/undo-service.ts';
@@ -20,7 +21,6 @@ import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
 import { acceptDeletion, giveUp } from './kept-monitor.ts';
-import { lastFileFinder } from './last-files.ts';
 import { type Decision, planUndo } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
 
@@ -106,6 +106,19 @@ function passChooser(bucket: BucketRecord): (decision: Planned) => Pass {
     if (!becomesCurrent) return 'older';
     return lastFilesOf(key).includes(key) ? 'last-files' : 'current';
   };
+}
+
+/**
+ * Returns a function that names the last files of the checkpoint folders that contain a key. A job takes a last file
+ * for a whole checkpoint, so an undo restores it only after the other files.
+ */
+function lastFileFinder({ checkpointRules = [] }: BucketRecord): (key: string) => string[] {
+  const rules = checkpointRules.map(({ pattern, lastFile }) => ({ pattern: parsePattern(pattern), lastFile }));
+  return (key) =>
+    rules.flatMap(({ pattern, lastFile }) => {
+      const match = matchKey(pattern, key);
+      return match === undefined || lastFile === undefined ? [] : `${match.path}${lastFile}`;
+    });
 }
 
 type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;

@@ -23,6 +23,7 @@ import {
   type Entry,
   type Kv,
   type KvStatus,
+  type Put,
   type RangeQuery,
   type RangeResult,
   type Revision,
@@ -32,9 +33,8 @@ import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
 import { commitError, EtcdClient } from './client.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
-import type { KeyValue } from './generated/kv_pb.js';
-import type { RangeRequestSchema } from './generated/rpc_pb.js';
-import { checkNotCancelled, collectChanges } from './history.ts';
+import { type Event, Event_EventType, type KeyValue } from './generated/kv_pb.js';
+import type { RangeRequestSchema, WatchResponse } from './generated/rpc_pb.js';
 import { readSpace, type SpaceUsage } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
 import {
@@ -336,4 +336,43 @@ export class EtcdKv implements Kv {
 
 function trimmedToOf(kv: KeyValue | undefined): Revision {
   return kv === undefined ? 0 : Number(fromUtf8(kv.value));
+}
+
+type RevisionEvents = { revision: Revision; puts: Put[]; deletes: Uint8Array[] };
+
+/**
+ * Reads the change log from a watch on past revisions: the events of one revision are one change. Collects changes
+ * until the revision `upTo` is reached or `limit` changes are complete. `upTo` must be a revision that has events.
+ */
+async function collectChanges(
+  responses: AsyncIterable<WatchResponse>,
+  space: KeySpace,
+  { upTo, limit }: { readonly upTo: Revision; readonly limit: number },
+): Promise<Change[]> {
+  const groups: RevisionEvents[] = [];
+  for await (const response of responses) {
+    checkNotCancelled(response);
+    for (const event of response.events) addEvent(groups, event, space);
+    // In a fragmented response, the events of the last revision can continue in the next fragment.
+    const whole = groups.slice(0, response.fragment ? -1 : groups.length);
+    const changes = whole.filter(({ puts, deletes }) => puts.length + deletes.length > 0);
+    if (changes.length >= limit || (whole.at(-1)?.revision ?? 0) >= upTo) return changes.slice(0, limit);
+  }
+  return [];
+}
+
+function checkNotCancelled({ canceled, compactRevision, cancelReason }: WatchResponse): void {
+  if (compactRevision > 0n)
+    throw new CopysetError('kv.compacted', `etcd has compacted changes before revision ${compactRevision}`);
+  if (canceled) throw new CopysetError('kv.unreachable', `etcd cancelled a watch: ${cancelReason}`);
+}
+
+function addEvent(groups: RevisionEvents[], { type, kv }: Event, space: KeySpace): void {
+  if (kv === undefined) return;
+  const revision = Number(kv.modRevision);
+  if (groups.at(-1)?.revision !== revision) groups.push({ revision, puts: [], deletes: [] });
+  const key = space.outside(kv.key);
+  if (key === undefined) return;
+  if (type === Event_EventType.DELETE) groups.at(-1)?.deletes.push(key);
+  else groups.at(-1)?.puts.push({ key, value: kv.value });
 }

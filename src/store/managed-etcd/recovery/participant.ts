@@ -1,9 +1,13 @@
 /** A node's side of the steps in recover-site.ts. It takes one step at a time, and refuses others meanwhile. */
-import { rm } from 'node:fs/promises';
+
+import { constants } from 'node:fs';
+import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { systemRandom } from '../../../base/random.ts';
 import { shellWord } from '../../../base/shell-word.ts';
 import { isRestored } from '../../catalog/copy-catalog.ts';
 import { readStore } from '../../catalog/format-level.ts';
@@ -16,10 +20,13 @@ import type { RpcContext } from '../../rpc/rpc.ts';
 import { type CatalogContent, loadCatalog } from '../../startup/catalog/restore-catalog.ts';
 import { makeDirectory } from '../../startup/directory/make-directory.ts';
 import { readOwnFile } from '../../startup/directory/open-directory.ts';
+import { nodeCredentials } from '../../startup/site/authority.ts';
 import { openSiteCatalog } from '../../startup/site/site-catalog.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
-import { hasMemberData } from '../etcd-process.ts';
-import { foundCluster } from '../found-cluster.ts';
+import { newSiteKey } from '../../startup/site/site-key.ts';
+import { freePort } from '../addresses.ts';
+import { hasMemberData, runEtcd } from '../etcd-process.ts';
+import { foundCluster, untilAnswering } from '../found-cluster.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import {
   type FoundRequest,
@@ -33,7 +40,6 @@ import {
 } from './calls.ts';
 import { inNewCluster } from './fencing.ts';
 import type { Source } from './plan.ts';
-import { withMemberCopy } from './read-member.ts';
 import { standingOf } from './standing.ts';
 
 type Copy = CatalogContent & { readonly incarnation: string | undefined; readonly revision: number | undefined };
@@ -164,6 +170,43 @@ async function readMember(
     throwIfAborted(call.signal);
     return { failure: toCopysetError(error).message };
   }
+}
+
+const loopback = '127.0.0.1';
+const copyFolder = 'member-copy';
+/** etcd reads its whole file before it answers. This is enough for a full quota at 3 MiB/s. */
+const copyStartTimeoutMs = 60 * 60_000;
+
+/**
+ * Reads the catalog of a member that has no quorum. `--force-new-cluster` makes such a member answer, but rewrites its
+ * log, so it runs on a copy of the folder. The member must be stopped. `workDir` is an empty directory with room for
+ * the member's folder.
+ */
+async function withMemberCopy<T>(
+  { node, workDir }: { readonly node: ManagedNode; readonly workDir: string },
+  use: (kv: Kv) => Promise<T>,
+  call: CallOptions,
+): Promise<T> {
+  const { program, log, file } = node;
+  const original = join(node.directory, present(file.member, 'the member').folder);
+  const copying = cp(original, join(workDir, copyFolder), { recursive: true, mode: constants.COPYFILE_FICLONE });
+  await copying.catch((cause: Error) => {
+    throw new CopysetError('disk.io', `cannot copy ${original}: ${cause.message}`, { cause });
+  });
+  const clientPort = await freePort(loopback);
+  const peerPort = await freePort(loopback, [clientPort]);
+  const self = { name: file.self.name, client: `${loopback}:${clientPort}`, peer: `${loopback}:${peerPort}` };
+  // The copy has the ids of the original. With an authority of its own, it cannot disturb members that return.
+  const tls = await nodeCredentials(newSiteKey(systemRandom), [loopback]);
+  const host = { program, log, self, tls, directory: workDir, bindHost: loopback };
+  // The copy has no peers, so it need not wait long before it elects itself.
+  const flags = ['--force-new-cluster', '--heartbeat-interval=20', '--election-timeout=100'];
+  await using stack = new AsyncDisposableStack();
+  const etcd = stack.adopt(await runEtcd({ ...host, folder: copyFolder, flags }), (running) => running.stop());
+  await untilAnswering(etcd, host, { signal: call.signal, timeoutMs: copyStartTimeoutMs });
+  const kv = await openSiteCatalog({ cluster: file.cluster, voters: () => [self.client], tls });
+  stack.defer(() => kv.close());
+  return await use(kv);
 }
 
 /** The change of site.json completes the recovery. Until then, no node knows the new cluster. */

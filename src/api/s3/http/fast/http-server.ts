@@ -11,6 +11,7 @@ import { HttpDate } from '../http-date.ts';
 import {
   contextOptions,
   endpointsOf,
+  type HttpConnection,
   type HttpServer,
   type HttpServerOptions,
   Listener,
@@ -19,7 +20,6 @@ import {
 import { BufferPool } from './buffer-pool.ts';
 import { encryptedSocket, plainSocket } from './client-socket.ts';
 import { FastConnection, type SharedState } from './connection.ts';
-import { Handshake } from './handshake.ts';
 import type { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
@@ -138,5 +138,30 @@ class FastHttpServer {
       this.#shared.buffers.trim();
     }
     this.#isChecking = false;
+  }
+}
+
+/** A connection during its TLS handshake. It counts toward the limit of connections, and can be closed at any time. */
+class Handshake implements HttpConnection {
+  readonly address: string;
+  readonly sinceMs: number;
+  readonly team = undefined;
+  readonly isBusy = false;
+  readonly finished = Promise.resolve();
+  readonly #socket: Socket;
+
+  constructor(socket: Socket, nowMs: number) {
+    this.address = socket.remoteAddress ?? ''; // The address is undefined if the socket is already closed.
+    this.sinceMs = nowMs;
+    this.#socket = socket;
+  }
+
+  cut(): void {
+    this.#socket.destroy();
+  }
+
+  /** No response can be sent before the handshake has ended. */
+  evict(): void {
+    this.cut();
   }
 }
