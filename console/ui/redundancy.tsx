@@ -36,15 +36,13 @@ type Props = { readonly value: string; readonly onChange: (value: string) => voi
 
 export function RedundancySelect({ value, onChange, isNew = false }: Props) {
   return (
-    <>
-      <NativeSelect
-        label="Copies or erasure code"
-        description="Each copy or fragment is on another disk. You can change this later."
-        data={isNew ? [{ value: '', label: 'The default of the store' }, ...groups] : groups}
-        value={value}
-        onChange={(event) => onChange(event.currentTarget.value)}
-        data-autofocus={isNew ? undefined : true}
-      />
-    </>
+    <NativeSelect
+      label="Copies or erasure code"
+      description="Each copy or fragment is on another disk. You can change this later."
+      data={isNew ? [{ value: '', label: 'The default of the store' }, ...groups] : groups}
+      value={value}
+      onChange={(event) => onChange(event.currentTarget.value)}
+      data-autofocus={isNew ? undefined : true}
+    />
   );
 }

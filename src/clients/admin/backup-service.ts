@@ -24,7 +24,7 @@ export type SnapshotStatus = {
   readonly addedBytes: number;
   /** The versions that the store could not read, so that the snapshot lacks their data. */
   readonly unreadable: number;
-  /** The keys that its encrypted objects need; see `isMasterKey`. Undefined if an earlier release has made it. */
+  /** The keys that its encrypted objects need; see `isMasterKey`. */
   readonly neededKeys?: readonly string[] | undefined;
 };
 
