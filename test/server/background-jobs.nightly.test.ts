@@ -1,11 +1,13 @@
 /** What the runner of background jobs does in a real server. */
 
 import { rm, writeFile } from 'node:fs/promises';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { missingMark } from '../../src/store/catalog/history.ts';
+import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { notifying, Receiver } from '../features/events/receiver.ts';
+import { ServedSite } from '../store/cluster/served-site.ts';
 import { testFolder } from '../store/encryption/support.ts';
 import { remedyByHand, untilReported } from '../support/advice.ts';
 import { TestSite } from '../support/joined-sites.ts';
@@ -35,6 +37,22 @@ test('a job that keeps failing is in the status and the metrics until it recover
   expect(message).toContain('"certificate of the S3 API" keeps failing: Cannot read the TLS file');
   expect(message).toContain(path('key'));
   expect(await samples()).toBeNull();
+});
+
+test('a node reports the failing job of another node', { timeout: 240_000 }, async ({ skip }) => {
+  skip(whyNoEtcd() !== undefined, whyNoEtcd());
+  const etcd = await startEtcd();
+  onTestFinished(() => etcd.stop());
+  await using site = await ServedSite.create(`etcd://${etcd.endpoint}/copyset`);
+  const pem = `${site.folder}/admin.pem`;
+  await writeFile(pem, `${testCertificate.cert}\n${testCertificate.key}`);
+  await site.start('a', { args: ['--admin-tls-cert', pem, '--admin-tls-key', pem] });
+  await rm(pem);
+  const other = await site.start('b');
+  const read = async () => (await other.status()).issues?.filter(({ code }) => code === 'job.failing');
+  await expect
+    .poll(read, { timeout: 120_000, interval: 2_000 })
+    .toMatchObject([{ about: { node: 'a' }, message: expect.stringContaining(pem) }]);
 });
 
 test('events wait until the operator has accepted an old catalog', async () => {
