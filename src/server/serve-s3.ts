@@ -83,7 +83,10 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
 
 type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
 
-/** Assembles the object store that the S3 API, the admin API, the console and the hub use. */
+/**
+ * Assembles the object store that the S3 API, the admin API, the console and the hub use. `guard` adds the wrappers of
+ * features/sites/start-replication.ts.
+ */
 export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = true } = {}): ObjectStore {
   const context = { ...storage.context, kv: storage.clientKv };
   return sites.replication.guard({

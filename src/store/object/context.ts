@@ -61,11 +61,12 @@ export type OnCut = (
   cut: ObjectPath & { readonly when: 'upload' | 'commit' | 'background'; readonly error?: CopysetError },
 ) => void;
 
-/** The components that all operations use. The server creates them once. */
+/** The components that all operations use. `assembleStorage` in startup/storage.ts creates them once. */
 export type ObjectContext = {
   /** The catalog. Its commits are tracked by `writes`. */
   readonly kv: Kv;
   readonly writes: RunningWrites;
+  /** In a server, this is `CachedBlocks`, which inherits its writes from `ReplicatedBlocks`. */
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly countRead?: CountRead | undefined;
