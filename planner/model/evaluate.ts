@@ -185,7 +185,7 @@ function readBytesAcross(config: ReducedConfig, inputs: ReducedInputs, client: C
   }
 }
 
-/** 0 for what reads the latest by construction; null for partial quorums: warsConsistency answers those. */
+/** 0 if reads always see the latest write. It is null for partial quorums, which the model does not cover. */
 function stalenessWindowSec(config: ReducedConfig, inputs: ReducedInputs): number | null {
   const nodes = config.nodes.length;
   if (config.readLevel === 'quorum') {

@@ -1,6 +1,6 @@
 /**
- * The wording of a message may change at any time, so no code may search it. The rule has no types, and recognizes a
- * message by the name of its variable or field.
+ * The wording of a message may change at any time, so no code may search it. This rule has no type information, so it
+ * recognizes a message by the name of its variable or field.
  */
 import type { Node } from 'oxc-parser';
 import { isTestCode, productPath, type Rule, type Source, type Violation } from './source.ts';

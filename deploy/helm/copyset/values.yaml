@@ -20,7 +20,7 @@ fullnameOverride: ""
 
 storage:
   # Volumes in each pod. Each gets a PVC of its own, which should be a disk of its own. Set this before the first
-  # start: a StatefulSet cannot change its claims.
+  # start: a StatefulSet cannot change its PVCs.
   volumes: 4
   size: 100Gi
   storageClass: ""
@@ -29,7 +29,7 @@ storage:
   data:
     size: 10Gi
     storageClass: ""
-  # Volumes that all pods reach, instead of claims. docs/operating/nodes.md explains the URLs.
+  # Volumes that all pods reach, instead of PVCs. docs/operating/nodes.md explains the URLs.
   urls: []
   #  - s3://copyset/v1?endpoint=https://ceph1:7480&credentials=/etc/copyset/ceph/credentials
 

@@ -239,7 +239,7 @@ async function changeMaintenance(
   };
   await checkFreeSpace(storage, options);
   const [surveyed, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
-  // The flag comes before the check. Of two operators who ask at the same time, at least one sees the other's flag.
+  // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's.
   await mark(isOn);
   // The site may have decided to remove or defragment a voter before it saw the flag.
   const database = parts.voters === undefined ? surveyed : await findDatabase(parts, options);

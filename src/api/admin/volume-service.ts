@@ -177,7 +177,7 @@ async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest,
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
-    // Only volumes that were marked lost automatically are taken back, so removing the cause prevents it.
+    // The store takes a lost volume back only if its record has a `cause`, so removing that field keeps it out.
     const unwanted = { state: 'lost', reason: operatorReason, cause: undefined } as const;
     await setVolumeState(storage.repair.kv, registered.entry.id, unwanted, job);
     registered.entry = { ...registered.entry, ...unwanted };

@@ -26,7 +26,7 @@ export function storeForRequest(shared: ObjectStore, { head, identity, requester
   return store;
 }
 
-/** Wraps the store so that it enforces the restrictions on a request that rest on an ACL or on tags. */
+/** If an ACL or tags have allowed a request, this wrapper enforces the restrictions that come with them. */
 function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStore> {
   const { acls, createsOnly, expectedTags } = limits;
   const create = async <T, O extends WriteOptions>(write: (options: O) => Promise<T>, options: O): Promise<T> => {

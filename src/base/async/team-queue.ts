@@ -80,7 +80,7 @@ export class TeamQueue {
     this.serve();
   }
 
-  /** Starts the waiters that fit. Call this if `fits` has changed for another reason than a release. */
+  /** Starts the waiters that fit. Call this if `fits` has changed for any reason other than a release. */
   serve(): void {
     for (let next = this.#next(); next !== undefined && this.#fits(next.team, next.amount); next = this.#next()) {
       this.#remove(next);

@@ -59,13 +59,13 @@ type NodeFacts = { readonly isCoordinator: () => boolean; readonly isCatalogOld:
 type RunnerOptions = { readonly clock: Clock; readonly log: Log; readonly facts?: NodeFacts };
 type Subject = Readonly<Record<string, string>>;
 
-/** Restarts and elections make jobs fail for less than this time, and are not worth a report. */
+/** Shorter failures are not reported, because restarts and elections cause them. */
 const reportAfterMs = 60_000;
 /** A round that still makes progress after this time has overcome the earlier failures. */
 const recoveredAfterMs = 10_000;
 const defaultStalledAfterMs = 15 * 60_000;
 const maxDefaultRetryMs = 60_000;
-/** The pause grows by a share of the time for which the job has failed, so a short outage has a quick recovery. */
+/** The pause grows in proportion to how long the job has been failing, so it resumes soon after a short outage. */
 const backoff = { share: 0.1, maxMs: 30_000 };
 const maxReasonLength = 500;
 
@@ -89,7 +89,7 @@ export class JobRunner {
     return group;
   }
 
-  /** Starts a job. `name` becomes the label of a metric, so what varies belongs in the `subject` of a group. */
+  /** Starts a job. `name` becomes the label of a metric, so any variable part belongs in the `subject` of a group. */
   every(name: string, rules: JobRules, round: Round): BackgroundJob {
     const { clock, log } = this.#options;
     const mayRun = this.#conditionOf(name, rules);
@@ -175,7 +175,7 @@ class RunningJob implements BackgroundJob {
       const idleMs = clock.monotonicMs() - advancedAtMs;
       if (idleMs > (rules.stalledAfterMs ?? defaultStalledAfterMs))
         return this.#describe('stalled', `no progress for ${Math.floor(idleMs / 60_000)} minutes`);
-      // A round that has come further than the failed one may need hours to end.
+      // A round may take hours, so the job counts as recovered once it gets further than the failed round.
       if (advancedAtMs - this.#round.beganAtMs > (failures?.tookMs ?? 0) + recoveredAfterMs) return undefined;
     }
     if (failures === undefined || rules.hasOwnIssue === true) return undefined;

@@ -49,7 +49,7 @@ export async function hasStore(url: string): Promise<boolean> {
   return (await readRecord(kv, storeCodec, storeKey, limit)) !== undefined;
 }
 
-/** The driver would create its tables, and they would be in the way of a dump that is restored. */
+/** This check avoids the driver, which would create tables that get in the way of restoring a dump. */
 async function hasStoreInPostgres(url: string): Promise<boolean> {
   const primary = await findPrimary(url);
   if (typeof primary === 'string') throw new CopysetError('kv.unreachable', primary);

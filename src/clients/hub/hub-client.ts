@@ -29,8 +29,8 @@ export type HubClientOptions = {
   /** Makes the connections instead of the default agent, for example with other TLS settings. `close` destroys it. */
   readonly agent?: Dispatcher | undefined;
   /**
-   * Is called before each request with the namespace that its URL names, in lower case. That includes retries and
-   * redirects. If it rejects, the request is not sent.
+   * Called before each request with the namespace in its URL, in lower case. That includes retries and redirects. If it
+   * rejects, the request is not sent.
    */
   readonly checkNamespace?: ((namespace: string, options: CallOptions) => Promise<void>) | undefined;
   /** Is called after each attempt, with its error if it has failed. */

@@ -100,7 +100,7 @@ export function withOrigin(
 
 /**
  * Reads the origin of an object. The result is empty unless an import from this source stored the object under this
- * very key. Older imports did not write the `check` and `server` values.
+ * very key.
  *
  * If the field names a different address, the object may come from another server, and must then be neither replaced
  * nor deleted. But the address may also be a former address of this source, so the origin is still accepted if it

@@ -24,10 +24,7 @@ export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> 
 };
 
 export type WriteAccess = {
-  /**
-   * The repository's snapshots when the job took write access, oldest first, and the names of those that cannot be
-   * read.
-   */
+  /** The snapshots that existed when the job took write access, oldest first, and the names of unreadable ones. */
   readonly snapshots: readonly Snapshot[];
   readonly damaged: readonly string[];
   readonly last: Omit<RepositoryRecord, 'token'>;

@@ -81,7 +81,7 @@ async function addPin({ kv, fetcher }: Parts, pin: Pin, all: Plans, options: Pla
   return { ...pin, ...lacking, range, blocks: [...own.values()] };
 }
 
-/** The upstream withholds the blocks of objects with SSE-C. An older one withholds those of all encrypted objects. */
+/** The upstream withholds the blocks of objects with SSE-C. */
 function isCacheable({ encryption, blocks, manifest }: VersionRecord): boolean {
   return encryption === undefined || manifest !== undefined || blocks.length > 0;
 }

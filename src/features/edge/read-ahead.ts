@@ -4,7 +4,7 @@ import type { Wanted } from './fetcher.ts';
 
 /** This is enough to keep all requests of the downloader busy with blocks of the default size. */
 export const maxAheadBytes = 64 * MiB;
-/** A member needs more, because only the seeders of the blocks ahead are fetching. */
+/** A member of a fleet reads further ahead, so that many seeders fetch at once. */
 export const maxAheadInFleetBytes = 256 * MiB;
 
 export class ReadAhead {

@@ -27,9 +27,7 @@ export async function readNamespaces({ store, name, options }: HubBucket): Promi
   return (await store.headBucket(name, options)).hubNamespaces ?? noNamespaces;
 }
 
-/**
- * Yields the spellings of `namespace` that begin with `start` and may be in `root`. Keys are sorted with their case.
- */
+/** Yields the spellings of `namespace` that begin with `start` and may be in `root`. Keys are case-sensitive. */
 async function* spellings(bucket: HubBucket, root: string, namespace: string, start = ''): AsyncGenerator<string> {
   const next = namespace[start.length];
   if (next === undefined) return yield start;
@@ -45,8 +43,8 @@ async function* spellings(bucket: HubBucket, root: string, namespace: string, st
 }
 
 /**
- * Yields the repositories of a namespace, in any case, and by default of all types. It yields undefined for a folder
- * without a valid document, so that the caller can limit the search.
+ * Yields the repositories of a namespace, however it is capitalized, and by default of all types. It yields undefined
+ * for a folder without a valid document, so that the caller can limit the search.
  */
 export async function* repositoriesOf(
   bucket: HubBucket,
@@ -65,7 +63,7 @@ export async function* repositoriesOf(
   }
 }
 
-/** Says whether the namespace has a mirrored repository, or else own ones, or none at all. */
+/** Says whether the namespace has any mirrored repository, only uploaded ones, or none at all. */
 export async function surveyNamespace(bucket: HubBucket, namespace: string): Promise<'mirrored' | 'own' | undefined> {
   let found: 'own' | undefined;
   for await (const repository of repositoriesOf(bucket, namespace)) {
@@ -85,16 +83,13 @@ async function note(
   await store.changeBucket(name, { hubNamespaces: { note: { name: namespace, state, by } } }, options);
 }
 
-/**
- * Enters a namespace for which `surveyNamespace` has found only own repositories. If that fails, the next search does
- * it.
- */
+/** Records a namespace that has only uploaded repositories. If that fails, the next search tries again. */
 export async function noteLocalNamespace(bucket: HubBucket, namespace: string): Promise<void> {
   await note(bucket, namespace, 'local', foundByServer).catch(throwIfBug);
 }
 
 /**
- * Enters the namespace of an own repository into the list, unless the list is full. Call this before a repository is
+ * Adds the namespace of an uploaded repository to the list, unless the list is full. Call this before a repository is
  * removed, because it may be the last evidence that its namespace is local.
  */
 export async function rememberNamespace(bucket: HubBucket, name: RepositoryName): Promise<void> {
@@ -106,7 +101,7 @@ export async function rememberNamespace(bucket: HubBucket, name: RepositoryName)
   );
 }
 
-/** Rejects unless a repository may get this name, and enters its namespace into the list. */
+/** Rejects unless a repository may get this name, and adds its namespace to the list. */
 export async function admitNamespace({ bucket, identity, mirror }: HubCall, name: RepositoryName): Promise<void> {
   const [namespace, namespaces] = [namespaceOf(name), await readNamespaces(bucket)];
   const state = stateOf(namespaces, namespace);

@@ -3,7 +3,7 @@
  * the home locks it, or lose the setting in a failover. So all sites must take part:
  *
  * 1. The home checks that every site answers.
- * 2. The home marks the bucket as prepared. A writer that has the flag leaves the removal of versions to the home.
+ * 2. The home flags the bucket as prepared. A writer that has the flag leaves the removal of versions to the home.
  * 3. Every site confirms the flag. The home then catches up with the writers, and so has all their removals.
  * 4. The home turns object lock on, unless the flag or the roles have changed, and waits until every site has the
  *    setting.

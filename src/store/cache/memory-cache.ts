@@ -95,7 +95,7 @@ type Node<Key> = {
 
 /**
  * The eviction policy SIEVE (Zhang et al., NSDI 2024). Entries are queued in order of arrival and never move. A hit
- * marks its entry. To evict, a pointer called the hand walks from the oldest entry towards the newest, clears flags,
+ * flags its entry. To evict, a pointer called the hand walks from the oldest entry towards the newest, clears flags,
  * and removes the first unmarked entry. A scan is therefore evicted as fast as it arrives, while entries in use stay.
  */
 export class Sieve<Key> {

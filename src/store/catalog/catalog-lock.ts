@@ -18,7 +18,7 @@ export type LockOptions = Omit<LeaseOptions, 'keys'> & {
   readonly onRenewal?: (holder: LeaseRecord) => void;
 };
 
-/** Waits for the lock and takes it. Rejects if the catalog was moved elsewhere, or has another format. */
+/** Waits for the lock and takes it. Rejects if the catalog was moved elsewhere, or has an unsupported format. */
 export async function lockCatalog(options: LockOptions, { signal }: CallOptions = {}): Promise<Lease> {
   const lease = { ...options, keys: lockKeys };
   const onRenewal = (holder: LeaseRecord) => {

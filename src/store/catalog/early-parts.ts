@@ -1,7 +1,7 @@
 /**
  * An *early part* records data that a standby has received before the home committed its version. It is stored as a
- * part that belongs to no upload, so that the garbage collection of every release protects its blocks, and deletes the
- * record in the end if nobody else does.
+ * part that belongs to no upload, so that garbage collection protects its blocks, and deletes the record in the end if
+ * nobody else does.
  *
  * The early part that has the whole content of a version gets its id from that content, so the link can find it. The
  * link commits the version in place of the part, as the completion of an upload does, and need not look at any block.

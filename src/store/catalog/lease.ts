@@ -122,7 +122,7 @@ export async function takeLease(
 
 /**
  * A restored store has none of the original's leases, but its tokens must be higher than theirs. A lease is the first
- * thing that a process writes to a shared catalog, so this function also refuses a catalog of another format.
+ * thing that a process writes to a shared catalog, so this function also refuses a catalog in an unsupported format.
  */
 async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
   const store = (await readRecord(kv, storeCodec, storeKey, call))?.record;

@@ -26,7 +26,7 @@ import { recordKeyUse } from './used-keys.ts';
 type Rules = {
   /**
    * - `all`: only the home removes a version that has a lock, and only if the lock no longer protects it.
-   * - `compliance`: the home has checked the lock, but this site lets no compliance retention end early.
+   * - `compliance`: the home has checked the lock, but this site still refuses to end a compliance retention early.
    * - `none`: the caller makes sure that a version whose lock must stay has a locked copy in another bucket.
    */
   readonly locks: 'all' | 'compliance' | 'none';
@@ -44,7 +44,7 @@ type Rules = {
   readonly keys: boolean;
   /**
    * - `new`: the caller chooses unused ids. The stamp of a removed version is reserved if anyone can know its id.
-   * - `given`: the versions bring their ids, which must be free. Only this site's own stamps are reserved.
+   * - `given`: the versions already have ids, which must be free. Only this site's own stamps are reserved.
    */
   readonly ids: 'new' | 'given';
 };

@@ -1,4 +1,4 @@
-/** The transactions on the claims on volumes. startup/volumes/volume-claims.ts explains their purpose. */
+/** Reads and writes the claims on volumes. startup/volumes/volume-claims.ts explains their purpose. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';

@@ -2,7 +2,7 @@
  * How a process becomes a node of a site:
  *
  * 1. It chooses a name, and waits until an earlier process of that name has stopped or has been silent for long enough.
- * 2. It locks the catalog. That excludes a migration, a server of a release without nodes, and other joining nodes.
+ * 2. It locks the catalog. That excludes a migration and other joining nodes.
  * 3. It takes the lease of its name, with a number that no other node has, and unlocks the catalog.
  */
 

@@ -201,7 +201,7 @@ async function monitorVolumes(
 /** Starts the jobs that a site needs only once. */
 function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): void {
   const { storage, jobs, catalog, duties } = options;
-  // A rewrite doubles the space of an object, because an old catalog frees none.
+  // While the catalog is old, no blocks are deleted, so a rewritten object would take twice its space.
   const rewriting = { on: 'coordinator', withOldCatalog: 'pause', stalledAfterMs: dayMs } as const;
   const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
   runner.every(

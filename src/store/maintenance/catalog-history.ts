@@ -106,7 +106,7 @@ export class CatalogHistory implements HistoryGuard {
     });
   }
 
-  /** Makes the first check and starts the marks. */
+  /** Makes the first check and starts writing marks. */
   async start(
     { kv, hasJournals }: { readonly kv: Kv; readonly hasJournals: boolean },
     call: CallOptions,

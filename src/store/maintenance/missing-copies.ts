@@ -104,7 +104,7 @@ export function partitionsMovingTo(layouts: readonly ClassLayout[], volumes: Rea
  * Whether some block of `volumes` may be gone without a trace in the lists of its holders. That takes so many holders
  * that are behind or given up that the others could not restore the block.
  *
- * Call this after the holders were listed. They mark themselves as behind before they answer, and stay marked until
+ * Call this after the holders were listed. They flag themselves as behind before they answer, and stay flagged until
  * their own search has ended. So the first of them to get here sees all the flags.
  */
 export async function mayHaveLostBlocks(

@@ -2,10 +2,10 @@
  * Moves the catalog from a site's own etcd to an external database. Other migrations need a stopped store, but stopping
  * these nodes would also stop etcd. So the nodes keep running, and only their stores wait:
  *
- * 1. The target is locked and marked as an incomplete copy. A wrong URL therefore does not interrupt the site.
+ * 1. The target is locked and flagged as an incomplete copy. A wrong URL therefore does not interrupt the site.
  * 2. The source is locked, and every node is told to restart its store, which then waits for the lock.
  * 3. The records are copied. If the command ends here, the lock expires and the site continues on etcd.
- * 4. The source is marked as moved. The nodes go on waiting, so that etcd is there if the command must be repeated.
+ * 4. The source is flagged as moved. The nodes go on waiting, so that etcd is there if the command must be repeated.
  * 5. The flag is removed from the target.
  */
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -20,8 +20,8 @@ const maxWaitingPerAccessKey = 2_000;
 
 export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
   const catalog = { kv, wallMs: () => stamps.next().modifiedAtMs };
-  // All grants and releases change the ledger. Those of one access key take turns, so a burst does not starve the
-  // others.
+  // All grants and releases change the ledger. Each access key has one running at a time, so that a burst from one key
+  // does not starve the others.
   const queues = new Map<string, Semaphore>();
   const inTurn = async <T>({ accessKey, signal }: ByAccessKey, work: (call: CallOptions) => Promise<T>) => {
     const queue = getOrCreate(queues, accessKey, () => new Semaphore('requests for locks', 1, maxWaitingPerAccessKey));

@@ -96,8 +96,8 @@ export function haveSameTags(left: Tags | undefined, right: Tags): boolean {
 }
 
 /**
- * Returns the headers that a record stores, without those that HTTP cannot carry. Versions up to 0.2.0 stored any name,
- * and such records still arrive from other sites and from backups. Their objects stay readable without those headers.
+ * Returns the headers that a record stores, without those that HTTP cannot carry. Records from other sites and from
+ * backups have not passed this server's HTTP parser, and an invalid header must not make their objects unreadable.
  */
 export function headersOf(source: ObjectHeaders): ObjectHeaders {
   return {

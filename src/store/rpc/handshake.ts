@@ -14,8 +14,8 @@ import { violation } from './frames.ts';
 export type VersionRange = { readonly min: number; readonly max: number };
 
 /**
- * The protocol versions of this release. The range must include the highest version of the previous release. They count
- * from the first format level, so that a machine with an older format cannot apply to a site.
+ * The protocol versions of this release. The range must include the highest version of the previous release. The
+ * numbers start at `firstFormatLevel`, so that a machine with an older format cannot ask to join a site.
  */
 export const protocolVersions: VersionRange = { min: firstFormatLevel, max: firstFormatLevel };
 

@@ -52,10 +52,7 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
-  /**
-   * The hosting sites that the target is known to have had (see assurances.ts), and the last watermark that was
-   * checked.
-   */
+  /** The sites that are known to have hosted the target (see assurances.ts), and the last checked watermark. */
   readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };
   /** The buckets that have been multi-primary at some time. */
   readonly multiPrimary = new Set<string>();

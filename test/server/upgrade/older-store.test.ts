@@ -1,4 +1,4 @@
-/** What a development build has written is refused with advice, and stays as it is. */
+/** Data from a development build is refused and left unchanged, and the error says what to do. */
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

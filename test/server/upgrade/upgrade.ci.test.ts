@@ -1,5 +1,5 @@
 /**
- * Every version must open, verify, repair and serve the stores of all releases, which stores/ keeps, and its own.
+ * Every version must open, verify, repair and serve its own stores and those of all releases, which are in stores/.
  * make-store.ts creates them, and ends them with kill -9, with corrupt and missing copies.
  */
 import { execFile } from 'node:child_process';

@@ -20,7 +20,7 @@ release must stay what it is. So where the values leave the shape open, these te
 {{- end -}}
 {{- end -}}
 
-{{- /* Returns `managed`, `external` or `single`. An uninstalled release has left its claims and its keys behind. */ -}}
+{{- /* Returns `managed`, `external` or `single`. An uninstalled release has left its PVCs and its keys behind. */ -}}
 {{- define "copyset.mode" -}}
 {{- $claim := printf "data-%s-0" (include "copyset.fullname" .) -}}
 {{- $namespace := .Release.Namespace -}}

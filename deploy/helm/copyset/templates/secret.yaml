@@ -2,7 +2,7 @@
 {{- if and (eq (include "copyset.mode" .) "managed") (not $hasOwnKeys) -}}
 {{- $name := include "copyset.keysSecret" . -}}
 {{- $kept := dig "data" dict (lookup "v1" "Secret" .Release.Namespace $name) -}}
-# An empty pod founds or joins the site with these keys. Like the claims, they outlive the release.
+# An empty pod founds or joins the site with these keys. Like the PVCs, they outlive the release.
 apiVersion: v1
 kind: Secret
 metadata:

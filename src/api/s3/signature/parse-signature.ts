@@ -98,7 +98,7 @@ export class HeaderSignatureParser {
 
   /**
    * Reads the signature from the headers and checks its time against `nowMs`, the time on the server's clock. Requests
-   * to other services than S3 have no header with the hash of their body, so the caller passes `bodySha256`.
+   * to services other than S3 have no header with the hash of their body, so the caller passes `bodySha256`.
    */
   read(head: RequestHead, nowMs: number, bodySha256?: string): ParsedSignature {
     const { accessKeyId, scope, signedHeaders, signature } = this.#authorization(

@@ -1,12 +1,14 @@
 /**
  * The list that says which namespaces of a hub are local. A mirror never asks its upstream for the names of a local
- * namespace, because a stranger may have that namespace there. The list is a setting of the bucket, so it reaches all
- * sites and backups, and no S3 request or lifecycle rule can change it. These functions have no side effects.
+ * namespace, because a stranger may control that namespace there. The list is a setting of the bucket, so it reaches
+ * all sites and backups, and no S3 request or lifecycle rule can change it. These functions have no side effects.
  */
 import { CopysetError } from '../../../base/errors.ts';
 import type { RepositoryName } from './layout.ts';
 
-/** A `mixed` namespace has both own and mirrored repositories. It is treated like `upstream`, but `status` warns. */
+/**
+ * A `mixed` namespace has both uploaded and mirrored repositories. It is treated like `upstream`, but `status` warns.
+ */
 export type NamespaceState = 'local' | 'upstream' | 'mixed';
 
 export type NamespaceEntry = {
@@ -47,7 +49,7 @@ const maxEntries = { declared: 1000, noted: 1000, notedPerKey: 100 };
 
 export const namespacePattern = /^(?!.*\*.*\*)[\w.*-]{1,96}$/;
 
-/** A name without a namespace counts as one itself, because the upstream would see the same word. */
+/** A name without a slash is treated as a namespace, because the upstream would see the same word. */
 export function namespaceOf({ id }: Pick<RepositoryName, 'id'>): string {
   return (id.split('/')[0] ?? '').toLowerCase();
 }

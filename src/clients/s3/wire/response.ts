@@ -137,7 +137,7 @@ export type ErrorResponse = {
   readonly status: number;
   /** Empty if the response has no error document, as for HEAD. */
   readonly s3Code: string;
-  /** Copyset adds its own code if that of S3 is too general. */
+  /** Copyset adds its own code if the S3 code is too general. */
   readonly storeCode?: string | undefined;
   readonly message: string;
   readonly retryAfterMs: number | undefined;

@@ -21,7 +21,7 @@ import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts'
 import { drillDueMs, isBackupDue, withoutFutureDates } from './schedule.ts';
 import { listSnapshots } from './snapshots.ts';
 
-/** A scheduled drill reads this percentage of the data, and another part each time. */
+/** A scheduled drill reads this percentage of the data, and chooses a different part each time. */
 const drillPercent = 5;
 
 /** For each kind of job, the kinds that it cannot run beside. */

@@ -53,7 +53,7 @@ export class SharedCache {
     askedBytes: block.bytes,
     received: await this.#askFormerSeeders(block),
   }));
-  /** A seeder has half the usual patience, so that its callers do not blame it for a slow former seeder. */
+  /** A seeder waits only half as long for its predecessor, so that its own callers do not blame it for the delay. */
   readonly #roles = {
     reader: { isCopy: true, share: 1, memory: new Semaphore('blocks from seeders', 64 * MiB, maxWaiting) },
     seeder: { isCopy: false, share: 1 / 2, memory: new Semaphore('blocks from former seeders', 32 * MiB, maxWaiting) },

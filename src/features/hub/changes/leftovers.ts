@@ -1,8 +1,8 @@
 /**
  * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use the
  * same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
- * unlisted, and the open uploads of a mirror. It also enters the namespaces of own repositories into the list of
- * namespaces.
+ * unlisted, and the open uploads of a mirror. It also records the namespaces of uploaded repositories in the bucket's
+ * list.
  */
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -96,7 +96,7 @@ async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeM
   if (isDeleted === true && movedFrom !== undefined && Date.parse(movedFrom.since) >= beforeMs) return;
   if (isDeleted === true) return await finishRemovals(cleaner, place);
   if (unlisted.length === 0) return;
-  // A commit that is still running sees the flag, and fails instead of becoming visible without its files.
+  // A commit that is still running sees `isDiscarded`, and fails instead of becoming visible without its files.
   await changeRepository(cleaner, place, ({ document: { unlisted: entries = [] } }) => {
     const isDue = (each: (typeof entries)[number]) => each.isDiscarded !== true && Date.parse(each.since) < beforeMs;
     if (!entries.some(isDue)) return undefined;

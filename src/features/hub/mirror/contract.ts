@@ -81,7 +81,7 @@ export function isAllowed({ repositories }: MirrorSettings, { type, id }: Reposi
   return repositories.length === 0 || repositories.some((pattern) => toRegExp(pattern).test(name));
 }
 
-/** Whether the operator allows to fetch any kernel of the namespace. */
+/** Whether the operator lets the mirror fetch any kernel in the namespace. */
 export function isPublisherAllowed(settings: MirrorSettings, namespace: string): boolean {
   const repositories = settings.repositories.map((pattern) => pattern.replace(/[^/]+$/, '*'));
   return isAllowed({ ...settings, repositories }, { type: 'kernels', id: `${namespace}/any` });

@@ -1,4 +1,4 @@
-/** Keeps the names of local namespaces from the upstream. Every request of the mirror passes this check. */
+/** Ensures that the upstream is never asked about a local namespace. Every request of the mirror passes this check. */
 
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -7,7 +7,7 @@ import { stateOf } from '../../../clients/hub/format/namespaces.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { noteLocalNamespace, readNamespaces, surveyNamespace } from '../namespaces.ts';
 
-/** The bucket is not searched again for this long after it had a mirrored repository of a namespace. */
+/** Once a search has found a mirrored repository in a namespace, it is not repeated for this long. */
 const keptMs = 10_000;
 const maxKept = 1000;
 
@@ -19,9 +19,7 @@ export class LocalNamespaces {
     this.#clock = clock;
   }
 
-  /**
-   * If the namespace is local, this rejects as if the upstream had no such repository. `namespace` is in lower case.
-   */
+  /** Rejects for a local namespace, as if the upstream had no such repository. `namespace` is in lower case. */
   async refuse(bucket: HubBucket, namespace: string): Promise<void> {
     if (!(await this.#isLocal(bucket, namespace))) return;
     const problem = `${namespace} is a local namespace of bucket ${bucket.name}, so the upstream hub is not asked`;

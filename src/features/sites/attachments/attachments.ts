@@ -59,10 +59,7 @@ const pauseMs = 1_000;
 const startWaitMs = 3_000;
 /** A hosting site that has not answered within this time counts as down. */
 const hostingSiteWaitMs = 5_000;
-/**
- * A forced move does not call a hosting site that was found down this recently, so that only the first of many moves
- * waits.
- */
+/** Forced moves skip a hosting site for this long after it was found down, so only the first of them waits. */
 const downForMs = 30_000;
 /** The destination of a target must answer within this time. */
 const placeWaitMs = 20_000;
@@ -74,10 +71,7 @@ export class Attachments {
   readonly #records: AttachmentRecords;
   readonly #stopping = new AbortController();
   readonly #started = Promise.withResolvers<void>();
-  /**
-   * The exchanges that are running, and when each hosting site was last found down. Both are keyed by the name of the
-   * site.
-   */
+  /** The running exchanges, and when each hosting site was last found down. Both are keyed by site name. */
   readonly #exchanges = new Map<string, Promise<void>>();
   readonly #downAtMs = new Map<string, number>();
   #targets: TargetChecks | undefined;
@@ -148,9 +142,9 @@ export class Attachments {
   }
 
   /**
-   * Makes this site the hosting site. The call does nothing if it is that already, or if the attachment was removed.
-   * Rejects with `precondition_failed` if `whyNot` has a reason, or if the hosting site does not answer and `force` is
-   * not set. Rejects with `conflict` if a third site has taken the attachment since it was listed.
+   * Moves the attachment to this site, unless it is already here or was removed. Rejects with `precondition_failed` if
+   * `whyNot` has a reason, or if the hosting site does not answer and `force` is not set. Rejects with `conflict` if a
+   * third site has taken the attachment since it was listed.
    */
   async take(item: Attachment, options: ForcedOptions = {}): Promise<void> {
     const targetId = newId<string>(this.#parts.random);
@@ -236,10 +230,7 @@ export class Attachments {
     }
   }
 
-  /**
-   * Calls the hosting site. If that is down, the result is undefined with `force`, and the call rejects without
-   * `force`.
-   */
+  /** Calls the hosting site. If it is down, the call rejects, or resolves with undefined if `force` is set. */
   async #callHostingSite<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
     const { clock } = this.#parts;
     const { kind, name, site } = item;

@@ -4,7 +4,7 @@
  * - `attachments`: a site sends a digest of its shared records. If the other site has another digest, it answers with
  *   all its records, page by page, and the caller keeps the newer version of each. So news also travels through a third
  *   site, and sites that agree commit nothing.
- * - `hand-over-attachment`: the hosting site stops, and stores that the caller has taken over. The caller gets that
+ * - `hand-over-attachment`: the hosting site stops, and records that the caller has taken over. The caller gets that
  *   version with its next exchange, so a lost answer does no harm.
  */
 

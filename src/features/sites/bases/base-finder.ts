@@ -145,7 +145,7 @@ const minEqualShare = 0.2;
 class Samples {
   readonly #receiver: Receiver;
   readonly #version: VersionRecord;
-  /** The samples are the ends of these blocks, because senders of every release can send the end of a block. */
+  /** The samples are the ends of these blocks, because a request for a block can skip its start. */
   readonly #blocks: readonly PlacedRef[];
   readonly #downloads = new Map<PlacedRef, Promise<Uint8Array>>();
 

@@ -109,7 +109,7 @@ export function dropped(own: BucketSites, last: SiteRoles, lineage: string): Buc
   return {
     ...independent(own, lineage),
     isIncomplete,
-    // Version 0.2 does not know the field `dropped`. The hold keeps the copy read-only after a rollback.
+    // The hold keeps the copy read-only.
     hold: 'taking-over',
     dropped: { home, epoch, epochSite, changeCount, lineage: last.lineage },
   };

@@ -59,7 +59,7 @@ export class Link {
     const subject = { bucket: bucket.name, source };
     const log = options.log.with(subject);
     this.#jobs = options.runner.group({ subject });
-    // Synchronous writes wait for a link. It is also how a restored replica catches up.
+    // Links are urgent because synchronous writes wait for them. They run with an old catalog so that it can catch up.
     const rules = { on: 'coordinator', withOldCatalog: 'run', isUrgent: true } as const;
     this.#reporting = this.#jobs.every('link report', { ...rules, pauseMs: periodMs }, ({ signal }) =>
       this.#report(signal),

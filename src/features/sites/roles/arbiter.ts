@@ -232,8 +232,8 @@ export class ArbiterWatch {
     const hasBegun = record.home === sites.self && record.epoch === sites.epoch + 1;
     const mayBegin = isQuiet && this.#mayTakeOver(record);
     if (!hasBegun && !mayBegin) return;
-    // The home is asked even if this site is the home in the record already. That may be left from before a crash,
-    // and the home may have returned since.
+    // The home is asked even if the record already names this site. The record may date from before a crash, and the
+    // home may have returned since.
     const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
     const giveBack = (entry: Pick<Entry, 'replace'>) =>
       entry.replace({ ...sites, standby: undefined, sequence: record.sequence });

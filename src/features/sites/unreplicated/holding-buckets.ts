@@ -40,8 +40,8 @@ export async function findHolderName(kv: Kv, bucket: BucketRecord, options: Call
 }
 
 /**
- * A holder that an earlier release has made, or that comes from a backup, lacks the id of its bucket. Its name must fit
- * then, and it must not be older than the bucket.
+ * A holder that comes from a backup lacks the id of its bucket. Its name must then fit, and it must not be older than
+ * the bucket.
  */
 export function isHolderOf(holder: BucketRecord, bucket: BucketRecord): boolean {
   if (holder.isRootOnly !== true || bucket.isRootOnly === true) return false;
@@ -72,10 +72,7 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
   );
 }
 
-/**
- * Returns the bucket to which a holder belongs. Earlier releases stored no id and added no digest, so the name of such
- * a holder can fit several buckets. The result is undefined then.
- */
+/** Returns the bucket to which a holder belongs. The result is undefined unless exactly one bucket fits. */
 function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
   const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
   return found.length === 1 ? found[0] : undefined;

@@ -45,7 +45,7 @@ export function encodeError(thrown: unknown): string {
   const error = toWire(thrown);
   const whole = Buffer.from(JSON.stringify(error));
   if (whole.byteLength <= maxErrorBytes) return whole.toString('base64');
-  // The short details stay, because the caller decides by the codes among them.
+  // Short details are kept, because they include the codes on which the caller acts.
   const short = Object.entries(error.details).filter((detail) => JSON.stringify(detail).length <= maxCodeLength);
   const shortened = { ...error, message: error.message.slice(0, 1000), details: Object.fromEntries(short) };
   return Buffer.from(JSON.stringify(shortened)).toString('base64');

@@ -1,4 +1,4 @@
-/** The sign-in links that were used, and the sessions of the console that were signed out of, for one scope. */
+/** One scope's used sign-in links and ended console sessions. */
 import { listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';

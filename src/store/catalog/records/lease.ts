@@ -29,9 +29,6 @@ const leaseFields = {
 
 export type LeaseRecord = RecordOf<typeof leaseFields>;
 
-/**
- * Programs that know only version 1 believe that the catalog's lock makes them the only writer, so they must refuse.
- */
 export const leaseCodec = defineRecord('lease', 2, leaseFields);
 
 const heartbeatFields = {

@@ -2,7 +2,7 @@
  * Creates a site with one node, from nothing or from the store of a stopped single server:
  *
  * 1. It checks the machine, without changing it.
- * 2. It founds a cluster, and writes the keys and site.json. That file is marked, so that no server starts with it.
+ * 2. It founds a cluster, and writes the keys and site.json. That file has a flag, so that no server starts with it.
  * 3. It creates the store in etcd, or moves the catalog there. Then store.json names the new catalog.
  * 4. It writes the site record with an invitation, and removes the flag.
  *

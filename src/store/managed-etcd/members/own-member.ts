@@ -48,7 +48,7 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
 }
 
 /**
- * The node defragments its member itself, and holds the flag in the record until that has ended. A call from the
+ * The node defragments its member itself, and keeps `defragmenting` set until that has ended. A call from the
  * coordinator could arrive late, when another member is already blocked.
  */
 async function defragment(parts: OwnMemberParts, members: readonly EtcdMember[], call: CallOptions): Promise<void> {

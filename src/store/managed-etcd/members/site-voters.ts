@@ -80,7 +80,7 @@ export class SiteVoters {
     return whyVoterStays(name, survey) ?? whyWeaker(name, survey);
   }
 
-  /** Lets the node's voter move to another node. The flag holds for as long as the node has no disks in use. */
+  /** Lets the node's voter move to another node. The node counts as leaving while it has no disks in use. */
   async markLeaving(name: string, call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
     const id = (await readSiteRecord(kv, call)).nodes.find((node) => node.name === name)?.id;
@@ -133,7 +133,7 @@ export class SiteVoters {
     });
   }
 
-  /** A flag ends when its node is forgotten or stores data again, as after `node drain --undo`. */
+  /** A node no longer counts as leaving once it is forgotten or stores data again, as after `node drain --undo`. */
   async #dropOutdatedFlags(call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
     const { changes, commitOf } = await readMemberChanges(kv, call);

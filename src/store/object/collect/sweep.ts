@@ -7,8 +7,7 @@
  * 1. Look at the entries, only to learn which volumes have blocks to delete.
  * 2. Take delete tokens from those volumes.
  * 3. Read the entries again. Only this read decides. If a write protects a block after it, the write's put is newer
- *    than
- *    the tokens, and the volumes refuse the delete.
+ *    than the tokens, and the volumes refuse the delete.
  * 4. Delete the copies of the blocks that are due, and then their entries.
  *
  * The other unreferenced blocks of the batch go into the trash. A volume that stops answering is left out. It keeps its

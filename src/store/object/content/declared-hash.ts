@@ -23,7 +23,7 @@ export function declaredHash({ metadata }: Pick<ObjectHeaders, 'metadata'>): str
 
 /**
  * Reads the pieces of an object, and rejects with `request.digest_mismatch` unless `declared` is their SHA-256 or the
- * id of their Git blob, in lower case. A value of another form is refused without reading.
+ * id of their Git blob, in lower case. Any other form of value is refused without reading.
  */
 export async function verifyDeclaredHash(
   context: ObjectContext,

@@ -2,8 +2,8 @@
  * Wraps the content keys of all versions with the current keys, so that older keys can be destroyed. No block is read
  * or written. The store must also learn which master keys it still needs, while clients keep writing:
  *
- * 1. All recorded master keys but the current one are marked as retiring. A later write that uses one, for example on a
- *    node with an outdated file, removes that flag.
+ * 1. All recorded master keys but the current one are flagged as retiring. A later write that uses one, for example on
+ *    a node with an outdated file, removes that flag.
  * 2. The earlier writes end.
  * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
  * 4. The retiring keys that nothing needs any more are removed from the record.

@@ -38,7 +38,7 @@ export async function cutVersion(
   for (let tries = 0; tries < maxAttempts; tries++) {
     const now = await findChangeable(context, name, { signal });
     if (now === undefined) return false;
-    // The background job and `bucket cut-tensors` can work on the same version.
+    // After a change of the coordinator, two jobs can work on the same version.
     if (haveSameBlocks(now.version.record, content)) return false;
     if (!haveSameBlocks(now.version.record, found.version.record)) break;
     const change = { version: now.version, content, expect: [unchanged(now.bucket)] };

@@ -6,8 +6,8 @@
  * database is disabled by a flag that says where the catalog has moved. SQLite is disabled by store.json. The steps
  * are:
  *
- * 1. If the target is a shared database, it is marked as moved to the source. Then the records are copied.
- * 2. If the source is a shared database, it is marked as moved to the target.
+ * 1. If the target is a shared database, it is flagged as moved to the source. Then the records are copied.
+ * 2. If the source is a shared database, it is flagged as moved to the target.
  * 3. store.json in the data directory is changed to name the target. This enables a target in SQLite, and disables a
  *    source in SQLite.
  * 4. The flag is removed from the target.

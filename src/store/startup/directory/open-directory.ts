@@ -146,7 +146,7 @@ export async function readOwnFile(home: Disk, log: Log): Promise<StoreFile | und
   }
 }
 
-/** Rejects if the data directory has a store of another format. Call this before anything is written there. */
+/** Rejects if the data directory has a store in an unsupported format. Call this before anything is written there. */
 export async function refuseOtherFormat(path: string): Promise<void> {
   if (existsSync(join(path, 'store.json'))) await readOwnFile(openOsDisk(path), silentLog);
 }
