@@ -26,6 +26,7 @@ function serviceOf(memory: MemoryStorage) {
     garbageObstacle: () => undefined,
     observations: () => undefined,
     teamUsage: () => [],
+    failingJobs: () => [],
   };
   return volumeService(parts as unknown as ServiceParts);
 }

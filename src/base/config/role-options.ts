@@ -42,7 +42,7 @@ export const roleOptions = {
     ...optional(names, "audience that a token must name; by default the server's oidc-client-id"),
     flag: 'audience',
   },
-  groupsClaim: optional(anyText('CLAIM'), 'JWT claim that lists the groups, if it is not `groups`'),
+  groupsClaim: optional(anyText('CLAIM'), 'the JWT claim that lists the groups, if it is not `groups`'),
   issuerCa: optional(path, "authorities (PEM) that sign the issuer's certificate, if the system does not trust them"),
   issuerKeys: optional(path, "file with the issuer's public keys (JWKS), if the servers cannot fetch them"),
   maxSessionMs: optional(duration(900_000, 43_200_000), 'longest session of the role; 8h by default'),
