@@ -11,6 +11,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../base/checkpoints/contract.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketChangeOptions } from '../../base/notifications.ts';
@@ -49,16 +50,20 @@ const holdPollMs = 20;
 const unseenPollMs = 100;
 const maxWriteDelayMs = 2_000;
 
+const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
+const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
+const checkpointAt = (bucket: string, path: string) => ({ bucket, key: path, isPrefix: path.endsWith('/') });
+
 export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
   // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
+  const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
   const write = <T>(target: ObjectPath, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { bucket, decides: true }, work, { signal });
-  const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
-  const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
@@ -75,11 +80,11 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     listLocks: (bucket, query, options) =>
       read(below(bucket, query.prefix), options, () => store.listLocks(bucket, query, options)),
     listCheckpoints: (bucket, query, options) =>
-      read(below(bucket, query.prefix), options, () => store.listCheckpoints(bucket, query, options)),
+      search(below(bucket, query.prefix), options, () => store.listCheckpoints(bucket, query, options)),
     latestCheckpoint: (bucket, run, options) =>
-      read(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
+      search(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
     checkpointProgress: (bucket, path, options) =>
-      read(below(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
+      read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
     copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
     copy: (from, to, options) =>
       read(source(from), options, () => write(to, options, () => store.copy(from, to, options))),
@@ -149,9 +154,50 @@ async function findReplicated({ context }: SiteParts, name: string, options: Cal
 type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
 
 async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
-  const { bucket: name } = read;
-  const found = await admitRead(parts, read, options);
+  let bucket = await findForRead(parts, read.bucket, options);
+  // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
+  // `requireHome` throws the error that makes the S3 API forward the read.
+  if (bucket && onlyFollows(bucket) && read.isForCopy !== true && findUnseenWrite(bucket, read)) requireHome(bucket);
+  bucket = await waitUntilSeen(parts, bucket, read, options);
+  return await readCopy(parts, bucket, work, options);
+}
+
+type Found = LatestCheckpoint | CheckpointPage;
+
+/**
+ * Guards a search for checkpoints. An unseen write does not send it to the home, which could name a step that has not
+ * arrived here. The search waits only if such a write may have changed a checkpoint that it has found complete.
+ */
+async function guardSearch<T extends Found>(
+  parts: GuardParts,
+  read: Read,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
+  const bucket = await findForRead(parts, read.bucket, options);
+  const found = await readCopy(parts, bucket, work, options);
+  if (bucket === undefined) return found;
+  const mayHaveChanged = ({ url }: CheckpointInfo) =>
+    findUnseenWrite(bucket, checkpointAt(bucket.name, url.slice(`s3://${bucket.name}/`.length))) !== undefined;
+  if (!completeIn(found).some(mayHaveChanged)) return found;
+  return await readCopy(parts, await waitUntilSeen(parts, bucket, read, options), work, options);
+}
+
+function completeIn(found: Found): readonly CheckpointInfo[] {
+  if ('checkpoints' in found) return found.checkpoints.filter(({ state }) => state === 'complete');
+  return found.outcome === 'found' ? [found.checkpoint] : [];
+}
+
+/** Runs a read on this site's copy, if that can be trusted. `found` is undefined unless the bucket is replicated. */
+async function readCopy<T>(
+  parts: GuardParts,
+  found: ReplicatedBucket | undefined,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
+  if (found !== undefined) requireTrustedCopy(found);
   if (found?.sites.readsLatest !== true) return await work();
+  const { name } = found;
   await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
   const catchUp = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return undefined;
@@ -163,19 +209,16 @@ async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T
   return await settled(parts, { name, before }, work, options);
 }
 
-/** Resolves with the bucket if it is replicated. Rejects unless this site's copy may answer the read. */
-async function admitRead(parts: GuardParts, read: Read, options: CallOptions) {
-  let bucket = await findReplicated(parts, read.bucket, options);
-  if (bucket === undefined) return undefined;
-  const onlyFollows = isReplica(bucket) && !isWriter(bucket.sites);
-  if (!onlyFollows && (await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options)))
-    bucket = await findReplicated(parts, read.bucket, options);
-  // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
-  // `requireHome` throws the error that makes the S3 API forward the read.
-  if (onlyFollows && read.isForCopy !== true && bucket && findUnseenWrite(bucket, read)) requireHome(bucket);
-  bucket = await waitUntilSeen(parts, bucket, read, options);
-  if (bucket !== undefined) requireTrustedCopy(bucket);
-  return bucket;
+/** Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. */
+async function findForRead(parts: GuardParts, name: string, options: CallOptions) {
+  const bucket = await findReplicated(parts, name, options);
+  if (bucket === undefined || onlyFollows(bucket)) return bucket;
+  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options);
+  return hasWaited ? await findReplicated(parts, name, options) : bucket;
+}
+
+function onlyFollows(bucket: ReplicatedBucket): boolean {
+  return isReplica(bucket) && !isWriter(bucket.sites);
 }
 
 /**

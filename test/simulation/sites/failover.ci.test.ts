@@ -196,3 +196,27 @@ test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
     await expect(ask(sites.client(site))).rejects.toMatchObject(unreachable);
   }),
 );
+
+test('a replica with unseen writes names its own latest checkpoint, unless they have changed that one', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
+    const replica = sites.client('b');
+    const forwarded = (...keys: string[]) => sites.replication('b').awaitForwarded({ bucket, site: 'a', keys });
+    await sites.client('a').changeBucket(bucket, { checkpointRules: { put: { pattern: 'run/{step}' } } });
+    await sites.write('a', 'run/1');
+    await sites.settled('a', 'b');
+    sites.cutOff('b');
+    for (const key of ['run/10', 'run/log']) await sites.write('a', key);
+    await forwarded('run/10', 'run/log');
+    expect(await replica.latestCheckpoint(bucket, 'run/')).toMatchObject({ checkpoint: { step: 1 } });
+    expect(await replica.listCheckpoints(bucket, { prefix: '' })).toMatchObject({ checkpoints: [{ step: 1 }] });
+    expect(await replica.checkpointProgress(bucket, 'run/1')).toMatchObject({ checkpoint: { step: 1 } });
+
+    await sites.client('a').delete(bucket, 'run/1');
+    await forwarded('run/1');
+    await expect(replica.latestCheckpoint(bucket, 'run/')).rejects.toMatchObject(unreachable);
+    await expect(replica.listCheckpoints(bucket, { prefix: '' })).rejects.toMatchObject(unreachable);
+    await expect(replica.checkpointProgress(bucket, 'run/1')).rejects.toMatchObject({ code: 'site.not_home' });
+    sites.heal();
+    await sites.settled('a', 'b');
+    expect(await replica.latestCheckpoint(bucket, 'run/')).toMatchObject({ checkpoint: { step: 10 } });
+  }));
