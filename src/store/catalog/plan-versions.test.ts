@@ -13,7 +13,7 @@ import { tombstonesIn } from './records/tombstone.ts';
 import { type VersionRecord, versionCodec, versionKey } from './records/version.ts';
 import { continueStamps, Stamps } from './stamps.ts';
 import { type KeyRange, readRecord } from './stored.ts';
-import { readUsedKeys } from './used-keys.ts';
+import { changeUsedKeys, readUsedKeys } from './used-keys.ts';
 import { deleteMarker } from './versions.ts';
 
 const id = '00000000000000aa' as BucketId;
@@ -108,4 +108,18 @@ test('a record that has changed since it was read is neither removed nor rewritt
   expect(await kv.commit(planRewrite(stored, { classId: 2 }))).toMatchObject({ committed: true });
   expect(await kv.commit(planRewrite(stored, { classId: 3 }))).toMatchObject({ committed: false });
   expect(await commit(removing(stored))).toBe(false);
+});
+
+test('a plan that has recorded a master key fails once a rewrap has begun to retire that key', async () => {
+  const { kv, bucket, commit } = await open('rejoin');
+  const change = adding({
+    ...version,
+    encryption: { kind: 'sse-s3', masterKeyId: 'old', wrappedKey: Uint8Array.of(1) },
+  });
+  const plan = () => planVersions(kv, bucket, { cause: 'rejoin', changes: [change], stamps: new Stamps(clock) }, {});
+  // The first plan records the key, and the second one finds it recorded.
+  const plans = [await plan(), await plan()];
+  await changeUsedKeys(kv, (record) => ({ ...record, masterKeyIds: [], retiringIds: ['old'] }), {});
+  for (const each of plans) expect(await kv.commit(each)).toMatchObject({ committed: false });
+  expect(await commit(change)).toBe(true);
 });

@@ -25,7 +25,8 @@ import { recordKeyUse } from './used-keys.ts';
 
 type Rules = {
   /**
-   * - `all`: only the home removes a version that has a lock, and only if the lock no longer protects it.
+   * - `all`: only the home removes a version that has a lock, and only if the lock no longer protects it. No change
+   *   may end a compliance retention early. The caller checks changes of governance locks.
    * - `compliance`: the home has checked the lock, but this site still refuses to end a compliance retention early.
    * - `none`: the caller makes sure that a version whose lock must stay has a locked copy in another bucket.
    */
@@ -121,7 +122,7 @@ export async function planVersions(
   checkLocks(rules, bucket, request);
   const added = changes.flatMap(({ after }) => after ?? []);
   const removed = changes.flatMap(({ before }) => before?.record ?? []);
-  if (rules.keys) await recordKeyUse(kv, added, { signal: options.signal });
+  const keysStillUsed = rules.keys ? await recordKeyUse(kv, added, { signal: options.signal }) : [];
   const counted = { added, removed, partBytes: -endedPartBytes, stamps, isReceived: rules.usage === 'count' };
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
@@ -131,6 +132,7 @@ export async function planVersions(
   return {
     expect: [
       ...changes.flatMap((change) => expectationsOf(rules, bucket, change)),
+      ...keysStillUsed,
       ...usage.expect,
       ...(reserved?.expect ?? []),
     ],

@@ -3,9 +3,9 @@
  * client finds out.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Kv } from '../kv/kv.ts';
+import type { Expectation, Kv } from '../kv/kv.ts';
 import { type EncryptionRecord, usedKeysCodec, usedKeysKey } from './records/encryption.ts';
-import { asRead, readRecord, transact } from './stored.ts';
+import { asRead, readRecord, transact, unchanged } from './stored.ts';
 
 export async function readUsedKeys(kv: Kv, options: CallOptions = {}): Promise<readonly string[]> {
   return idsIn((await readRecord(kv, usedKeysCodec, usedKeysKey, options))?.record);
@@ -37,23 +37,27 @@ type Use = CallOptions & {
   readonly check?: (recorded: readonly string[]) => Promise<void>;
 };
 
-/** Call this before encrypted versions or uploads are committed. Without encrypted records, it does nothing. */
+/**
+ * Call this before encrypted versions or uploads are committed. Without encrypted records, it does nothing. The
+ * returned expectations fail once a rewrap has begun. A commit outside a write session needs them, because the rewrap
+ * does not wait for it, and its scan could miss the records.
+ */
 export async function recordKeyUse(
   kv: Kv,
   records: readonly { readonly encryption?: EncryptionRecord | undefined }[],
   { check, ...options }: Use = {},
-): Promise<void> {
-  if (records.every(({ encryption }) => encryption === undefined)) return;
+): Promise<Expectation[]> {
+  if (records.every(({ encryption }) => encryption === undefined)) return [];
   const needed = records.flatMap(({ encryption }) => encryption?.masterKeyId ?? []);
   const read = () => readRecord(kv, usedKeysCodec, usedKeysKey, options);
-  const known = (await read())?.record.masterKeyIds;
-  if (known !== undefined && needed.every((id) => known.includes(id))) return;
+  const known = await read();
+  if (known !== undefined && needed.every((id) => known.record.masterKeyIds.includes(id))) return [unchanged(known)];
   const attempt = async () => {
     const stored = await read();
     const recorded = stored?.record.masterKeyIds ?? [];
     await check?.(idsIn(stored?.record));
     const value = usedKeysCodec.encode({ ...stored?.record, masterKeyIds: [...new Set([...recorded, ...needed])] });
-    return { commit: { expect: [asRead(usedKeysKey, stored)], put: [{ key: usedKeysKey, value }] }, value: undefined };
+    return { commit: { expect: [asRead(usedKeysKey, stored)], put: [{ key: usedKeysKey, value }] }, value };
   };
-  await transact(kv, attempt, options);
+  return [{ kind: 'value', key: usedKeysKey, value: await transact(kv, attempt, options) }];
 }

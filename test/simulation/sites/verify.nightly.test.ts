@@ -7,7 +7,7 @@ import type { VerifyRequest } from '../../../src/features/sites/replication.ts';
 import { removeHeld, setAsideBucketName } from '../../../src/features/sites/unreplicated/holding-buckets.ts';
 import type { CacheServers } from '../../../src/store/cache/cache-servers.ts';
 import { CacheTier } from '../../../src/store/cache/cache-tier.ts';
-import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import { tombstoneKey, tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
 import {
@@ -128,6 +128,16 @@ test('a version that is set aside twice counts once against a quota', () =>
     await atReplica.put();
     expect(await findDifferences(sites, true)).toEqual(['key: extra (repaired)']);
     expect(await usage()).toEqual({ bytes: 100, objects: 1 });
+  }));
+
+test('a repair waits while the versions that were set aside are counted for a quota', () =>
+  tellRoles(twoSites, async (sites) => {
+    const { context, holder, atReplica } = await setAsideWithQuota(sites);
+    await atReplica.put();
+    const pausedUntilMs = context.stamps.next().modifiedAtMs + 20_000;
+    await changeBucket(context.kv, holder.name, (old) => ({ ...old, pausedUntilMs }));
+    expect(await findDifferences(sites, true)).toEqual(['key: extra (repaired)']);
+    expect(context.stamps.next().modifiedAtMs).toBeGreaterThanOrEqual(pausedUntilMs);
   }));
 
 test('a discard frees the space of a quota that was set after it had begun', () =>

@@ -153,14 +153,19 @@ export class LinkRun {
 
   /** Waits while the bucket's objects are being counted for a new quota. */
   async waitWhilePaused(): Promise<void> {
-    const { kv, clock, stamps } = this.parts.context;
     while (this.bucket.pausedUntilMs !== undefined) {
-      await endPause(kv, this.bucket, stamps.next().modifiedAtMs, this.call).catch((error: unknown) => {
-        if (!isCopysetError(error, 'busy')) throw error;
-        return clock.sleep(pausePollMs, this.call);
-      });
-      this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+      await this.endPauseOrSleep(this.bucket);
+      this.#bucket = await findUnchanged(this.parts.context.kv, this.bucket, this.call);
     }
+  }
+
+  /** Ends the bucket's pause if it has expired, and otherwise waits briefly. The caller must read the bucket again. */
+  async endPauseOrSleep(bucket: BucketRecord): Promise<void> {
+    const { kv, clock, stamps } = this.parts.context;
+    await endPause(kv, bucket, stamps.next().modifiedAtMs, this.call).catch((error: unknown) => {
+      if (!isCopysetError(error, 'busy')) throw error;
+      return clock.sleep(pausePollMs, this.call);
+    });
   }
 
   /** Plans and commits until the commit succeeds. */

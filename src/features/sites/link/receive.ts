@@ -31,10 +31,10 @@ const maxUnitsAhead = 48;
 const maxRecordBytesPerUnit = 256 * KiB;
 const maxContentBytesPerUnit = 4 * MiB;
 /**
- * Every commit needs this many operations for the link, the bucket, the layout, the stamps and the tally of deletes,
- * and more for a quota.
+ * Every commit needs this many operations for the link, the bucket, the layout, the stamps, the used master keys
+ * and the tally of deletes, and more for a quota.
  */
-const reservedOperations = { always: 9, forQuota: 32 };
+const reservedOperations = { always: 10, forQuota: 32 };
 const operationsForEarlyPart = 2;
 
 /** Applies the steps of all pages. It reads the next page while earlier ones are still on their way. */

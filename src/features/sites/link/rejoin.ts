@@ -23,7 +23,7 @@ import {
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../../../store/catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
-import { deleteMarker, resumeWrites } from '../../../store/catalog/versions.ts';
+import { deleteMarker } from '../../../store/catalog/versions.ts';
 import type { Commit, Put } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { isSameWrite } from '../core/merge.ts';
@@ -156,7 +156,11 @@ async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
   const { kv, random, stamps } = run.parts.context;
   const name = await findHolderName(kv, run.bucket, run.call);
   const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
-  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) return resumeWrites(kv, stored, stamps, run.call);
+  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) {
+    if (stored.record.pausedUntilMs === undefined) return stored;
+    await run.endPauseOrSleep(stored.record);
+    return openSetAsideBucket(run);
+  }
   if (stored !== undefined)
     throw new CopysetError(
       'site.refused',

@@ -4,7 +4,7 @@
  *
  * 1. All recorded master keys but the current one are flagged as retiring. A later write that uses one, for example on
  *    a node with an outdated file, removes that flag.
- * 2. The earlier writes end.
+ * 2. The earlier writes end. A commit without a write session fails instead, and is planned again.
  * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
  * 4. The retiring keys that nothing needs any more are removed from the record.
  */
