@@ -4,9 +4,12 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
+import { createObjectStore } from '../../store/object/object-store.ts';
 import { changeVolumes } from '../../store/replica/change-volumes.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
+import { assembleStorage } from '../../store/startup/storage.ts';
 import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
 import { bucketService } from './bucket-service.ts';
 
@@ -106,4 +109,27 @@ test('the command of a conversion can be repeated after a disk was lost', async 
   await changeVolumes(memory.kv, (volumes) => volumes.slice(0, 1).map((entry) => ({ ...entry, state: 'lost' })));
   expect((await convert('models')).at(-1)).toMatchObject({ state: 'done' });
   await expect(convert('other')).rejects.toThrow('needs 4 disks');
+});
+
+test('a node with a wrong clock neither creates nor removes a bucket', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  await memory.store.createBucket('old');
+  const { kv, clock, stamps, random, cache, readMemory, bucketDefaults } = memory.context;
+  const shared = { kv, clock, stamps, random, cache, readMemory, bucketDefaults };
+  const clockProblem = new CopysetError('not_serving', 'the clock is wrong');
+  const { clientKv } = assembleStorage({
+    ...shared,
+    cluster: { clockProblem },
+    memoryBytes: 2 ** 28,
+    hash: 'sha256',
+    verifiedForMs: 0,
+    onBadCopy: () => undefined,
+    onFailure: () => undefined,
+  });
+  const store = createObjectStore({ ...memory.context, kv: clientKv });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  const service = bucketService({ store, storage, prepareCode, jobs: new Jobs(clock) });
+  await expect(service.createBucket({ bucket: 'new' })).rejects.toBe(clockProblem);
+  await expect(service.removeBucket({ bucket: 'old' })).rejects.toBe(clockProblem);
+  expect(await service.listBuckets({})).toHaveLength(1);
 });

@@ -41,7 +41,9 @@ function isRead({ method }: RequestHead): boolean {
 export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
   const isHub = isHubRequest(head, domains);
   // Every PUT of the Hub API belongs to an upload that is not committed yet.
-  const { bucket, isUpload } = isHub ? { ...parseHubTarget(head.target), isUpload: true } : describe(head, domains);
+  const { bucket, isUpload, isUnknownSetting }: Subject = isHub
+    ? { ...parseHubTarget(head.target), isUpload: true }
+    : describe(head, domains);
   const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
   // The edge may begin to serve the bucket while a write is under way.
   const isVisibleChange = !isRead(head) && !(isUpload && head.method === 'PUT');
@@ -56,15 +58,25 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
   // The upstream does not know which buckets the edge's key may list.
   if (bucket === undefined) return { headers: isOwnKey && isRead(head) ? {} : undefined, destination };
   // Only the hub knows its routes and tokens. It rejects what must be forwarded.
-  const isLocal = isHub || (isRead(head) && (isOwnKey || unverified === undefined) && !isUpload);
+  const isLocal = isHub || (isRead(head) && (isOwnKey || unverified === undefined) && !isUpload && !isUnknownSetting);
   if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
   return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
 }
 
-function describe(head: RequestHead, domains: readonly string[]): { bucket?: string | undefined; isUpload: boolean } {
+/** The settings that an edge's record of a bucket lacks; see store/catalog/bucket-travel.ts. */
+const unknownSettings = ['tagging', 'encryption', 'notification'];
+
+type Subject = {
+  readonly bucket?: string | undefined;
+  readonly isUpload: boolean;
+  readonly isUnknownSetting?: boolean;
+};
+
+function describe(head: RequestHead, domains: readonly string[]): Subject {
   try {
     const { target, query } = parseHead(head, domains);
-    return { bucket: bucketOf(target), isUpload: query.has('uploadId') || query.has('uploads') };
+    const isUnknownSetting = target.level === 'bucket' && unknownSettings.some((name) => query.has(name));
+    return { bucket: bucketOf(target), isUpload: query.has('uploadId') || query.has('uploads'), isUnknownSetting };
   } catch (error) {
     throwIfBug(error); // The request gets this error when it is served.
     return { isUpload: false };

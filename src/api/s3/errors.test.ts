@@ -6,13 +6,17 @@ import { errorReply } from './operation.ts';
 const secret = '/var/lib/copyset/volumes/1';
 
 describe('every error of the store', () => {
-  test.each(Object.keys(errorCodes) as ErrorCode[])('%s has a status that SDKs act on rightly', (code) => {
-    const { status } = toFailure(new CopysetError(code, 'x'));
-    const { kind } = errorCodes[code];
-    const healsByItself = kind === 'wait' || kind === 'retry' || kind === 'repair';
-    const isRetried = status === 500 || status === 503 || (code === 'conflict' && status === 409);
-    if (healsByItself) expect(isRetried).toBe(true);
-  });
+  test.each(Object.keys(errorCodes) as ErrorCode[])(
+    '%s has a status and headers that clients act on rightly',
+    (code) => {
+      const { status, headers } = toFailure(new CopysetError(code, 'x'));
+      expect(headers['x-copyset-error']).toBe(code === 'block.unavailable' ? code : undefined);
+      const { kind } = errorCodes[code];
+      const healsByItself = kind === 'wait' || kind === 'retry' || kind === 'repair';
+      const isRetried = status === 500 || status === 503 || (code === 'conflict' && status === 409);
+      if (healsByItself) expect(isRetried).toBe(true);
+    },
+  );
 
   test.each(Object.keys(errorCodes) as ErrorCode[])('%s tells no path, cause or stack', (code) => {
     const told = ['request.invalid', 'request.too_large', 'unsupported', 'site.not_home', 'object.locked'];

@@ -107,7 +107,7 @@ test('a plan serves one request, so other tenants, disabled keys and new version
   expect((await fetch(url)).status).toBe(403);
 });
 
-test('the site sends no body with a plan, and no plan to an older edge or for what is not cached', async () => {
+test('the site sends no body with a plan, and a plan only on request and for what an edge caches', async () => {
   const [Key, Body] = ['planned', randomBytes(64 * KiB + 1)];
   for (const each of [Bucket, 'elsewhere']) await root.putObject({ Bucket: each, Key, Body });
   expect(await askSite({ Bucket, Key })).toMatchObject({ plan: { from: 0, to: Body.byteLength }, bodyBytes: 0 });
@@ -153,6 +153,19 @@ test('an encrypted download that is larger than the budget outlasts its object',
   const begun = await small.client(key).getObject(at);
   await root.deleteObject(at);
   expect(Body.equals((await begun.Body?.transformToByteArray()) ?? new Uint8Array())).toBe(true);
+});
+
+test('the site answers public reads of the settings that an edge lacks', async () => {
+  const Action = ['s3:GetBucketTagging', 's3:GetEncryptionConfiguration', 's3:GetBucketNotification'];
+  await app.putBucketTagging({ Bucket, Tagging: { TagSet: [{ Key: 'team', Value: 'vision' }] } });
+  await app.putBucketPolicy({
+    Bucket,
+    Policy: publicPolicy({ Effect: 'Allow', Action, Resource: `arn:aws:s3:::${Bucket}` }),
+  });
+  const read = (setting: string) => fetch(`${edge.status.endpoint}/${Bucket}?${setting}`);
+  expect(await (await read('tagging')).text()).toContain('vision');
+  for (const setting of ['encryption', 'notification'])
+    expect((await read(setting)).headers.has('x-copyset-view-age')).toBe(false);
 });
 
 test("the edge's key reads no encrypted object, even if that is public and cached", async () => {

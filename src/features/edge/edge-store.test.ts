@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest';
+import { bodyOf } from '../../../test/support/bodies.ts';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { createEdgeStore } from './edge-store.ts';
+
+test("an edge's store refers writes to the upstream", async () => {
+  const { context, store } = await startMemoryStorage({ volumes: 3 });
+  const [bucket, key, headers] = ['models', 'key', { metadata: {} }];
+  await store.createBucket(bucket);
+  // Only downloads use the fetcher.
+  const parts = { context, fetcher: undefined as never, freeBytes: () => 0 };
+  const edge = createEdgeStore(parts, () => expect.unreachable('only the S3 API forwards requests'));
+  const writes = [
+    () => edge.put(bucket, key, { headers, body: bodyOf(Buffer.from('content')) }),
+    () => edge.copy({ bucket, key }, { bucket, key: 'copy' }),
+    () => edge.changeObject(bucket, key, { tags: {} }),
+    () => edge.delete(bucket, key),
+    () => edge.createUpload(bucket, key, { headers }),
+    () => edge.createBucket('other'),
+    () => edge.changeBucket(bucket, { versioning: 'enabled' }),
+    () => edge.deleteBucket(bucket),
+  ];
+  for (const write of writes) await expect(write()).rejects.toMatchObject({ code: 'site.not_home' });
+});
