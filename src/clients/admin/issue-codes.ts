@@ -231,7 +231,7 @@ export const issueCodes = {
   'cache.failed': warning('A server of a cache tier does not answer, or accepts no data.', 'Repair that server.'),
   'mirror.no_bucket': warning('The bucket for the mirror of a hub does not exist.', 'Run `copyset mb`.'),
   'mirror.mixed_namespace': warning(
-    'A namespace has own repositories, but its missing names are fetched from the upstream hub.',
+    'A namespace has uploaded repositories, but its missing names are fetched from the upstream hub.',
     'Decide with `copyset hub namespaces`.',
   ),
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),

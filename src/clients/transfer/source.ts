@@ -108,9 +108,9 @@ export function withOrigin(
  */
 export function readOrigin(object: S3ObjectInfo, ends: Ends, versions: readonly SourceVersion[]): Origin {
   const [origin = '', check, server] = (object.headers.metadata?.[field] ?? '').split(/ (?:check|server)=/);
-  const isOtherAddress = server !== undefined && server !== shortDigest(ends.source.server);
+  const isOtherAddress = server !== shortDigest(ends.source.server);
   if (isOtherAddress && !versions.some((version) => originOf(version, ends.target) === origin)) return '';
-  if (check !== undefined && check !== checkOf(ends, object.bytes)) return '';
+  if (check !== checkOf(ends, object.bytes)) return '';
   const etag = / etag=(\S*)/.exec(origin)?.[1] ?? '';
   if (ends.source.hasMd5Etags && isMd5(etag) && etag !== object.etag) return '';
   return origin.endsWith(targetDigestOf(ends.target)) ? origin : '';

@@ -206,12 +206,12 @@ test('discarding needs force and spares a locked write, which a restore moves wi
     expect((await sites.store('b').head(bucket, 'locked')).lock).toMatchObject({ hasLegalHold: true });
   }));
 
-test.each(['this', 'an earlier'])(
-  'what %s release has set aside is not restored into a new bucket of that name',
-  (release) =>
+test.each(['a rejoin', 'a backup'])(
+  'the writes in a holder from %s are not restored into a new bucket of that name',
+  (origin) =>
     tellRoles(two, async (sites) => {
       await failOver(sites, () => write(sites, 'a', 'secret'));
-      if (release !== 'this')
+      if (origin === 'a backup')
         await changeBucket(kvOf(sites, 'a'), holder, (old) => ({ ...old, setAsideFrom: undefined }));
       await sites.replication('a').stopReplicating(bucket, { force: true });
       await sites.store('a').deleteBucket(bucket);

@@ -109,8 +109,6 @@ export function dropped(own: BucketSites, last: SiteRoles, lineage: string): Buc
   return {
     ...independent(own, lineage),
     isIncomplete,
-    // The hold keeps the copy read-only.
-    hold: 'taking-over',
     dropped: { home, epoch, epochSite, changeCount, lineage: last.lineage },
   };
 }

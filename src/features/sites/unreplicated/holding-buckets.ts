@@ -46,8 +46,7 @@ export async function findHolderName(kv: Kv, bucket: BucketRecord, options: Call
 export function isHolderOf(holder: BucketRecord, bucket: BucketRecord): boolean {
   if (holder.isRootOnly !== true || bucket.isRootOnly === true) return false;
   if (holder.setAsideFrom !== undefined) return holder.setAsideFrom === bucket.id;
-  const names = [setAsideBucketName(bucket.name), cut(bucket.name, maxStemLength) + setAsideSuffix];
-  return names.includes(holder.name) && bucket.createdAtMs <= holder.createdAtMs;
+  return holder.name === setAsideBucketName(bucket.name) && bucket.createdAtMs <= holder.createdAtMs;
 }
 
 function cut(name: string, length: number): string {
@@ -72,7 +71,10 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
   );
 }
 
-/** Returns the bucket to which a holder belongs. The result is undefined unless exactly one bucket fits. */
+/**
+ * Returns the bucket to which a holder belongs, if exactly one fits. Two can fit a holder from a backup, because a
+ * bucket can be named to match the digest of another.
+ */
 function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
   const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
   return found.length === 1 ? found[0] : undefined;
