@@ -22,6 +22,7 @@ Run it in production:
   node          form a site of several machines with init and join
   site          connect sites, so that buckets can be replicated
   backup        create, verify and restore backups
+  catalog       find out what is wrong with the metadata: catalog recover
 
 \`copyset help --all\` lists all commands, and \`copyset help COMMAND\` explains
 one. \`copyset --version\` prints the version.

@@ -6,6 +6,7 @@ import {
   defaultText,
   flagOf,
   hasFlag,
+  hasVariable,
   type OptionName,
   options,
   variableOf,
@@ -45,5 +46,6 @@ export function printOptions(): string {
 function optionRow(name: OptionName): readonly string[] {
   const { type, text } = options[name];
   const flag = hasFlag(name) ? `\`${`${flagOf(name)} ${type.form}`.trim()}\`` : '';
-  return [flag, `\`${variableOf(name)}\``, defaultText(name), serverOptions.includes(name) ? 'yes' : '', text];
+  const variable = hasVariable(name) ? `\`${variableOf(name)}\`` : '';
+  return [flag, variable, defaultText(name), serverOptions.includes(name) ? 'yes' : '', text];
 }

@@ -41,7 +41,9 @@ export function currentNames(directory = root): Name[] {
       const name = /^`copyset ([a-z -]+?)( [<[].*)?`$/.exec(usage)?.[1];
       return name === undefined ? [] : under(`command ${name}`, all);
     }),
-    ...options.flatMap(([flag, variable]) => under(`option ${wordsOf(variable).join()}`, ['exists', ...wordsOf(flag)])),
+    ...options.flatMap(([flag, variable]) =>
+      wordsOf(variable).flatMap((name) => under(`option ${name}`, ['exists', ...wordsOf(flag)])),
+    ),
     ...rows('admin-api').flatMap(([name, , input]) =>
       under(`operation ${wordsOf(name).join()}`, ['exists', ...wordsOf(input)]),
     ),

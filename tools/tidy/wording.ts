@@ -20,8 +20,8 @@ const foreignMessages: Readonly<Record<string, string>> = {
 
 const messageName = /(message|reason|problem|details?|summary|advice|hint|warning|failure|errors?|stderr)$/i;
 const searches = ['includes', 'startsWith', 'endsWith', 'indexOf', 'search', 'match', 'matchAll'];
-/** This markup begins a command in any message, whatever the wording is. Code that prints messages may look for it. */
-const commandMarkup = '`copyset ';
+/** This file omits a generic hint if the message already quotes a command, whatever its wording is. */
+const commandSearch = { path: 'src/cli/report-error.ts', markup: '`copyset ' };
 const instead = 'do not decide by the wording of a message: send a code beside it, or see tools/tidy/wording.ts';
 
 export const noTestsOfWording: Rule = (sources) => sources.filter(isChecked).flatMap(testsOfWording);
@@ -36,7 +36,7 @@ function testsOfWording({ path, visit, lineOf }: Source): Violation[] {
   visit({
     CallExpression: ({ callee, arguments: [first], start }) => {
       if (callee.type !== 'MemberExpression' || callee.property.type !== 'Identifier') return;
-      if (first?.type === 'Literal' && first.value === commandMarkup) return;
+      if (path === commandSearch.path && first?.type === 'Literal' && first.value === commandSearch.markup) return;
       const { name } = callee.property;
       if (searches.includes(name) && isMessage(callee.object)) starts.push(start);
       if (['test', 'exec'].includes(name) && isMessage(first)) starts.push(start);
@@ -72,11 +72,9 @@ function isMessage(node: Node | undefined): boolean {
   }
 }
 
-/** Code may change the punctuation and the line breaks of a message, and add flags to its commands. */
+/** Code may change the punctuation and the line breaks of a message. */
 function hasWord(node: Node | undefined): boolean {
-  return (
-    node?.type === 'Literal' && /[a-z]{3}/i.test(String(node.value)) && !String(node.value).includes(commandMarkup)
-  );
+  return node?.type === 'Literal' && /[a-z]{3}/i.test(String(node.value));
 }
 
 /** A single word is a code. */

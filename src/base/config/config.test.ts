@@ -103,6 +103,11 @@ describe('options', () => {
     expect(flagOf('lostAfterMs')).toBe('--lost-after');
   });
 
+  test('no variable enables or disables a key', () => {
+    const environment = { COPYSET_ENABLE: 'true', COPYSET_DISABLE: 'true' };
+    expect(resolveOptions(['enable', 'disable'], {}, environment)).toEqual({ enable: false, disable: false });
+  });
+
   test('a flag wins over the environment, the environment over the default', () => {
     const environment = { COPYSET_VOLUMES: '5', COPYSET_REPLICAS: '2' };
     const values = resolveOptions(['volumes', 'replicas', 'dir', 'json'], { volumes: '6', json: true }, environment);

@@ -75,6 +75,11 @@ export function flagOf(name: OptionName): string {
   return `--${flag.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
+export function hasVariable(name: OptionName): boolean {
+  const { isFlagOnly }: Option = options[name];
+  return !isFlagOnly;
+}
+
 /** The environment variable of an option: `blockBytes` becomes `COPYSET_BLOCK_BYTES`. */
 export function variableOf(name: OptionName): string {
   return `COPYSET_${flagOf(name).slice(2).replaceAll('-', '_').toUpperCase()}`;

@@ -2,7 +2,7 @@
 import { CopysetError } from '../errors.ts';
 import type { ConfigFile } from './file.ts';
 import type { Option } from './option.ts';
-import { flagOf, type OptionName, options, type Values, variableOf } from './options.ts';
+import { flagOf, hasVariable, type OptionName, options, type Values, variableOf } from './options.ts';
 import { nearestName } from './spelling.ts';
 import { readValue } from './value.ts';
 
@@ -57,7 +57,7 @@ export function resolveOptions<Name extends OptionName>(
  */
 export function rejectMisspelledVariables(names: readonly OptionName[], environment: Environment): void {
   const known = new Set([...(Object.keys(options) as OptionName[]).map(variableOf), ...lockVariables]);
-  const wanted = names.map((name) => variableOf(name).slice(prefix.length));
+  const wanted = names.filter(hasVariable).map((name) => variableOf(name).slice(prefix.length));
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(prefix) || known.has(variable)) continue;
     const near = nearestName(variable.slice(prefix.length), wanted);
@@ -82,7 +82,8 @@ function resolve(
   const fromFile = file?.entries.get(name);
   if (typeof flag === 'boolean') return { value: flag, origin: flagOf(name) };
   if (flag !== undefined) return { value: readValue(type, flag, flagOf(name)), origin: flagOf(name) };
-  if (variable !== undefined) return { value: readValue(type, variable, variableOf(name)), origin: variableOf(name) };
+  if (variable !== undefined && hasVariable(name))
+    return { value: readValue(type, variable, variableOf(name)), origin: variableOf(name) };
   if (fromFile !== undefined) return { value: fromFile.value, origin: `${file?.path}:${fromFile.line}` };
   return { value: defaults?.[name] ?? tableDefault, origin: 'default' };
 }

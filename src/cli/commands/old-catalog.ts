@@ -49,24 +49,27 @@ export const catalogAcceptOld = defineCommand({
   },
 });
 
-const takingWarning = `If that site still exists, it would lose these volumes, and could lose its data.
-Nothing was changed. If it is gone for good, add --other-site-is-gone.
-`;
+const takingWarning = 'If that site still exists, it would lose these volumes, and could lose its data.';
 
 export const catalogTakeVolumes = defineCommand({
   name: 'catalog take-volumes',
   text: 'after a restore, take the volumes that a site has used with a later catalog',
   arguments: [],
   options: ['otherSiteIsGone', 'dir', 'json'],
-  run: async ({ options: { dir, otherSiteIsGone } }, { connect, output }) => {
-    const { volumes } = await connect(dir).takeVolumes({ otherSiteIsGone });
-    const isTaken = otherSiteIsGone && volumes.length > 0;
+  question: () => 'Is the other site gone for good?',
+  previews: () => true,
+  run: async ({ options: { dir, otherSiteIsGone } }, { connect, output, confirm }) => {
+    const service = connect(dir);
+    const { volumes } = await service.takeVolumes({ otherSiteIsGone });
     const uses = volumes.map(
       ({ volume, usedAtMs }) => `Another site used volume ${volume} until ${new Date(usedAtMs).toISOString()}.\n`,
     );
+    const preview = uses.join('') + takingWarning;
+    const isTaken = volumes.length > 0 && (otherSiteIsGone || (await confirm(preview)));
+    if (isTaken && !otherSiteIsGone) await service.takeVolumes({ otherSiteIsGone: true });
     output.value({ taken: isTaken, volumes }, () => {
       if (volumes.length === 0) return 'No volume is withheld. There is nothing to take.\n';
-      if (!isTaken) return uses.join('') + takingWarning;
+      if (!isTaken) return `${preview}\nNothing was changed. If it is gone for good, add --other-site-is-gone.\n`;
       return `Took ${counted(volumes.length, 'volume')}. \`copyset status\` shows the next step.\n`;
     });
     return isTaken || volumes.length === 0 ? exitCodes.ok : exitCodes.notMet;

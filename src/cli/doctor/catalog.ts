@@ -7,6 +7,7 @@ import pg from 'pg';
 import { raceAbort } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import type { StoreId } from '../../base/ids.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
@@ -40,23 +41,24 @@ export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>):
   return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
 }
 
-/** Whether the database has the catalog of a store. Rejects if it cannot be read. */
-export async function hasStore(url: string): Promise<boolean> {
-  if (/^postgres(ql)?:/.test(url)) return hasStoreInPostgres(url);
+/** Returns the store whose catalog is in the database, if any. Rejects if the database cannot be read. */
+export async function findStoreId(url: string): Promise<StoreId | undefined> {
+  if (/^postgres(ql)?:/.test(url)) return findStoreIdInPostgres(url);
   using limit = deadline(systemClock, timeoutMs, 'the catalog');
   await using stack = new AsyncDisposableStack();
   const kv = stack.adopt(await raceAbort(openCatalogAt(url), limit.signal), (open) => open.close());
-  return (await readRecord(kv, storeCodec, storeKey, limit)) !== undefined;
+  return (await readRecord(kv, storeCodec, storeKey, limit))?.record.id;
 }
 
 /** This check avoids the driver, which would create tables that get in the way of restoring a dump. */
-async function hasStoreInPostgres(url: string): Promise<boolean> {
+async function findStoreIdInPostgres(url: string): Promise<StoreId | undefined> {
   const primary = await findPrimary(url);
   if (typeof primary === 'string') throw new CopysetError('kv.unreachable', primary);
   const { entries } = namesIn('copyset');
   if ((await queryRow(primary.url, 'SELECT 1 WHERE to_regclass($1) IS NOT NULL', [entries])) === undefined)
-    return false;
-  return (await queryRow(primary.url, `SELECT 1 FROM ${entries} WHERE key = $1`, [storeKey])) !== undefined;
+    return undefined;
+  const row = await queryRow(primary.url, `SELECT value FROM ${entries} WHERE key = $1`, [storeKey]);
+  return row && storeCodec.decode((row as { value: Uint8Array }).value).id;
 }
 
 async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {

@@ -2,24 +2,26 @@
  * Collects the facts for `copyset catalog recover`. It asks the server first, and then looks where the catalog is
  * kept. It takes no lock, so it also works beside a server that is waiting for its catalog.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { AdminService, StoreStatus } from '../../clients/admin/contract.ts';
+import type { AdminService, Finding, StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../clients/admin/dev-site.ts';
 import { quickCheck } from '../../store/kv/sqlite/catalog-file.ts';
 import { surveySite } from '../../store/managed-etcd/recovery/recover-site.ts';
-import { findJournalLoss, readStore } from '../../store/startup/catalog/accepted-loss.ts';
+import { findJournalLoss, hasAcceptance, readStore } from '../../store/startup/catalog/accepted-loss.ts';
 import { socketScheme, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import { databasePath } from '../../store/startup/catalog/database.ts';
+import { hasCompleteJournal } from '../../store/startup/catalog/offline-catalog.ts';
 import { devCatalogPath } from '../../store/startup/dev-site.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { unfinishedRestore } from '../../store/startup/directory/open-directory.ts';
+import type { StoreDirectory } from '../../store/startup/directory/store-directory.ts';
 import { findSiteFile } from '../../store/startup/site/site-file.ts';
-import { hasStore } from './catalog.ts';
+import { findStoreId } from './catalog.ts';
 import { type CatalogFinding, judgeStatus } from './recovery-advice.ts';
 
 const statusTimeoutMs = 30_000;
@@ -34,13 +36,47 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
     if (local !== undefined) return examineWithoutStatus(local, answer);
     return { state: 'needs_server', message: `The catalog could not be examined: ${answer.message}.` };
   }
-  const found = judgeStatus(answer);
-  if (answer.catalog.journals.length === 0) return found;
-  const isReadOnly = answer.issues?.some(({ code }) => code === 'catalog.read_only');
-  if (local === undefined) return isReadOnly ? { state: 'needs_server', message: found.message } : found;
-  await becomeFileOwner(local.directory);
-  // Journals that are being written cannot be compared reliably.
-  return (await (isReadOnly ? examineJournals(local.directory) : examineSqlite(local.directory))) ?? found;
+  if (answer.catalog.journals.length === 0) return judgeStatus(answer);
+  return examineRunning(admin, answer, local?.directory);
+}
+
+/** A server goes on with its open files after they were deleted or damaged, so its status is not enough. */
+async function examineRunning(admin: AdminService, status: StoreStatus, directory?: string): Promise<CatalogFinding> {
+  const found = judgeStatus(status);
+  const findings = await verifyOnServer(admin);
+  const { journals } = status.catalog;
+  const bad = journals.filter(
+    ({ path }) => path === '' || findings.some(({ where }) => `${where}/`.startsWith(`${path}/`)),
+  );
+  const paths = bad.map(({ path, volume }) => path || volume).join(', ');
+  const message = `Of the ${journals.length} journals, these are damaged or missing: ${paths}.`;
+  const isReadOnly = status.issues.some(({ code }) => code === 'catalog.read_only');
+  let damage: CatalogFinding | undefined;
+  if (directory !== undefined) {
+    await becomeFileOwner(directory);
+    damage = await examineSqlite(directory);
+    // Journals that are being written cannot be compared reliably.
+    const loss = isReadOnly && damage === undefined ? await examineJournals(directory) : undefined;
+    if (loss !== undefined && loss.state !== 'lost') return loss;
+  }
+  if (2 * bad.length >= journals.length)
+    return { state: 'unsafe_to_stop', message: damage ? `${damage.message} ${message}` : message };
+  if (damage !== undefined) return damage;
+  if (directory === undefined && isReadOnly) return { state: 'needs_server', message: found.message };
+  const [first] = findings;
+  if (found.state !== 'healthy' || first === undefined) return found;
+  if (bad.length > 0) return { state: 'journal_damaged', message };
+  return { state: 'needs_server', message: `The verification of ${first.where} failed: ${first.problem}.` };
+}
+
+async function verifyOnServer(admin: AdminService): Promise<Finding[]> {
+  const found: Finding[] = [];
+  for await (const { findings = [], state, error, errorCode = 'bug' } of admin.verifyCatalog({})) {
+    found.push(...findings);
+    if (state === 'failed' && found.length === 0)
+      throw new CopysetError(errorCode, `The catalog could not be verified: ${error}`);
+  }
+  return found;
 }
 
 /** Rejects only if the failure says nothing about the store, such as a missing permission. */
@@ -67,6 +103,8 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
   if (place === managedCatalog) return examineManaged(directory, failure);
   if (place === undefined && store.initialised) {
     const damage = (await examineJournals(directory, engine)) ?? (await examineSqlite(directory));
+    if (damage?.state === 'database_damaged' && !(await hasCompleteJournal(store)))
+      return { state: 'lost', message: `${damage.message} No journal can be read completely.`, engine };
     return damage ?? notServing(failure, 'The database of the catalog is intact, and enough journals are left.');
   }
   if (place === undefined && !isDevSite) return { state: 'no_store', message: `${directory} has no store.` };
@@ -80,7 +118,8 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
       failure,
       `The catalog at ${place} was not examined; that needs its URL in --catalog or --config.`,
     );
-  return (await examineExternal(catalog, engine)) ?? notServing(failure, 'The database answers and has a catalog.');
+  const problem = await examineExternal(catalog, store, engine);
+  return problem ?? notServing(failure, 'The database answers and has a catalog.');
 }
 
 /** The admin client adds `isStore` if nothing listens on the socket. */
@@ -100,7 +139,12 @@ function notServing(failure: CopysetError, seen: string): CatalogFinding {
 async function examineJournals(directory: string, engine?: string): Promise<CatalogFinding | undefined> {
   try {
     const loss = await findJournalLoss(directory);
-    return loss && { state: 'journals_lost', message: `The store cannot continue by itself: ${loss.reason}.`, loss };
+    if (loss === undefined) return undefined;
+    if (await hasAcceptance(directory, loss))
+      return { state: 'loss_accepted', message: 'The loss of the journals was accepted.' };
+    if (loss.code === 'catalog.damaged')
+      return { state: 'database_mismatch', message: `The database in ${directory} does not belong to the journals.` };
+    return { state: 'journals_lost', message: `The store cannot continue by itself: ${loss.reason}.`, loss };
   } catch (error) {
     if (!isCopysetError(error, 'journal.missing')) throw error;
     return { state: 'lost', message: `The catalog cannot be opened: ${error.message}.`, engine };
@@ -114,6 +158,7 @@ async function examineSqlite(directory: string): Promise<CatalogFinding | undefi
 
 async function findDamage(path: string): Promise<string | undefined> {
   if (!existsSync(path)) return `The database ${path} is missing.`;
+  if (statSync(path).size === 0) return `The database ${path} is empty.`;
   try {
     await quickCheck(path);
     return undefined;
@@ -123,10 +168,18 @@ async function findDamage(path: string): Promise<string | undefined> {
   }
 }
 
-async function examineExternal(url: string, engine: string | undefined): Promise<CatalogFinding | undefined> {
+async function examineExternal(
+  url: string,
+  store: StoreDirectory,
+  engine?: string,
+): Promise<CatalogFinding | undefined> {
   const name = withoutSecrets(url);
   try {
-    return (await hasStore(url)) ? undefined : { state: 'database_empty', message: `${name} has no catalog.`, engine };
+    const id = await findStoreId(url);
+    if (id === undefined) return { state: 'database_empty', message: `${name} has no catalog.`, engine };
+    const isNewDirectory = store.catalog === undefined && store.known.length === 0;
+    if (isNewDirectory || id === store.storeId) return undefined;
+    return { state: 'other_store', message: `${name} has the catalog of store ${id}, not of ${store.storeId}.` };
   } catch (error) {
     return { state: 'database_unreachable', message: `${name} cannot be used: ${(error as Error).message}.`, engine };
   }
@@ -149,6 +202,7 @@ async function examineManaged(directory: string, failure: CopysetError): Promise
     if (!isCopysetError(error, 'precondition_failed', 'busy')) throw error;
     if (halted !== undefined && !isInRecovery) return { state: 'node_excluded', message: halted };
     const hint = String(error.details.hint ?? 'wait, and run this command again');
-    return { state: 'waiting', message: `${error.message}.\nThis node reports: ${failure.message}`, hint };
+    const command = error.details.command?.toString();
+    return { state: 'waiting', message: `${error.message}.\nThis node reports: ${failure.message}`, hint, command };
   }
 }

@@ -7,10 +7,11 @@ import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
 /** The state of a catalog. `message` describes it in full sentences. */
 export type CatalogFinding = { readonly message: string } & (
   | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
-  | { readonly state: 'stopped' | 'unknown' | 'needs_server' | 'node_excluded' }
+  | { readonly state: 'node_excluded' | 'journal_damaged' | keyof typeof manualSteps }
   | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
   | { readonly state: 'majority_lost'; readonly silent: readonly string[] }
-  | { readonly state: 'waiting'; readonly hint: string }
+  /** `command` is the command line that the hint quotes, if any. */
+  | { readonly state: 'waiting'; readonly hint: string; readonly command: string | undefined }
   | {
       readonly state: 'no_store' | 'lost' | 'restore_unfinished' | 'database_unreachable' | 'database_empty';
       /** A volume in a storage engine, which may have a copy of the catalog. */
@@ -44,34 +45,32 @@ export function judgeStatus({ issues }: Pick<StoreStatus, 'issues'>): CatalogFin
 }
 
 export function adviseRecovery(found: CatalogFinding, { flags, catalogFlags }: Naming): Advice {
-  const copyset = (...words: readonly string[]) => ['copyset', ...words, ...flags].join(' ');
+  const withFlags = (...words: readonly string[]) => [...words, ...flags].join(' ');
+  const copyset = (...words: readonly string[]) => withFlags('copyset', ...words);
   const restore = (engine = 'VOLUME') => copyset('catalog restore', shellWord(engine), ...catalogFlags);
-  return { message: found.message, steps: stepsFor(found, { copyset, restore }) };
+  return { message: found.message, steps: stepsFor(found, { withFlags, copyset, restore }) };
 }
 
 type Commands = {
+  readonly withFlags: (line: string) => string;
   readonly copyset: (...words: readonly string[]) => string;
   readonly restore: (engine: string | undefined) => string;
 };
 
 function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
-  const { copyset, restore } = commands;
+  const { withFlags, copyset, restore } = commands;
   switch (found.state) {
     case 'healthy':
     case 'node_excluded':
       return [];
     case 'degraded':
       return [{ text: 'The status has the details and the remedy.', command: copyset('status') }];
-    case 'stopped':
-      return [{ text: 'Start the server, or all nodes that are left. Then run this command again.' }];
-    case 'unknown':
-      return [{ text: "Read the server's log, and run this command again when the server answers or has stopped." }];
-    case 'needs_server':
-      return [{ text: 'Run this command on the server, with --dir or --config.' }];
-    case 'waiting':
-      return [
-        { text: `Next, ${found.hint.replace(/`copyset (catalog [^`]*)/g, (_, words) => `\`${copyset(words)}`)}.` },
-      ];
+    case 'waiting': {
+      const { hint, command } = found;
+      return [{ text: `Next, ${command === undefined ? hint : hint.replace(command, () => withFlags(command))}.` }];
+    }
+    case 'journal_damaged':
+      return [{ text: 'Most journals are intact. A scrub repairs the others.', command: copyset('scrub') }];
     case 'database_damaged':
       return [
         { text: 'Stop the server, and rebuild the database. Nothing is lost.', command: copyset('catalog rebuild') },
@@ -84,9 +83,9 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
       return [
         { text: 'If the later catalog or its site still exists, stop this store and use that one.' },
         {
-          text: 'Only if they are gone for good, take the volumes. Then run this command again.',
+          text: 'Only if they are gone for good, take the volumes. The command shows their last use and asks first.',
           loses: 'the data of the other site, if it does still exist',
-          command: copyset('catalog take-volumes --other-site-is-gone'),
+          command: copyset('catalog take-volumes'),
         },
       ];
     case 'old':
@@ -100,20 +99,54 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
       ];
     case 'restore_unfinished':
       return [{ text: 'Repeat the restore with the same volume.', command: restore(found.engine) }];
-    default:
+    case 'lost':
+      if (found.engine === undefined) return [reconnect, withoutCopy];
+      return [reconnect, moveAside, { ...fromCopy, command: restore(found.engine) }, fromBackup];
+    case 'no_store':
+    case 'database_unreachable':
+    case 'database_empty':
       return [...beforeRestore[found.state], { ...fromCopy, command: restore(found.engine) }, fromBackup];
+    default:
+      return manualSteps[found.state].map((text) => ({ text }));
   }
 }
 
+const manualSteps = {
+  stopped: ['Start the server, or all nodes that are left. Then run this command again.'],
+  unknown: ["Read the server's log, and run this command again when the server answers or has stopped."],
+  needs_server: ['Run this command on the server, with --dir or --config.'],
+  loss_accepted: ['Start or restart the server. A server that is waiting for its journals continues by itself.'],
+  other_store: ['Set the option catalog to the database of this store. Leave the other database as it is.'],
+  unsafe_to_stop: [
+    'Keep the server running: it may have the last usable catalog. If disks are missing, reconnect them.',
+    'Otherwise stop all writers, and copy the objects out with `copyset export` or any S3 client. Do not scrub. ' +
+      'Only then stop the server, and run this command again.',
+  ],
+  database_mismatch: [
+    'Check that the data directory and the disks belong to the same store.',
+    'If the database is the wrong one, stop the server, move catalog/ out of the data directory, and keep it. ' +
+      'Then run this command again.',
+  ],
+};
+
 function journalSteps({ lost, kept, disksLeft }: JournalLoss, { copyset }: Commands): readonly Step[] {
-  const disks = lost.map(({ volume, path, problem }) => `${path ?? volume} (${problem})`).join(', ');
+  const list = (some: typeof lost) =>
+    some.map(({ volume, path, problem }) => `${path ?? volume} (${problem})`).join(', ');
+  const mounted = lost.filter(({ path = '' }) => disksLeft.includes(path));
+  const absent = lost.filter((journal) => !mounted.includes(journal));
+  const harmless = [
+    absent.length > 0 && `Reconnect or mount these disks, which loses nothing: ${list(absent)}.`,
+    mounted.length > 0 && `These disks are mounted, but have no usable journal: ${list(mounted)}.`,
+    lost.length === 0 && 'Check that no disk was replaced by an older copy of itself.',
+    absent.length === 0 && 'If the server still serves reads, copy the objects out before you stop it.',
+  ];
   const hasDisk = disksLeft.length > 0;
   const action = hasDisk ? 'continue without them' : 'stop the server, and name an empty directory on a new disk';
   const newest = kept.newestObject === undefined ? '' : `; its newest object is from ${kept.newestObject}`;
   return [
-    { text: `Reconnect or mount these disks, which loses nothing: ${disks}.` },
+    { text: harmless.filter((sentence) => sentence !== false).join(' ') },
     {
-      text: `Only if they are lost for good, ${action}. The command shows the loss and asks first.`,
+      text: `Only if the journals are lost for good, ${action}. The command shows the loss and asks first.`,
       loses: `the latest changes, if the remaining ${kept.source} lacks them${newest}`,
       command: copyset(hasDisk ? 'catalog accept-loss' : 'catalog accept-loss PATH'),
     },
@@ -136,13 +169,26 @@ function majoritySteps(silent: readonly string[], { copyset }: Commands): readon
   ];
 }
 
+const reconnect: Step = { text: "If any of the store's disks are missing, reconnect them, which loses nothing." };
+
+const moveAside: Step = {
+  text: 'Before a restore, stop the server, and move store.json and catalog/ out of the data directory.',
+};
+
+const withoutCopy: Step = {
+  text: 'Otherwise leave this store as it is, and restore a backup into a new one; see docs/operating/back-up.md.',
+  loses: 'all changes after that backup',
+};
+
 const fromDump: Step = {
   text: "If the database is lost for good, stop all nodes, and restore it with the database's own tools.",
   loses: 'all changes after its last dump',
 };
 
 const fromCopy: Step = {
-  text: 'If nothing newer is left, load the copy of the catalog that a volume may keep. This needs the root key.',
+  text:
+    'If nothing newer is left, load the copy of the catalog that a volume may keep. This needs the root key. ' +
+    'The disks of a single server keep no such copy.',
   loses: 'all changes after that copy, usually those of the last minute',
 };
 
@@ -156,10 +202,6 @@ const beforeRestore = {
     { text: 'Check --dir or --config, and mount the disk of the data directory.' },
     { text: 'If a single server has lost only that directory, start it with its configuration and all its volumes.' },
     { text: 'If another node of the site is left, run this command there. Then let this machine join again.' },
-  ],
-  lost: [
-    { text: "Reconnect or mount the store's disks, which loses nothing." },
-    { text: 'Before a restore, stop the server, and move store.json and catalog/ out of the data directory.' },
   ],
   database_unreachable: [
     { text: 'Start the database, and check its URL and firewalls. That loses nothing.' },

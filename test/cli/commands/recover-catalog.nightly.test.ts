@@ -1,13 +1,14 @@
 /** The tests of each kind of damage check its diagnosis. This file has the cases that belong to none of them. */
-import { rm } from 'node:fs/promises';
+import { cp, glob, readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { newId, type StoreId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { restoreCatalog } from '../../../src/store/startup/catalog/restore-catalog.ts';
 import { withFolder } from '../../store/disks/with-folder.ts';
 import { expectDiagnosis, followDiagnosis } from '../../support/advice.ts';
 import { startDev } from '../../support/dev-process.ts';
+import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 
 test('a server that cannot be reached is not called healthy', async () => {
@@ -42,3 +43,62 @@ test('every site of a development group is examined', () =>
     await followDiagnosis('database_damaged', folder);
     await expectDiagnosis('stopped', folder);
   }));
+
+describe('a single server', { timeout: 60_000 }, () => {
+  const start = () => TestSite.start('a', { volumes: 3 });
+  const run = ({ directory }: TestSite, ...words: string[]) => runCommand(['catalog', ...words, '--dir', directory]);
+
+  async function remove({ directory }: TestSite, pattern: string): Promise<void> {
+    for await (const path of glob(join(directory, pattern))) await rm(path, { recursive: true });
+  }
+
+  async function damageSnapshots({ directory }: TestSite, volumes: string): Promise<void> {
+    for await (const path of glob(join(directory, 'volumes', volumes, 'journal/snapshot-*')))
+      await writeFile(path, (await readFile(path)).fill('X', 60, 76));
+  }
+
+  test('repairs one damaged journal with a scrub', async () => {
+    await using site = await start();
+    await damageSnapshots(site, 'v1');
+    await followDiagnosis('journal_damaged', site.directory);
+    await expect.poll(() => run(site, 'recover'), { timeout: 20_000 }).toMatchObject({ code: 0 });
+  });
+
+  test('must keep running with damaged journals, and needs a start after their loss is accepted', async () => {
+    await using site = await start();
+    await damageSnapshots(site, '*');
+    await expectDiagnosis('unsafe_to_stop', site.directory);
+    await site.stop();
+    const [first] = await expectDiagnosis('journals_lost', site.directory);
+    expect(first?.text).toMatch(/^These disks are mounted/);
+    await followDiagnosis('journals_lost', site.directory);
+    await expectDiagnosis('loss_accepted', site.directory);
+    await site.start();
+  });
+
+  test('has nothing to rebuild or restore from if its database and journals are deleted', async () => {
+    await using site = await start();
+    await remove(site, '{catalog,volumes/*/journal/*}');
+    await expectDiagnosis('unsafe_to_stop', site.directory);
+    await site.stop();
+    const steps = await expectDiagnosis('lost', site.directory);
+    expect(JSON.stringify(steps)).not.toMatch(/catalog restore|store\.json/);
+    expect(await run(site, 'rebuild')).toMatchObject({ code: 3 });
+    // The failed start leaves an empty database and journals without commits.
+    await expect(site.start()).rejects.toMatchObject({ code: 'catalog.damaged' });
+    await expectDiagnosis('lost', site.directory);
+    expect(await run(site, 'rebuild')).toMatchObject({ code: 3 });
+  });
+
+  test('does not count a foreign or an empty database as intact', async () => {
+    await using site = await start();
+    await using other = await start();
+    await Promise.all([site.stop(), other.stop()]);
+    await remove(site, 'catalog');
+    await cp(join(other.directory, 'catalog'), join(site.directory, 'catalog'), { recursive: true });
+    await expectDiagnosis('database_mismatch', site.directory);
+    await truncate(join(site.directory, 'catalog/catalog.sqlite'));
+    await followDiagnosis('database_damaged', site.directory);
+    await expectDiagnosis('stopped', site.directory);
+  });
+});

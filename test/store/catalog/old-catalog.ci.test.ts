@@ -1,5 +1,9 @@
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { newId } from '../../../src/base/ids.ts';
+import { systemRandom } from '../../../src/base/random.ts';
+import { readStore } from '../../../src/store/startup/catalog/accepted-loss.ts';
 import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
@@ -32,6 +36,13 @@ test.skipIf(missing !== undefined)(
     await node.stop();
     await expectDiagnosis('stopped', node.directory, '--catalog', current);
     await expectDiagnosis('database_empty', node.directory, '--catalog', old);
+    const [file, other] = [await readFile(join(node.directory, 'store.json'), 'utf8'), join(site.folder, 'other')];
+    await mkdir(other);
+    await writeFile(
+      join(other, 'store.json'),
+      file.replace((await readStore(node.directory)).storeId, newId(systemRandom)),
+    );
+    await expectDiagnosis('other_store', other, '--catalog', current);
     const steps = await expectDiagnosis(
       'database_unreachable',
       node.directory,

@@ -16,6 +16,7 @@ import {
   type JournalReport,
   markOutdated,
   newestCommittedSet,
+  type Refusal,
   type Remaining,
 } from './core/recovery.ts';
 import type { JournalPlace, ReadablePlace } from './files.ts';
@@ -71,7 +72,7 @@ async function verifyPlace(place: ReadablePlace, storeId: StoreId, options: Call
 
 export type Examination = {
   /** Why the store cannot start; undefined if it can. */
-  readonly refusal: string | undefined;
+  readonly refusal: Refusal | undefined;
   /** The data from which the store could continue, or undefined if nothing is left. */
   readonly remaining: Remaining | undefined;
   /** For each journal, its state or the error that prevented reading it. */
@@ -111,7 +112,7 @@ export async function examineJournals({ places, storeId, inner, clock }: Examina
     return [id, error?.code === 'disk.not_found' ? state : (error?.message ?? state)] as const;
   });
   return {
-    refusal: decision.kind === 'refuse' ? decision.reason : undefined,
+    refusal: decision.kind === 'refuse' ? decision : undefined,
     remaining,
     journals: new Map(states),
     newestChanges: remaining?.journal === undefined ? [] : await changesOf(remaining.journal, found, storeId),

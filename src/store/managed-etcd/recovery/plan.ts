@@ -70,8 +70,12 @@ function refuseMoved(surveys: readonly Survey[]): void {
   if (movedTo === undefined) return;
   const hint =
     'set the option catalog to that database, and restart the nodes. If it is lost for good, ' +
-    'run `copyset catalog replace-etcd --force`';
-  throw refusal(`The catalog was moved to ${movedTo}, and a recovery would lose all changes since then`, hint);
+    `run \`${forceCommand}\``;
+  throw refusal(
+    `The catalog was moved to ${movedTo}, and a recovery would lose all changes since then`,
+    hint,
+    forceCommand,
+  );
 }
 
 /** Throws `precondition_failed` if any nodes refuse the site key. They could never hear of the recovery. */
@@ -79,8 +83,8 @@ export function refuseOtherKeys(refusing: readonly string[]): void {
   if (refusing.length === 0) return;
   const hint =
     'finish `copyset node rekey` or the steps after `copyset catalog migrate` on all nodes. If those nodes are ' +
-    'stolen, run `copyset catalog replace-etcd --force`; they then go on as a second site';
-  throw refusal(`These nodes are running, but refuse this node's site key: ${refusing.join(', ')}`, hint);
+    `stolen, run \`${forceCommand}\`; they then go on as a second site`;
+  throw refusal(`These nodes are running, but refuse this node's site key: ${refusing.join(', ')}`, hint, forceCommand);
 }
 
 /** Such voters elect a leader by themselves, and lose nothing. */
@@ -90,8 +94,12 @@ function refuseRunningMajority(surveys: readonly Survey[]): void {
   const names = running.map(({ name }) => name).join(', ');
   const hint =
     'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, ' +
-    'run `copyset catalog replace-etcd --force`';
-  throw refusal(`Most members of etcd are running (on ${names}), so the catalog should return by itself`, hint);
+    `run \`${forceCommand}\``;
+  throw refusal(
+    `Most members of etcd are running (on ${names}), so the catalog should return by itself`,
+    hint,
+    forceCommand,
+  );
 }
 
 function orderClusters(surveys: readonly Survey[]): string[] {
@@ -126,6 +134,9 @@ export function checkLost(silent: readonly string[], lost: readonly string[]): v
   throw refusal(`These nodes do not answer, but may still be serving: ${unnamed.join(', ')}`, hint);
 }
 
-function refusal(problem: string, hint: string): CopysetError {
-  return new CopysetError('precondition_failed', problem, { details: { hint } });
+const forceCommand = 'copyset catalog replace-etcd --force';
+
+/** `command` is the command line that the hint quotes. Whoever prints the hint may add flags to it. */
+function refusal(problem: string, hint: string, command?: string): CopysetError {
+  return new CopysetError('precondition_failed', problem, { details: { hint, ...(command && { command }) } });
 }

@@ -16,7 +16,7 @@ import { allVersions, versionCodec } from '../../catalog/records/version.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import type { Remaining } from '../../kv/journal/core/recovery.ts';
+import type { Refusal, Remaining } from '../../kv/journal/core/recovery.ts';
 import { examineJournals } from '../../kv/journal/inspect.ts';
 import { inspectCatalogFile } from '../../kv/sqlite/catalog-file.ts';
 import { readStoreDirectory } from '../directory/open-directory.ts';
@@ -33,6 +33,8 @@ type Acceptance = { readonly revision: number; readonly lost: readonly VolumeId[
 export type JournalLoss = {
   /** Why the store cannot start. */
   readonly reason: string;
+  /** The code is `catalog.damaged` if the database does not belong to the journals. */
+  readonly code: Refusal['code'];
   readonly lost: readonly { readonly volume: VolumeId; readonly path: string | undefined; readonly problem: string }[];
   /**
    * The journal or database that the store continues with. `newestObject` is the time when its newest object was
@@ -67,15 +69,17 @@ export async function findJournalLoss(path: string): Promise<JournalLoss | undef
     inner: database,
     clock: systemClock,
   });
+  // The store is initialised, so it is not enough that an empty catalog could be opened.
+  if (remaining === undefined || Math.max(remaining.revision, database.revision) === 0)
+    throw new CopysetError('journal.missing', 'the database and all journals are missing, empty or unusable');
   if (refusal === undefined) return undefined;
-  if (remaining === undefined)
-    throw new CopysetError('journal.missing', `${refusal}, and nothing is left that the store could continue with`);
   const { journal, revision, lost, unusable } = remaining;
   const pathOf = (id: VolumeId) => store.known.find((known) => known.id === id)?.path;
   const puts = newestChanges.flatMap(({ puts }) => puts).filter(({ key }) => isVersion(key));
   const newest = journal === undefined ? database.newestValue : puts.at(-1)?.value;
   return {
-    reason: refusal,
+    reason: refusal.reason,
+    code: refusal.code,
     lost: lost.map((volume) => ({ volume, path: pathOf(volume), problem: journals.get(volume) ?? 'not configured' })),
     kept: {
       source: journal === undefined ? 'database' : 'journal',
@@ -161,6 +165,16 @@ export async function useAcceptance(home: Disk, remaining: Remaining): Promise<b
   const bytes = await readWholeFile(home, fileName);
   if (bytes === undefined) return false;
   await forgetAcceptance(home);
-  const { revision, lost } = JSON.parse(fromUtf8(bytes) ?? '') as Acceptance;
+  return covers(bytes, remaining);
+}
+
+/** Whether the next start would continue despite this loss. */
+export async function hasAcceptance(path: string, { kept, lost }: JournalLoss): Promise<boolean> {
+  const bytes = await readWholeFile(openOsDisk(path), fileName);
+  return bytes !== undefined && covers(bytes, { revision: kept.revision, lost: lost.map(({ volume }) => volume) });
+}
+
+function covers(acceptance: Uint8Array, remaining: Pick<Remaining, 'revision' | 'lost'>): boolean {
+  const { revision, lost } = JSON.parse(fromUtf8(acceptance) ?? '') as Acceptance;
   return remaining.revision >= revision && remaining.lost.every((id) => lost.includes(id));
 }

@@ -85,10 +85,22 @@ async function verifyOffline(store: StoreDirectory, folder: string, job: JobCont
   await verifyCatalog({ databasePath: databasePath(folder), verifyJournals }, job);
 }
 
+/** Whether any journal has commits and can be read from its snapshot to its end. */
+export async function hasCompleteJournal(store: StoreDirectory, call?: CallOptions): Promise<boolean> {
+  const journals = await verifyPlaces(store.local.map(journalPlace), store.storeId, call);
+  return journals.some(({ revision = 0, problems }) => revision > 0 && problems.length === 0);
+}
+
 /**
  * Rebuilds the database from the journals. The old database is deleted only after the journals were read successfully.
  */
 async function rebuildOffline(store: StoreDirectory, folder: string, job: JobControl): Promise<void> {
+  if (!(await hasCompleteJournal(store, job))) {
+    throw new CopysetError(
+      'journal.missing',
+      'all journals are missing, empty or damaged, so nothing was changed; run `copyset catalog recover`',
+    );
+  }
   const open = (target: string): Promise<OpenCatalog> =>
     openCatalog({
       directory: store,

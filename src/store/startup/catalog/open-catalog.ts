@@ -100,7 +100,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
   const kv = await openWithJournals(database, places, options);
   const parts = {
     databasePath: databasePath(folder),
-    verifyJournals: (call: { signal: AbortSignal }) => kv.verifyJournals(call),
+    verifyJournals: (call: { signal: AbortSignal }) => verifyOpenJournals(kv, call),
   };
   return {
     kv,
@@ -253,6 +253,15 @@ async function catalogStatus(kv: JournaledKv): Promise<CatalogStatus> {
 function describeDamage(damage: Damage | undefined): string | undefined {
   if (damage?.obstacle === undefined) return damage?.found;
   return `${damage.found}; it cannot be repaired yet: ${damage.obstacle}`;
+}
+
+/** An empty folder is normal for a journal that is yet to be filled, but not for one that the server relies on. */
+async function verifyOpenJournals(kv: JournaledKv, call: CallOptions): Promise<JournalVerification[]> {
+  const { places } = kv.journalStatus();
+  return (await kv.verifyJournals(call)).map((journal) => {
+    const isInUse = places.some(({ id, state }) => id === journal.id && state === 'ok');
+    return isInUse && journal.state === 'empty' ? { ...journal, state: 'missing' } : journal;
+  });
 }
 
 export type CatalogParts = {
