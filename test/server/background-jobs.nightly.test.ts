@@ -14,6 +14,7 @@ import { TestSite } from '../support/joined-sites.ts';
 import { skipTime } from '../support/skip-time.ts';
 import { withCatalog } from '../support/stopped-catalog.ts';
 import { testCertificate } from '../support/test-certificate.ts';
+import { TestEdge } from '../support/test-edge.ts';
 
 const patiently = { timeout: 30_000 };
 
@@ -37,6 +38,20 @@ test('a job that keeps failing is in the status and the metrics until it recover
   expect(message).toContain('"certificate of the S3 API" keeps failing: Cannot read the TLS file');
   expect(message).toContain(path('key'));
   expect(await samples()).toBeNull();
+});
+
+test('an edge reports its own failing job', async () => {
+  const pem = (await testFolder())('edge.pem');
+  await writeFile(pem, `${testCertificate.cert}\n${testCertificate.key}`);
+  await using site = await TestSite.start('a');
+  await site.client().createBucket({ Bucket: 'models' });
+  await using edge = await TestEdge.start(site.admin, 'paris', ['models'], { tls: { cert: pem, key: pem } });
+  await rm(pem);
+  const job = 'certificate of the S3 API';
+  await expect.poll(() => edge.log.join(), patiently).toContain(job);
+  skipTime(60_000);
+  const read = () => edge.status.issues?.filter(({ code }) => code === 'job.failing');
+  await expect.poll(read, patiently).toMatchObject([{ about: { job }, message: expect.stringContaining(pem) }]);
 });
 
 test('a node reports the failing job of another node', { timeout: 240_000 }, async ({ skip }) => {

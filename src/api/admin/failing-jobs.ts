@@ -14,6 +14,14 @@ export function jobIssues(jobs: readonly (FailingJob & { readonly node?: string 
       code === 'stalled'
         ? `${job} has made ${reason}. Look for a disk or a server that hangs. If there is none, restart the process.`
         : `${job} keeps failing: ${reason.replace(/\.$/, '')}. It continues by itself once the cause is removed.`;
-    return issue('job.failing', { node }, message);
+    return issue('job.failing', { node, job: name, errorCode: code }, message);
   });
+}
+
+/** The error of a job can quote anything in the store, so this function keeps only the job's name and the code. */
+export function withoutJobDetails(shown: Issue): Issue {
+  if (shown.code !== 'job.failing') return shown;
+  const { job, errorCode } = shown.about;
+  const message = `The background job "${job}" is failing (${errorCode}). Only a full administrator can see why.`;
+  return { ...shown, message };
 }

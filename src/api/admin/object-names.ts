@@ -6,6 +6,7 @@ import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress
 import { getOrCreate } from '../../base/memoize.ts';
 import type { AdminCall } from '../../clients/admin/caller.ts';
 import type { ObjectPath, StoreStatus } from '../../clients/admin/contract.ts';
+import { messagesOf } from '../../clients/admin/issues.ts';
 import type { LostObject } from '../../clients/admin/object-data.ts';
 import type { OperationName } from '../../clients/admin/operations.ts';
 import type { UncopiedObject } from '../../clients/admin/target-service.ts';
@@ -20,6 +21,7 @@ import {
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
+import { withoutJobDetails } from './failing-jobs.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
 
@@ -125,8 +127,15 @@ async function hideInValue(value: unknown, mayList: MayList): Promise<unknown> {
   return Object.fromEntries(await Promise.all(fields));
 }
 
-async function hiddenFields(value: Partial<JobProgress & KeptVersions>, mayList: MayList): Promise<object> {
+async function hiddenFields(
+  value: Partial<JobProgress & KeptVersions & Pick<StoreStatus, 'issues' | 'warnings'>>,
+  mayList: MayList,
+): Promise<object> {
   const { bucket, massDeletion, kind, findings } = value;
+  if (Array.isArray(value.issues)) {
+    const issues = value.issues.map(withoutJobDetails);
+    return { issues, ...(value.warnings && { warnings: messagesOf(issues, 'warning') }) };
+  }
   if (massDeletion !== undefined && (await mayList(bucket ?? '')) !== true)
     return { massDeletion: { ...massDeletion, prefix: hidden } };
   if (findings === undefined || jobsWithoutObjects.some((each) => each === kind)) return {};

@@ -116,3 +116,23 @@ test('a reason is one short line without passwords, and a job with its own issue
   await pass(2 * minuteMs);
   expect(root.failing()).toMatchObject([{ reason: 'postgres://db '.padEnd(500, 'x') }]);
 });
+
+test('a rare job that fails is reported after a minute, and its pause doubles up to the usual one', async () => {
+  const { root, start, pass } = setUp();
+  const { pauses } = start({ pauseMs: hourMs }, fail);
+  await pass(minuteMs + 1);
+  expect(root.failing()).toHaveLength(1);
+  await pass(4 * hourMs);
+  expect(pauses().map((ms) => ms / minuteMs)).toEqual([1, 2, 4, 8, 16, 32, 60, 60]);
+});
+
+test('a job that always fails after some progress stays reported', async () => {
+  const { root, clock, start, pass } = setUp();
+  start({}, async (_, { noteProgress }) => {
+    await clock.sleep(20_000);
+    noteProgress();
+    await clock.sleep(5_000).then(fail);
+  });
+  for (await pass(2 * minuteMs); clock.monotonicMs() < 3 * minuteMs; await pass(1_000))
+    expect(root.failing()).toHaveLength(1);
+});

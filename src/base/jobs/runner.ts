@@ -61,11 +61,11 @@ type Subject = Readonly<Record<string, string>>;
 
 /** Shorter failures are not reported, because restarts and elections cause them. */
 const reportAfterMs = 60_000;
-/** A round that still makes progress after this time has overcome the earlier failures. */
+/** A round that still makes progress this much later than the last one failed is not reported. */
 const recoveredAfterMs = 10_000;
 const defaultStalledAfterMs = 15 * 60_000;
 const maxDefaultRetryMs = 60_000;
-/** The pause grows in proportion to how long the job has been failing, so it resumes soon after a short outage. */
+/** A frequent job pauses longer by a share of the time that it has been failing, so it resumes soon after an outage. */
 const backoff = { share: 0.1, maxMs: 30_000 };
 const maxReasonLength = 500;
 
@@ -214,9 +214,7 @@ class RunningJob implements BackgroundJob {
   }
 
   #noteProgress(): void {
-    if (this.#round === undefined) return;
-    this.#round.advancedAtMs = this.#parts.clock.monotonicMs();
-    if (this.#round.advancedAtMs - this.#round.beganAtMs > recoveredAfterMs) this.#failures = undefined;
+    if (this.#round !== undefined) this.#round.advancedAtMs = this.#parts.clock.monotonicMs();
   }
 
   /** A failure that repeats is logged only once. */
@@ -234,9 +232,12 @@ class RunningJob implements BackgroundJob {
     const { pauseMs, retryMs, isUrgent } = this.#parts.rules;
     const usualMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
     if (this.#failures === undefined) return usualMs;
+    const firstMs = retryMs ?? Math.min(usualMs, maxDefaultRetryMs);
+    if (isUrgent === true) return firstMs;
     const failedForMs = this.#failures.lastAtMs - this.#failures.firstAtMs;
-    const extraMs = isUrgent === true ? 0 : Math.min(backoff.maxMs, Math.floor(backoff.share * failedForMs));
-    return (retryMs ?? Math.min(usualMs, maxDefaultRetryMs)) + extraMs;
+    const extraMs = Math.min(backoff.maxMs, Math.floor(backoff.share * failedForMs));
+    // `failedForMs` includes all earlier pauses, so the pause of a rare job doubles until it is the usual one.
+    return Math.max(firstMs + extraMs, Math.min(usualMs, firstMs + Math.floor(failedForMs)));
   }
 
   /** The sleep rejects when the job is woken or stopped. */

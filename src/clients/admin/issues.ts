@@ -13,6 +13,9 @@ export type Subject = {
   readonly target?: string;
   readonly webhook?: string;
   readonly edge?: string;
+  /** A background job, and the code of its error or `stalled`. */
+  readonly job?: string;
+  readonly errorCode?: string;
 };
 
 /** Where a command must run. Without either field, it runs where `status` ran. */

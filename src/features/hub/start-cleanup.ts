@@ -10,13 +10,15 @@ import type { ObjectStore } from '../../store/object/store.ts';
 
 const minuteMs = 60_000;
 
-export function startHubCleanup({ stack, storage, runner, jobs, metrics }: Host, store: ObjectStore): void {
+export function startHubCleanup({ stack, storage, runner, jobs, metrics, log }: Host, store: ObjectStore): void {
   const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
   for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
+  const onSkipped = (error: Error) => log.warn('The cleanup of hubs has skipped a repository or a bucket.', { error });
   const round: Round = async ({ signal }) => {
     const { removeLeftovers } = await import('./changes/leftovers.ts');
     const nowMs = storage.context.stamps.passedMs();
-    const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress, nowMs });
+    const work = (progress: JobControl) =>
+      removeLeftovers({ store, clock, random, signal, progress, nowMs, onSkipped });
     try {
       await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
       runs.with({ result: 'ok' }).add(1);

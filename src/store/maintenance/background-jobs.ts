@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
-import { toCopysetError } from '../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
@@ -81,6 +81,7 @@ const takeBackPauseMs = 2_000;
 const monitorPauseMs = 1_000;
 const repairPauseMs = 2_000;
 const movePauseMs = 2_000;
+const watchPauseMs = 10_000;
 const cutPauseMs = 2_000;
 const journalPauseMs = 2_000;
 /**
@@ -128,8 +129,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   );
   const wakeRepair = () => repairing.wake();
   startCoordinatorJobs(options, runner);
-  const collection = new Collection(options);
-  runner.every('collector', { ...urgent, pauseMs: collection.checkMs }, ({ signal }) => collection.round(signal));
+  const collection = startReclaiming(options, runner);
   runner.every('journal monitor', { ...urgent, pauseMs: journalPauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
     maintainJournals({ storage, catalog, log }, signal),
   );
@@ -198,6 +198,28 @@ async function monitorVolumes(
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw toCopysetError(outcome.reason);
 }
 
+/** Starts garbage collection. Its passes and the compaction in the drivers run by themselves, so jobs watch them. */
+function startReclaiming(options: BackgroundOptions, runner: JobRunner): Collection {
+  const { storage, jobs } = options;
+  const collection = new Collection(options);
+  runner.every('collector', { ...urgent, pauseMs: collection.checkMs }, ({ signal }) => collection.round(signal));
+  const watching = { ...listing, pauseMs: watchPauseMs };
+  const advancedAtMs = () => jobs.advancedAtMs('collect');
+  runner.every('pass of the collector', { ...watching, advancedAtMs }, (call) => collection.passEnded(call));
+  runner.every('compaction of volumes', watching, async () => checkCompaction(storage));
+  return collection;
+}
+
+function checkCompaction({ registry }: Storage): void {
+  for (const volume of registry.local()) {
+    const cause = volume.compactionFailure?.();
+    // A volume that is offline or full has an issue of its own.
+    if (cause === undefined || cause.code === 'disk.full' || !registry.isAvailable(volume.id)) continue;
+    const problem = `volume ${volume.id} cannot free the space of deleted blocks: ${cause.message}`;
+    throw new CopysetError(cause.code, `${problem}. If the volume works again, restart the process`, { cause });
+  }
+}
+
 /** Starts the jobs that a site needs only once. */
 function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): void {
   const { storage, jobs, catalog, duties } = options;
@@ -209,10 +231,11 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
     { ...rewriting, pauseMs: movePauseMs, retryMs, advancedAtMs: () => jobs.advancedAtMs('move') },
     ({ signal }) => moveRound(storage, jobs, signal),
   );
+  const cutErrors = new Map<string, CopysetError>();
   runner.every(
     'tensor cutter',
     { ...rewriting, pauseMs: cutPauseMs, advancedAtMs: () => jobs.advancedAtMs('cut-tensors') },
-    ({ signal }) => cutRound(options, signal),
+    ({ signal }) => cutRound(options, signal, cutErrors),
   );
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
   runner.every('expiry of locks', { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true }, ({ signal }) =>
@@ -292,9 +315,10 @@ function startScrubbing(options: BackgroundOptions, runner: JobRunner): { soon()
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
   const scrubbedMs = own.map(({ entry }) => entry.scrubbedAtMs ?? entry.addedAtMs);
   let dueMs = clock.monotonicMs() + Math.max(0, Math.min(nowMs, ...scrubbedMs) + scrubPeriodMs - nowMs);
+  const verified = new Set<VolumeId>();
   let comparison: Comparison | undefined;
   const work = async (job: JobControl) => {
-    comparison = await scrub(storage, scrubPace, { ...job, duties });
+    comparison = await scrub(storage, scrubPace, { ...job, duties, verified });
   };
   runner.every('comparison of silent holders', { ...listing, pauseMs: compareAgainMs }, async ({ signal }) => {
     if (comparison?.isDone === false) await continueComparison(storage, comparison, { signal });
@@ -307,12 +331,17 @@ function startScrubbing(options: BackgroundOptions, runner: JobRunner): { soon()
     freeSpaceRound(storage, signal),
   );
   const advancedAtMs = () => jobs.advancedAtMs('scrub');
-  const rules = { ...listing, pauseMs: scrubPauseMs, retryMs: Math.min(retryMs, scrubPeriodMs), advancedAtMs };
   let isUnfinished = false;
+  // Every attempt lists the volumes, so the pause after a failure may grow to an hour.
+  const pauseMs = () => (isUnfinished ? Math.min(hourMs, scrubPeriodMs) : scrubPauseMs);
+  const rules = { ...listing, pauseMs, advancedAtMs };
   runner.every('scrubber', rules, async (call) => {
-    if (!isUnfinished && clock.monotonicMs() < dueMs) return;
-    dueMs = clock.monotonicMs() + scrubPeriodMs;
-    isUnfinished = true;
+    if (clock.monotonicMs() >= dueMs) {
+      dueMs = clock.monotonicMs() + scrubPeriodMs;
+      verified.clear();
+      isUnfinished = true;
+    }
+    if (!isUnfinished) return;
     await jobs.finished(jobs.start({ kind: 'scrub', unit: 'bytes', inBackground: true }, work), call);
     isUnfinished = false;
   });

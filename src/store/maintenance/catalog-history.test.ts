@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -147,4 +148,24 @@ test('a pass that is running while the database is replaced purges nothing', asy
   onToken = restore;
   await expect(collector.collect()).rejects.toMatchObject({ code: 'busy' });
   expect(await repair.inventory.countCopies()).toBe(3);
+});
+
+test('a mark that cannot be read is reported, unless its whole volume fails', async () => {
+  const time = new SimTime();
+  const parts = { clock: time.clock(), random, log };
+  const runner = new JobRunner(parts);
+  const history = new CatalogHistory({ ...parts, runner });
+  const error = new CopysetError('disk.io', 'bad sector');
+  const fail = () => Promise.reject(error);
+  const volume = new MemoryVolume({ id: newId<VolumeId>(random), clock: parts.clock });
+  history.watch(wrapVolume(volume, { markFile: { read: fail, write: fail } }));
+  const story = async () => {
+    await history.start({ kv: new MemoryKv({ random }), hasJournals: true }, {});
+    await parts.clock.sleep(90_000);
+    expect(runner.failing()).toMatchObject([{ name: 'catalog marks', reason: expect.stringContaining(volume.id) }]);
+    volume.fail(error);
+    await parts.clock.sleep(30_000);
+    expect(runner.failing()).toEqual([]);
+  };
+  await time.run(story(), 200_000, 'the marks');
 });

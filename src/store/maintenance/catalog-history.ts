@@ -118,7 +118,11 @@ export class CatalogHistory implements HistoryGuard {
     await this.check(call).catch(throwIfBug); // The job repeats the check, and nothing is deleted without one.
     const pauseMs = hasJournals ? pausesMs.journals : pausesMs.database;
     const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true };
-    this.#job = runner.every('catalog marks', rules, (each) => this.round(each));
+    this.#job = runner.every('catalog marks', rules, async (each) => {
+      await this.round(each);
+      if (this.isOld) return;
+      for (const { failure } of this.#volumes) if (failure !== undefined) throw failure;
+    });
   }
 
   /** Returns the view of the catalog through which all commits after `start` must go. */

@@ -4,11 +4,13 @@ import { listBlocks } from '../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { bucketKey } from '../catalog/records/bucket.ts';
 import { readSliceCount } from '../object/collect/slices.ts';
+import { WriteSession } from '../object/content/write-session.ts';
 import { Collection, type CollectionOptions, pauseAfterPass } from './collection.ts';
 import { allDuties } from './duties.ts';
 
@@ -84,4 +86,24 @@ test('rounds fail while the passes keep failing, and such passes do not wait for
     await expect(lastRoundAt(5 * minute)).resolves.toBeUndefined();
   };
   await time.run(history(), 10 * minute, 'collections');
+});
+
+test('a pass that hangs can be watched, although the rounds go on', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const history = async () => {
+    const storage = await startMemoryStorage({ volumes: 3, clock, graceMs: 0 });
+    await storage.registry.answering()[0]?.put(storage.context.blocks.seal([utf8('garbage')], 3));
+    await clock.sleep(minute);
+    const upload = new WriteSession(storage.context, { classId: 3, quorum: 2 });
+    await upload.write([utf8('unfinished')]);
+    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...parts, collectPeriodMs: minute, duties: allDuties });
+    for (; time.nowMs < 10 * minute; await clock.sleep(minute)) await collection.round(new AbortController().signal);
+    expect(await settlesWithin(collection.passEnded({}), minute, { clock })).toBe(false);
+    expect(parts.jobs.advancedAtMs('collect')).toBeLessThan(5 * minute);
+    upload.end();
+    await collection.passEnded({});
+  };
+  await time.run(history(), 20 * minute, 'collections');
 });

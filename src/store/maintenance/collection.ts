@@ -5,6 +5,7 @@
  * A process collects the slices that `Duties` gives it, one at a time. A pass keeps its range and runs to its end, even
  * if the slices are divided or assigned anew meanwhile.
  */
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
@@ -71,7 +72,7 @@ export class Collection {
   readonly #noPass: Pass;
   #recorded = { count: 1, atMs: Number.NEGATIVE_INFINITY };
   #own: readonly Slice[] = [];
-  #isRunning = false;
+  #running: Promise<void> | undefined;
   #isSpaceNeeded = false;
 
   constructor(options: CollectionOptions) {
@@ -107,9 +108,14 @@ export class Collection {
     const [next] = this.#own
       .filter((slice) => this.#isDue(slice))
       .toSorted((left, right) => this.#lastPassOf(left).endedMs - this.#lastPassOf(right).endedMs);
-    if (next !== undefined && !this.#isRunning) void this.#collect(next, signal);
+    if (next !== undefined) this.#running ??= this.#collect(next, signal);
     for (const { failure } of this.#own.map((slice) => this.#lastPassOf(slice)))
       if (failure?.isRepeated === true) throw failure.error;
+  }
+
+  /** Waits for the running pass, if there is one. */
+  async passEnded({ signal }: CallOptions): Promise<void> {
+    if (this.#running !== undefined) await raceAbort(this.#running, signal);
   }
 
   /** Doubles the slices if the last pass has found too many blocks. Every node does this, so it reads only rarely. */
@@ -137,12 +143,11 @@ export class Collection {
     };
     const work = async (job: JobControl) => {
       const pass = { signal: job.signal, slice, isSpaceNeeded: () => this.#isSpaceNeeded, onLeftOut };
-      const { trashed, purged } = await storage.collector.collect(pass);
+      const { trashed, purged } = await storage.collector.collect({ ...pass, onProgress: () => job.advance(0) });
       job.advance(purged);
       if (purged > 0) log.info('Garbage was collected.', { deletedBlocks: purged });
       wasUseful = trashed + purged > 0;
     };
-    this.#isRunning = true;
     try {
       await jobs.finished(jobs.start({ kind: 'collect', unit: 'blocks' }, work));
     } catch (error) {
@@ -152,7 +157,7 @@ export class Collection {
     }
     const endedMs = clock.monotonicMs();
     this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle, failure });
-    this.#isRunning = false;
+    this.#running = undefined;
   }
 
   #lastPassOf({ from }: Slice): Pass {

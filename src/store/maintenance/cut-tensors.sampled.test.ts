@@ -57,6 +57,7 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
       parts.push(await store.putPart(upload, parts.length + 1, bodyOf(file.subarray(at, at + partBytes))));
     return (call = {}) => store.completeUpload(upload, { parts }, call);
   };
+  const errors = new Map<string, CopysetError>();
   const parts = { storage: { context }, jobs: new Jobs(context.clock) };
   return {
     context,
@@ -72,7 +73,7 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
     put: (key: string, file: Uint8Array, body = bodyOf(file)) => store.put(bucket, key, { ...plain, body }),
     upload: async (...args: Parameters<typeof uploadParts>) => (await uploadParts(...args))(),
     read: async (key: string) => readAll(await store.get(bucket, key)),
-    round: () => cutRound(parts, new AbortController().signal),
+    round: () => cutRound(parts, new AbortController().signal, errors),
     queue: () => collectRecords(kv, queuedCutCodec, allQueuedCuts),
     async collect() {
       for (let pass = 0; pass < 3; pass++) await storage.collector.collect({ isSpaceNeeded: () => true });
@@ -289,6 +290,21 @@ describe('a cut after the commit', () => {
     expect([await failuresAfter(1), await failuresAfter(1), await site.isCut('a', model)]).toEqual([2, 2, false]);
     site.state.isNearlyFull = false;
     expect([await failuresAfter(1), await site.isCut('a', model)]).toEqual([undefined, true]);
+  });
+
+  test('that keeps failing fails the rounds, also between its attempts', async () => {
+    let aheadMs = 0;
+    const site = await start({ clock: { ...systemClock, wallMs: () => systemClock.wallMs() + aheadMs } });
+    await site.upload('a', model);
+    const { kv } = site.context;
+    const { key, value } = await findBucket(kv, bucket);
+    await kv.commit({ put: [{ key, value: Uint8Array.of(1) }] });
+    await site.round();
+    aheadMs += 60_001;
+    for (let round = 0; round < 2; round++) await expect(site.round()).rejects.toThrow('s3://models/a cannot be cut');
+    await kv.commit({ put: [{ key, value }] });
+    aheadMs += 120_001;
+    await site.round();
   });
 
   test('does not break a download whose blocks are collected', async () => {

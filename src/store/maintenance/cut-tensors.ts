@@ -1,5 +1,6 @@
 /** The job that cuts committed safetensors files at the boundaries of their tensors (docs/decisions/tensors.md). */
-import { toCopysetError } from '../../base/errors.ts';
+
+import { CopysetError, type ErrorCode, toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { allQueuedCuts, type QueuedCut, queuedCutCodec } from '../catalog/records/queued-cut.ts';
 import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
@@ -12,24 +13,38 @@ type CutParts = { readonly storage: Pick<Storage, 'context'>; readonly jobs: Job
 /** The pause before another attempt doubles after each failure. A file is given up after about 17 hours. */
 const retries = { firstMs: 60_000, max: 10 };
 const maxFilesPerJob = 1_000;
+/** These errors come from volumes that are offline or full, which have issues of their own. */
+const reportedElsewhere: readonly ErrorCode[] = ['disk.full', 'write.not_durable', 'block.unavailable'];
 
-/** Cuts the queued versions that are due. If there are none, this costs one read of the catalog. */
-export async function cutRound({ storage, jobs }: CutParts, signal: AbortSignal): Promise<void> {
+/**
+ * Cuts the queued versions that are due. If there are none, this costs one read of the catalog. Rejects while a version
+ * that has failed repeatedly waits for its next attempt. `errors` keeps the reasons from one round to the next.
+ */
+export async function cutRound(
+  { storage, jobs }: CutParts,
+  signal: AbortSignal,
+  errors = new Map<string, CopysetError>(),
+): Promise<void> {
   const { kv, clock } = storage.context;
   const due: Stored<QueuedCut>[] = [];
+  const failed = new Set<string>();
   for await (const queued of scanRecords(kv, queuedCutCodec, allQueuedCuts, { signal })) {
     const { failures = 0, failedAtMs = 0 } = queued.record;
+    if (failures > 0) failed.add(pathOf(queued.record));
     // The absolute value keeps a clock that was set back from delaying the attempt.
     const isDue = failures === 0 || Math.abs(clock.wallMs() - failedAtMs) >= retries.firstMs * 2 ** (failures - 1);
     if (isDue && due.push(queued) === maxFilesPerJob) break;
   }
-  if (due.length === 0) return;
+  for (const path of errors.keys()) if (!failed.has(path)) errors.delete(path);
   const work = async (job: JobControl) => {
     job.expect(due.reduce((sum, { record }) => sum + record.bytes, 0));
     for (const queued of due) {
       const { key, record } = queued;
       const failures = (record.failures ?? 0) + 1;
-      const isDone = (await tryCut(storage, record, job)) || failures > retries.max;
+      const error = await tryCut(storage, record, job);
+      const isDone = error === undefined || failures > retries.max;
+      if (isDone || reportedElsewhere.includes(error.code)) errors.delete(pathOf(record));
+      else if (failures > 1) errors.set(pathOf(record), error);
       const value = queuedCutCodec.encode({ ...record, failures, failedAtMs: Math.floor(clock.wallMs()) });
       await kv.commit(
         { expect: [unchanged(queued)], ...(isDone ? { delete: [key] } : { put: [{ key, value }] }) },
@@ -37,15 +52,22 @@ export async function cutRound({ storage, jobs }: CutParts, signal: AbortSignal)
       );
     }
   };
-  await jobs.finished(jobs.start({ kind: 'cut-tensors', unit: 'bytes', inBackground: true }, work), { signal });
+  if (due.length > 0)
+    await jobs.finished(jobs.start({ kind: 'cut-tensors', unit: 'bytes', inBackground: true }, work), { signal });
+  for (const [path, cause] of errors)
+    throw new CopysetError(cause.code, `${path} cannot be cut at its tensors: ${cause.message}`, { cause });
 }
 
-/** Cuts one version, and advances the job by its size. Resolves with false if that has failed. */
+function pathOf({ bucket, key }: QueuedCut): string {
+  return `s3://${bucket}/${key}`;
+}
+
+/** Cuts one version, and advances the job by its size. Resolves with the error if that has failed. */
 async function tryCut(
   storage: CutParts['storage'],
   version: VersionToCut & { readonly bytes: number },
   job: JobControl,
-): Promise<boolean> {
+): Promise<CopysetError | undefined> {
   const { context } = storage;
   const { bucket, key } = version;
   const throttle = createThrottle(storage, job);
@@ -60,12 +82,12 @@ async function tryCut(
       context.onCut?.({ when: 'background', bucket, key });
     // Parsing a long header takes time too, even if no block follows.
     await throttle();
-    return true;
+    return undefined;
   } catch (thrown) {
     if (job.signal.aborted) throw thrown;
     const error = toCopysetError(thrown);
     context.onCut?.({ when: 'background', bucket, key, error });
-    return false;
+    return error;
   } finally {
     job.advance(leftBytes);
   }

@@ -4,6 +4,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
@@ -31,6 +32,8 @@ type ScrubScope = {
   readonly deep?: boolean | undefined;
   /** Limits the scrub to this node's share of the work. */
   readonly duties?: Pick<Duties, 'node' | 'isCoordinator'>;
+  /** The volumes that an earlier attempt has verified. The scrub skips them, and adds those that it verifies. */
+  readonly verified?: Set<VolumeId>;
 };
 
 /**
@@ -46,25 +49,27 @@ export function suggestsDamage(error: CopysetError, { node }: Pick<Duties, 'node
  * it returns is not done if a holder was silent.
  */
 export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & ScrubScope): Promise<Comparison> {
-  const { only, duties } = job;
+  const { only, duties, verified } = job;
   const wanted = storage.registry
     .holding()
     .filter(({ entry }) => only === undefined || entry.id === only)
+    .filter(({ entry }) => verified?.has(entry.id) !== true)
     .filter(({ isOnOtherNode }) => duties === undefined || !isOnOtherNode);
   for (const { entry, isOffline } of wanted) if (isOffline) job.find(unverified(entry.id, 'it does not respond'));
   const targets = wanted.flatMap(({ volume, isOffline }) => (volume === undefined || isOffline ? [] : volume));
   const usages = await Promise.all(targets.map((volume) => usageOf(storage, volume, job)));
   job.expect(usages.reduce((sum, { liveBytes }) => sum + liveBytes, 0));
   let isVerified = targets.length === wanted.length;
-  await Promise.all(
+  await allDone(
     targets.map(async (volume) => {
       const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
       const options = { signal: job.signal, fullCheck } as const;
       const { findings, cutShort } = await scrubVolume(storage.repair, volume, paced(storage, pace, job), options);
       for (const finding of findings) job.find(toFinding(finding));
-      if (cutShort === undefined) await recordScrub(storage, volume.id, job);
-      else job.find(unverified(volume.id, cutShort));
       isVerified &&= cutShort === undefined;
+      if (cutShort !== undefined) return job.find(unverified(volume.id, cutShort));
+      verified?.add(volume.id);
+      await recordScrub(storage, volume.id, job);
     }),
   );
   const comparison = await compareOwnShare(storage, job);

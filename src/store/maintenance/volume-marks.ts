@@ -1,7 +1,7 @@
 /** The marks on the volumes that this process has open. A volume that hangs or fails delays no other volume. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { HistoryMark } from '../catalog/records/history-mark.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
@@ -14,12 +14,13 @@ export class VolumeMark {
   mark: HistoryMark | undefined;
   /** Whether the catalog was found to have the volume's mark. Only then may the mark be replaced. */
   isVerified = false;
+  /** Why the last read or write has failed, if the volume works otherwise. */
+  failure: CopysetError | undefined;
   readonly #volume: Volume;
   readonly #file: MarkFile;
   readonly #parts: { readonly clock: Clock; readonly log: Log };
   #running: Promise<void> | undefined;
   #wanted: HistoryMark | undefined;
-  #hasWarned = false;
 
   constructor(volume: Volume, file: MarkFile, parts: { readonly clock: Clock; readonly log: Log }) {
     this.#volume = volume;
@@ -61,19 +62,32 @@ export class VolumeMark {
   }
 
   #run(work: (call: CallOptions) => Promise<void>): Promise<void> {
-    const { clock, log } = this.#parts;
-    this.#running ??= withVolumeTimeout(clock, {}, work)
-      .catch((error: unknown) => {
-        throwIfBug(error);
-        // The volume monitor reports volumes that are offline, retired or full.
-        if (this.#hasWarned || !isCopysetError(error, 'disk.io', 'format.unknown_version', 'access.denied')) return;
-        this.#hasWarned = true;
-        log.warn('The mark of the catalog cannot be read or written.', { volume: this.#volume.id, error });
+    this.#running ??= withVolumeTimeout(this.#parts.clock, {}, work)
+      .then(
+        () => undefined,
+        (error: unknown) => this.#failureToReport(error),
+      )
+      .then((failure) => {
+        this.failure = failure;
       })
       .finally(() => {
         this.#running = undefined;
       });
     return this.#running;
+  }
+
+  /** The volume monitor reports volumes that are offline, retired or full, so their errors are left out. */
+  async #failureToReport(cause: unknown): Promise<CopysetError | undefined> {
+    throwIfBug(cause);
+    if (!isCopysetError(cause, 'disk.io', 'format.unknown_version', 'access.denied')) return undefined;
+    try {
+      await withVolumeTimeout(this.#parts.clock, {}, (call) => this.#volume.check(call));
+    } catch (error) {
+      throwIfBug(error);
+      return undefined;
+    }
+    const problem = `${markFileName} on volume ${this.#volume.id} cannot be read or written`;
+    return new CopysetError(cause.code, `${problem}: ${cause.message}`, { cause });
   }
 
   /** A damaged mark counts as none, because the other volumes have the same evidence. */

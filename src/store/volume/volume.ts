@@ -30,6 +30,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import type { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { DeleteToken } from './delete-gate.ts';
 import type { EngineLocation } from './direct-reader.ts';
@@ -102,6 +103,8 @@ export type Volume = {
     | undefined;
   /** Tells the volume that a copy has failed verification. Only a volume whose errors are counted has this method. */
   readonly reportDamage?: ((address: BlockAddress) => void) | undefined;
+  /** Why the driver's last compaction or merge has failed, as long as one is still needed. */
+  readonly compactionFailure?: (() => CopysetError | undefined) | undefined;
   /** Returns undefined if the block is missing. */
   stat(address: BlockAddress, options?: StatOptions): Promise<BlockStat | undefined>;
   /** Issues a fencing token for `delete`. Get the token before you check that the block may be deleted. */

@@ -17,6 +17,7 @@ export function wrapVolume(volume: Volume, changes: Partial<Omit<Volume, 'blocks
     read: (address, range, options) => volume.read(address, range, options),
     locate: volume.locate?.bind(volume),
     reportDamage: volume.reportDamage?.bind(volume),
+    compactionFailure: volume.compactionFailure?.bind(volume),
     stat: (address, options) => volume.stat(address, options),
     deleteToken: (options) => volume.deleteToken(options),
     delete: (address, options) => volume.delete(address, options),

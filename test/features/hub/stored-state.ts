@@ -26,9 +26,12 @@ export function bucketOf(store: ObjectStore, signal = new AbortController().sign
 }
 
 /** Runs the cleanup as it would run after the grace period, or after `laterMs`. */
-export function cleanUp(store: ObjectStore, laterMs = graceMs + 60_000): Promise<void> {
+export async function cleanUp(store: ObjectStore, laterMs = graceMs + 60_000): Promise<void> {
   const clock = { ...systemClock, wallMs: () => systemClock.wallMs() + laterMs };
-  return removeLeftovers({ store, clock, random: systemRandom, signal: new AbortController().signal });
+  const errors: Error[] = [];
+  const onSkipped = (error: Error) => errors.push(error);
+  await removeLeftovers({ store, clock, random: systemRandom, signal: new AbortController().signal, onSkipped });
+  if (errors[0] !== undefined) throw errors[0];
 }
 
 /** Returns the files of all visible commits by their ids. Fails if one is incomplete, or if a ref names none. */

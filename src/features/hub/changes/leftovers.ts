@@ -5,7 +5,7 @@
  * list.
  */
 import { throwIfAborted } from '../../../base/async/abort.ts';
-import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
 import {
   incomingPrefix,
@@ -30,33 +30,42 @@ type Parts = Omit<Cleaner, 'bucket'> & {
   readonly signal: AbortSignal;
   /** The date by which leftovers age. By default, that of `clock`. */
   readonly nowMs?: number;
+  /** Receives the error of each repository or bucket that could not be cleaned. */
+  readonly onSkipped: (error: CopysetError) => void;
   /** Counts the buckets. */
   readonly progress?: { expect(left: number): void; advance(done: number): void };
 };
 
 /**
  * Cleans all buckets. Open uploads are not replicated, so each site removes its own, but only a bucket's home removes
- * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end.
+ * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end. Errors
+ * that a bucket's users can cause, as with a damaged document or a locked object, are only passed to `onSkipped`.
  */
-export async function removeLeftovers({ store, clock, random, signal, progress, nowMs }: Parts): Promise<void> {
+export async function removeLeftovers(parts: Parts): Promise<void> {
+  const { store, clock, random, signal, progress, nowMs, onSkipped } = parts;
   const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
   let failure: CopysetError | undefined;
-  const goOn = (error: unknown) => {
-    throwIfBug(error);
+  const skip = (path: string) => (cause: unknown) => {
+    throwIfBug(cause);
     throwIfAborted(signal);
-    failure ??= toCopysetError(error);
+    const { code, kind, message } = toCopysetError(cause);
+    const error = new CopysetError(code, `s3://${path} cannot be cleaned: ${message}`, { cause });
+    onSkipped(error);
+    if (code !== 'format.damaged' && kind !== 'request') failure ??= error;
   };
   const cleanBucket = async ({ name, replicaOf }: BucketInfo) => {
     const bucket = new HubBucket({ store, name, documents: new DocumentCache() }, { signal });
     await abortOldUploads(bucket, beforeMs);
     if (replicaOf !== undefined) return;
     for await (const place of placesIn(bucket))
-      await cleanRepository({ bucket, clock, random }, place, beforeMs).catch(goOn);
+      await cleanRepository({ bucket, clock, random }, place, beforeMs).catch(
+        skip(`${name}/${repositoryPrefix(place)}`),
+      );
   };
   const buckets = await store.listBuckets({ signal });
   progress?.expect(buckets.length);
   for (const bucket of buckets) {
-    await cleanBucket(bucket).catch(goOn);
+    await cleanBucket(bucket).catch(skip(`${bucket.name}/`));
     progress?.advance(1);
   }
   if (failure !== undefined) throw failure;

@@ -62,6 +62,8 @@ type CollectOptions = CallOptions & {
   readonly isSpaceNeeded?: () => boolean;
   /** Called at the end of the pass for each volume that stopped answering, and so may have kept its garbage. */
   readonly onLeftOut?: (id: VolumeId, error: CopysetError) => void;
+  /** The pass calls this function regularly while it marks or sweeps. */
+  readonly onProgress?: () => void;
 };
 
 export type CollectionReport = { readonly trashed: number; readonly purged: number; readonly rescued: number };
@@ -124,7 +126,8 @@ export class Collector {
    * safe for writes, even if a running download then fails.
    */
   async collect(options: CollectOptions = {}): Promise<CollectionReport> {
-    const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut } = options;
+    const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut, onProgress } = options;
+    const parts = { ...this.#options, onProgress };
     const call = { signal };
     const { kv, inventory, clock, writes } = this.#options;
     const confirmCatalog = await this.#options.history?.guardPass(call);
@@ -140,14 +143,14 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const marking = new Marking(this.#options, liveSet, call);
+    const marking = new Marking(parts, liveSet, call);
     this.#usage = await this.#waitFor(marking, marking.run());
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
-    const sweep = new Sweep(this.#options, { liveSet, isDue, writtenBeforeMs, confirmCatalog }, call);
+    const sweep = new Sweep(parts, { liveSet, isDue, writtenBeforeMs, confirmCatalog }, call);
     const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);

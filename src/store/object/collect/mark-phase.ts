@@ -58,7 +58,12 @@ export type BucketUsage = { objects: number; bytes: number };
 /** An entry of the catalog, and block references that it contains. Some of the records also name their object. */
 type Reference = Stored<Content & { readonly key?: string; readonly bucketId?: BucketId }>;
 
-type MarkingParts = { readonly kv: Kv; readonly blocks: BlockStore; readonly clock: Clock };
+type MarkingParts = {
+  readonly kv: Kv;
+  readonly blocks: BlockStore;
+  readonly clock: Clock;
+  readonly onProgress?: (() => void) | undefined;
+};
 
 /** One run of the mark phase. */
 export class Marking {
@@ -147,7 +152,8 @@ export class Marking {
 
   /** Reads the changes up to `end`, or as many as it can in one turn. Then it moves the cursor. */
   async #follow(end: Revision): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock, onProgress } = this.#parts;
+    onProgress?.();
     for (const untilMs = clock.monotonicMs() + turnMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
       const changes = await kv.changes(this.#followed, changesPageSize, this.#call);
       for (const reference of changes.flatMap(({ puts }) => puts.flatMap(referencesOf)))
@@ -205,11 +211,11 @@ async function isCurrent(kv: Kv, reference: Reference, call: CallOptions): Promi
   return referencesOf(entry).map(manifestIdOf).includes(manifestIdOf(reference));
 }
 
-/** Returns `BUCKET/KEY`. The keys of versions and of log batches begin with the bucket's id. */
+/** Returns `s3://BUCKET/KEY`. The keys of versions and of log batches begin with the bucket's id. */
 async function describeObject(kv: Kv, { key, value, record }: Reference, call: CallOptions): Promise<string> {
   const bucketId = record.bucketId ?? bucketOfVersion(isKeptKey(key) ? key.subarray(1) : key);
   const bucket = (await listBuckets(kv, call)).find(({ id }) => id === bucketId);
-  return `${bucket?.name ?? bucketId}/${record.key ?? versionCodec.decode(value).key}`;
+  return `s3://${bucket?.name ?? bucketId}/${record.key ?? versionCodec.decode(value).key}`;
 }
 
 /** Marks the blocks of all parts and versions. Changes that are made during the scan may be missed. */

@@ -233,7 +233,9 @@ describe('a manifest that cannot be read', () => {
       const outcomes = [await collect().catch(String), await collect().catch(String)];
       before = () => undefined;
       expect(await has('large', large)).toBe(true);
-      expect(outcomes).toEqual(Array(2).fill(expect.stringContaining('the manifest of models/large cannot be read')));
+      expect(outcomes).toEqual(
+        Array(2).fill(expect.stringContaining('the manifest of s3://models/large cannot be read')),
+      );
       expect(await cursors()).toEqual([]);
     }));
 
@@ -242,7 +244,7 @@ describe('a manifest that cannot be read', () => {
       delayScan(() => sleep(hourMs));
       const collecting = collect();
       await sleep(1.5 * hourMs);
-      expect(storage.collector.waitingFor()).toBe('the manifest of models/large, which cannot be read');
+      expect(storage.collector.waitingFor()).toBe('the manifest of s3://models/large, which cannot be read');
       before = () => undefined;
       expect(await collecting).toEqual({ trashed: 0, purged: 0, rescued: 0 });
     }));

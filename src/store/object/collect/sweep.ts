@@ -39,6 +39,7 @@ type SweepParts = {
   readonly blocks: BlockStore;
   readonly inventory: BlockInventory;
   readonly clock: Clock;
+  readonly onProgress?: (() => void) | undefined;
 };
 
 type SweepRules = {
@@ -116,6 +117,7 @@ export class Sweep {
     }
     for (let next = from; ; ) {
       throwIfAborted(this.#call.signal);
+      this.#parts.onProgress?.();
       const seen = await readTrash(kv, { from: next, to, limit: trashPage }, this.#call);
       const last = seen.at(-1);
       if (last === undefined) break;

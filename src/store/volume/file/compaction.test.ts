@@ -231,11 +231,13 @@ describe('compaction', () => {
     await volume.compact();
     expect(trial.schedule.calls.get('open')).toBeGreaterThan(open);
     expect(trial.problems.map(({ code }) => code)).toContain('disk.io');
+    expect(volume.compactionFailure()).toMatchObject({ code: 'disk.io' });
     expect(trial.damaged.length).toBeGreaterThan(0);
     expect(Object.keys(await trial.files())).toContain('00000001.seg');
     expect(await readable(volume, [bad, other])).toEqual([0, 1]);
     await volume.put(bad, { replace: true });
     await volume.compact();
+    expect(volume.compactionFailure()).toBeUndefined();
     expect(Object.keys(await trial.files())).not.toContain('00000001.seg');
     expect(await readable(volume, blocks.slice(8))).toHaveLength(12);
   });

@@ -78,9 +78,16 @@ export class Compactor {
   /** The size of all blocks, and since when it has been the same. A compaction does not change it. */
   #content = { bytes: -1, sinceMs: 0, isIdle: false };
   #running: Promise<void> | undefined;
+  #failure: CopysetError | undefined;
 
   constructor(parts: CompactorParts) {
     this.#parts = parts;
+  }
+
+  /** Why the last compaction has failed, as long as the volume has too much garbage. */
+  get failure(): CopysetError | undefined {
+    const { guard, ledger, limits } = this.#parts;
+    return guard.retired === undefined && needsCompaction(ledger, limits) ? this.#failure : undefined;
   }
 
   /**
@@ -141,7 +148,7 @@ export class Compactor {
     } catch (cause) {
       const error = toCopysetError(cause);
       if (error.kind === 'bug') this.#closing.abort(error);
-      if (error.kind === 'bug' || !this.#mustStop(error)) this.#parts.onProblem(error);
+      if (error.kind === 'bug' || !this.#mustStop(error)) this.#noteFailure(error);
     }
   }
 
@@ -157,12 +164,18 @@ export class Compactor {
   async #tryRewrite(segment: number): Promise<void> {
     try {
       await this.#rewrite(segment);
+      this.#failure = undefined;
     } catch (cause) {
       const error = toCopysetError(cause);
       if (error.kind === 'bug' || this.#mustStop(error)) throw error;
       this.#failed.set(segment, this.#parts.ledger.segment(segment)?.liveBytes ?? 0);
-      this.#parts.onProblem(error);
+      this.#noteFailure(error);
     }
+  }
+
+  #noteFailure(error: CopysetError): void {
+    this.#failure = error;
+    this.#parts.onProblem(error);
   }
 
   /** Whether the error means that compaction must stop. Such errors are reported elsewhere. */

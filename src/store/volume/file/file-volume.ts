@@ -59,6 +59,10 @@ export class FileVolume implements Volume, PageCache {
     return this.#parts.ledger.blocks;
   }
 
+  compactionFailure(): CopysetError | undefined {
+    return this.#parts.compactor.failure;
+  }
+
   get position(): number {
     return this.#parts.log.position;
   }

@@ -52,10 +52,19 @@ export class Merger {
   /** The packs that could not be copied, with their live bytes at the time of the failure. */
   readonly #unreadable = new Map<number, number>();
   #running: Promise<void> | undefined;
+  #failure: CopysetError | undefined;
   #lastCallMs = 0;
 
   constructor(parts: MergerParts) {
     this.#parts = parts;
+  }
+
+  /** Why the last merge has failed, as long as there are packs to merge. */
+  get failure(): CopysetError | undefined {
+    if (this.#failure === undefined) return undefined;
+    const { ledger, capacity } = this.#parts;
+    const due = choosePacks(ledger.segments, { isQuiet: true, isShort: capacity.isShort });
+    return due.length > 0 ? this.#failure : undefined;
   }
 
   /** Call this whenever a client reads or writes, so that merges can wait until the volume is idle. */
@@ -97,6 +106,7 @@ export class Merger {
   async #failed(error: CopysetError, { signal }: { readonly signal: AbortSignal }): Promise<void> {
     if (signal.aborted) return;
     if (error.kind === 'bug') this.#closing.abort(error);
+    this.#failure = error;
     this.#parts.onProblem(error);
     // The sleep rejects only if the volume is closed in the meantime.
     await this.#parts.clock.sleep(pauseAfterFailureMs, { signal }).catch(() => undefined);
@@ -113,6 +123,7 @@ export class Merger {
       await packs.remove(pack.segment, options);
       ledger.segmentRemoved(pack.segment, recordsIn(records));
     }
+    this.#failure = undefined;
   }
 
   async #source(pack: SegmentAccount, options: CallOptions): Promise<Source | undefined> {

@@ -120,6 +120,10 @@ export class PackedVolume implements Volume {
     return this.#parts.ledger.blocks;
   }
 
+  compactionFailure(): CopysetError | undefined {
+    return this.#parts.merger.failure;
+  }
+
   /** Changes the maximum size. The new size may be less than the amount that is already stored. */
   setCapacity(bytes: number): void {
     this.#parts.capacity.setLimit(bytes);

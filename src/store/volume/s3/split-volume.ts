@@ -2,8 +2,10 @@
  * A volume at an S3 endpoint that splits blocks by size. Small blocks are combined into packs, because every request
  * has a high latency. Each large block is stored as its own object. Implements volume.ts.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
+import type { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
@@ -48,6 +50,10 @@ export class SplitVolume implements Volume {
 
   get blocks(): number {
     return this.#packs.blocks + this.#objects.blocks;
+  }
+
+  compactionFailure(): CopysetError | undefined {
+    return this.#packs.compactionFailure?.();
   }
 
   /** Changes the maximum size. The new size may be less than the amount that is already stored. */
