@@ -6,7 +6,7 @@ import { parseDocument } from './markdown.ts';
 
 /** A command counts even if it asks only with some options. */
 function mayAsk(line: string): boolean {
-  if (/ --(yes|json|dry-run)\b/.test(line)) return false;
+  if (/ --(yes|json|dry-run|other-site-is-gone)\b/.test(line)) return false;
   return commands.some(({ name, question }) => question !== undefined && `${line} `.includes(`copyset ${name} `));
 }
 
