@@ -216,7 +216,7 @@ function checkCompaction({ registry }: Storage): void {
     // A volume that is offline or full has an issue of its own.
     if (cause === undefined || cause.code === 'disk.full' || !registry.isAvailable(volume.id)) continue;
     const problem = `volume ${volume.id} cannot free the space of deleted blocks: ${cause.message}`;
-    throw new CopysetError(cause.code, `${problem}. If the volume works again, restart the process`, { cause });
+    throw new CopysetError(cause.code, problem, { cause });
   }
 }
 

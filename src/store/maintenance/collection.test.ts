@@ -5,12 +5,13 @@ import { SimTime } from '../../../test/support/sim-clock.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { bucketKey } from '../catalog/records/bucket.ts';
 import { readSliceCount } from '../object/collect/slices.ts';
 import { WriteSession } from '../object/content/write-session.ts';
+import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { Collection, type CollectionOptions, pauseAfterPass } from './collection.ts';
 import { allDuties } from './duties.ts';
 
@@ -106,4 +107,28 @@ test('a pass that hangs can be watched, although the rounds go on', async () => 
     await collection.passEnded({});
   };
   await time.run(history(), 20 * minute, 'collections');
+});
+
+test('rounds fail while the passes keep leaving out the same online volume', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const history = async () => {
+    const storage = await startMemoryStorage({ volumes: 3, clock });
+    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...parts, collectPeriodMs: minute, duties: allDuties });
+    const { signal } = new AbortController();
+    const roundAfterPass = async () => {
+      await clock.sleep(minute);
+      await collection.round(signal).catch(throwIfBug);
+      await collection.passEnded({});
+      await collection.round(signal);
+    };
+    const volume = storage.registry.answering()[0] as MemoryVolume;
+    volume.fail(new CopysetError('timeout', 'slow listing'));
+    await roundAfterPass();
+    await expect(roundAfterPass()).rejects.toThrow(`volume ${volume.id} keeps its garbage: slow listing`);
+    volume.fail(undefined);
+    await roundAfterPass();
+  };
+  await time.run(history(), 10 * minute, 'collections');
 });

@@ -6,7 +6,7 @@
  * if the slices are divided or assigned anew meanwhile.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { type CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -52,14 +52,17 @@ export type CollectionOptions = {
   readonly maxBlocksPerSlice?: number | undefined;
 };
 
+/** `isRepeated` says that the previous pass had such a failure too. */
+type Failure = { readonly error: CopysetError; readonly isRepeated: boolean };
+
 type Pass = {
   readonly endedMs: number;
   readonly tookMs: number;
   readonly wasUseful: boolean;
   /** A sentence about what kept the pass from deleting garbage. */
   readonly obstacle?: string | undefined;
-  /** Why the pass has failed, and whether the pass before it failed too. */
-  readonly failure?: { readonly error: CopysetError; readonly isRepeated: boolean } | undefined;
+  readonly failure?: Failure | undefined;
+  readonly leftOut?: ReadonlyMap<VolumeId, Failure>;
 };
 
 export class Collection {
@@ -97,7 +100,7 @@ export class Collection {
 
   /**
    * Starts a pass if one is due, but does not wait for it to end, because a pass may wait for uploads that take an
-   * hour. Rejects while the passes over a slice keep failing, so that the runner reports them.
+   * hour. Rejects while the passes over a slice keep failing or leaving out a volume, so that the runner reports it.
    */
   async round(signal: AbortSignal): Promise<void> {
     const { storage, duties, minSlices = 1 } = this.#options;
@@ -109,8 +112,14 @@ export class Collection {
       .filter((slice) => this.#isDue(slice))
       .toSorted((left, right) => this.#lastPassOf(left).endedMs - this.#lastPassOf(right).endedMs);
     if (next !== undefined) this.#running ??= this.#collect(next, signal);
-    for (const { failure } of this.#own.map((slice) => this.#lastPassOf(slice)))
+    for (const { failure, leftOut = [] } of this.#own.map((slice) => this.#lastPassOf(slice))) {
       if (failure?.isRepeated === true) throw failure.error;
+      for (const [volume, { error: cause, isRepeated }] of leftOut) {
+        // A volume that is offline has an issue of its own.
+        if (isRepeated && storage.registry.isAvailable(volume))
+          throw new CopysetError(cause.code, `volume ${volume} keeps its garbage: ${cause.message}`, { cause });
+      }
+    }
   }
 
   /** Waits for the running pass, if there is one. */
@@ -135,9 +144,11 @@ export class Collection {
     const { clock } = storage.repair;
     const beganMs = clock.monotonicMs();
     let wasUseful = false;
-    let failure: Pass['failure'];
+    let failure: Failure | undefined;
     let obstacle: string | undefined;
+    const leftOut = new Map<VolumeId, Failure>();
     const onLeftOut = (volume: VolumeId, error: CopysetError) => {
+      leftOut.set(volume, { error, isRepeated: this.#lastPassOf(slice).leftOut?.has(volume) === true });
       log.warn('Garbage collection has left out a volume that did not answer.', { volume, error });
       obstacle = `Garbage collection has left out volume ${volume} and will be repeated: ${error.message}`;
     };
@@ -156,7 +167,7 @@ export class Collection {
       if (!stopping.aborted) log.warn('Garbage collection failed and will be repeated.', { error });
     }
     const endedMs = clock.monotonicMs();
-    this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle, failure });
+    this.#lastPasses.set(slice.from, { endedMs, tookMs: endedMs - beganMs, wasUseful, obstacle, failure, leftOut });
     this.#running = undefined;
   }
 

@@ -5,6 +5,7 @@ import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { frameBytesOf, frameHeaderBytes, segmentHeaderBytes } from '../segment/format.ts';
 import { type SealedBlock, sealAt, storedBytesOf } from '../stored-form.ts';
+import { retryAfterMs } from './compactor.ts';
 import type { FileVolume } from './file-volume.ts';
 import { blockOf, blocksOf, moments, readable, Trial } from './trial.conformance.ts';
 
@@ -26,9 +27,9 @@ function positionOf(at: number): number {
   return segmentHeaderBytes + (at % 10) * frameBytes;
 }
 
-async function opened(count: number) {
+async function opened(count: number, clock = systemClock) {
   const trial = await Trial.create(limits);
-  const volume = await trial.open();
+  const volume = await trial.open({}, clock);
   const blocks = blocksOf(count);
   await putInOrder(volume, blocks);
   return { trial, volume, blocks };
@@ -240,6 +241,24 @@ describe('compaction', () => {
     expect(volume.compactionFailure()).toBeUndefined();
     expect(Object.keys(await trial.files())).not.toContain('00000001.seg');
     expect(await readable(volume, blocks.slice(8))).toHaveLength(12);
+  });
+
+  test('tries a failed segment again after a pause', async () => {
+    let nowMs = 0;
+    const { trial, volume, blocks } = await opened(20, { ...systemClock, monotonicMs: () => nowMs });
+    await deleteAll(volume, blocks.slice(0, 7));
+    trial.schedule.force('read', 'error', 2);
+    trial.schedule.force('read', 'error', 3);
+    await deleteAll(volume, blocks.slice(7, 8));
+    await volume.compact();
+    await volume.check();
+    await volume.compact();
+    expect(volume.compactionFailure()).toMatchObject({ code: 'disk.io' });
+    nowMs += retryAfterMs;
+    await volume.check();
+    await expect.poll(() => volume.compactionFailure()).toBeUndefined();
+    expect(Object.keys(await trial.files())).not.toContain('00000001.seg');
+    expect(await readable(volume, blocks)).toHaveLength(12);
   });
 
   test('stops when the volume closes, and continues after the next start', async () => {

@@ -69,6 +69,9 @@ const maxBatchFrames = 2048;
 /** A volume is idle if no block has been put or deleted for this long. */
 export const idleAfterMs = 15_000;
 
+/** The pause after a failure is long, because reading a bad sector can block a disk for seconds. */
+export const retryAfterMs = 10 * 60_000;
+
 export class Compactor {
   readonly #parts: CompactorParts;
   readonly #closing = new AbortController();
@@ -79,6 +82,7 @@ export class Compactor {
   #content = { bytes: -1, sinceMs: 0, isIdle: false };
   #running: Promise<void> | undefined;
   #failure: CopysetError | undefined;
+  #retryAtMs: number | undefined;
 
   constructor(parts: CompactorParts) {
     this.#parts = parts;
@@ -106,6 +110,16 @@ export class Compactor {
       this.#content = { bytes: ledger.storedBytes, sinceMs: nowMs, isIdle: false };
     if (this.#content.isIdle || nowMs - this.#content.sinceMs < idleAfterMs) return;
     this.#content.isIdle = true;
+    this.#start();
+  }
+
+  /** Call this regularly. It repeats the compactions that have failed, once their pause is over. */
+  retryIfDue(): void {
+    if (this.#retryAtMs === undefined || this.#parts.clock.monotonicMs() < this.#retryAtMs) return;
+    // A running compaction must get past the failing segments first.
+    if (this.#running !== undefined) return;
+    this.#retryAtMs = undefined;
+    this.#failed.clear();
     this.#start();
   }
 
@@ -145,6 +159,7 @@ export class Compactor {
         await this.#tryRewrite(victim.segment);
       }
       if (this.#isIdle) await this.#releaseSpares();
+      if (this.#failed.size === 0) this.#failure = undefined;
     } catch (cause) {
       const error = toCopysetError(cause);
       if (error.kind === 'bug') this.#closing.abort(error);
@@ -175,6 +190,7 @@ export class Compactor {
 
   #noteFailure(error: CopysetError): void {
     this.#failure = error;
+    this.#retryAtMs = this.#parts.clock.monotonicMs() + retryAfterMs;
     this.#parts.onProblem(error);
   }
 
@@ -184,8 +200,8 @@ export class Compactor {
   }
 
   /**
-   * Chooses the next segment to compact. A segment whose compaction failed is skipped until its live data changes. A
-   * segment is also skipped while there is no space to copy its live data.
+   * Chooses the next segment to compact. A segment whose compaction failed is skipped until its live data changes or
+   * a retry is due. A segment is also skipped while there is no space to copy its live data.
    */
   async #victim(): Promise<SegmentAccount | undefined> {
     const { disk, ledger, limits, writer } = this.#parts;

@@ -225,6 +225,7 @@ export class FileVolume implements Volume, PageCache {
     // A disk with a long queue of reads is busy, and must not count as offline.
     await guard.check(disk.urgent, options);
     if (guard.retired !== undefined) throw guard.retired;
+    compactor.retryIfDue();
     compactor.noticeIdleness();
   }
 

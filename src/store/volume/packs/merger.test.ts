@@ -1,7 +1,15 @@
 import { expect, test } from 'vitest';
+import { SimTime } from '../../../../test/support/sim-clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import { Capacity } from '../capacity.ts';
+import { blocksOf } from '../file/trial.conformance.ts';
+import { newIdentity } from '../identity.ts';
 import type { SegmentAccount } from '../segment/ledger.ts';
 import { choosePacks } from './merger.ts';
+import { openPackedVolume } from './packed-volume.ts';
 
 function packs(count: number, bytes: number, liveShare = 1): SegmentAccount[] {
   const liveBytes = bytes * liveShare;
@@ -29,4 +37,49 @@ test.each([
 test('while clients use the volume, small packs are merged when there are many more', () => {
   expect(choosePacks(packs(499, 5000), { isQuiet: false })).toHaveLength(0);
   expect(choosePacks(packs(500, 5000), { isQuiet: false })).toHaveLength(500);
+});
+
+test('an unreadable pack is merged once the storage engine has recovered', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const random = seededRandom(1);
+  const stored = new Map<string, Buffer>();
+  let isBroken = true;
+  const history = async () => {
+    const volume = await openPackedVolume({
+      files: {
+        list: async () => [],
+        write: async (name, body) => void stored.set(name, Buffer.concat(await Array.fromAsync(body.open()))),
+        read: async (name, { from, to }) => {
+          const file = stored.get(name) as Buffer;
+          // Only the index at the end of a pack stays readable.
+          if (isBroken && to < file.byteLength) throw new CopysetError('disk.io', 'no readable copy');
+          return file.subarray(from, to);
+        },
+        pathOf: (name) => name,
+        remove: async (name) => void stored.delete(name),
+      },
+      identity: newIdentity({ storeId: newId(random), volumeId: newId(random), clock, random }),
+      where: 'engine',
+      owner: { lost: undefined },
+      capacity: new Capacity({ where: 'engine', limitBytes: 100 * MiB, clock }),
+      assertThere: async () => undefined,
+      assertOwner: async () => undefined,
+      release: async () => undefined,
+      maxCalls: 10,
+      clock,
+    });
+    for (const block of blocksOf(50)) {
+      const put = volume.put(block);
+      time.standStillFor(put);
+      await put;
+    }
+    await clock.sleep(60_000);
+    isBroken = false;
+    await clock.sleep(60_000);
+    expect(volume.compactionFailure()).toMatchObject({ code: 'disk.io' });
+    await clock.sleep(600_000);
+    expect([volume.compactionFailure(), stored.size]).toEqual([undefined, 1]);
+  };
+  await time.run(history(), 800_000, 'the merges');
 });

@@ -15,7 +15,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Capacity } from '../capacity.ts';
 import type { VolumeIdentity } from '../identity.ts';
@@ -43,6 +43,7 @@ const readsAtOnce = 8;
 /** The maximum size of one read, unless a single block is larger. */
 const maxReadBytes = 8 * 2 ** 20;
 const pauseAfterFailureMs = 10_000;
+const avoidUnreadableMs = 10 * 60_000;
 /** The volume counts as idle if no client call has begun for this long. */
 const quietMs = 1000;
 
@@ -151,10 +152,20 @@ export class Merger {
       try {
         for (const batch of batchesOf(needed)) yield* await this.#readBatch(batch, options);
       } catch (error) {
-        if (isCopysetError(error, 'block.damaged', 'disk.io')) this.#unreadable.set(pack.segment, pack.liveBytes);
+        if (isCopysetError(error, 'block.damaged', 'disk.io')) this.#avoid(pack);
         throw error;
       }
     }
+  }
+
+  /** Leaves a pack out until its live data changes, or until the storage engine has had time to recover. */
+  #avoid({ segment, liveBytes }: SegmentAccount): void {
+    this.#unreadable.set(segment, liveBytes);
+    const retry = () => {
+      if (this.#unreadable.get(segment) === liveBytes) this.#unreadable.delete(segment);
+      this.wake();
+    };
+    void this.#parts.clock.sleep(avoidUnreadableMs, { signal: this.#closing.signal }).then(retry, throwIfBug);
   }
 
   async #readBatch(batch: readonly Frame[], options: CallOptions): Promise<(readonly Uint8Array[])[]> {
