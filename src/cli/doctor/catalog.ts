@@ -6,12 +6,13 @@
 import pg from 'pg';
 import { raceAbort } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { requireFormatLevel } from '../../base/format-level.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
+import { type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import { currentInstance, namesIn } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
@@ -29,7 +30,22 @@ export async function checkCatalog(
 ): Promise<readonly Diagnosis[]> {
   if (catalog === undefined || catalog === 'postgres') return [];
   const found = await (/^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : checkEtcd(catalog, 'catalog'));
-  return found.filter(({ message }) => status?.problems.includes(message) !== true);
+  // A server that reports its status has accepted the format.
+  const needsFormat = status === undefined && found.every(({ state }) => state !== 'problem');
+  const refusal = needsFormat ? await checkFormat(catalog) : undefined;
+  return refusal ? [refusal] : found.filter(({ message }) => status?.problems.includes(message) !== true);
+}
+
+async function checkFormat(url: string): Promise<Diagnosis | undefined> {
+  try {
+    await findStoreId(url);
+    return undefined;
+  } catch (error) {
+    const { message, hint } = toCopysetError(error);
+    if (isCopysetError(error, 'format.unknown_version'))
+      return { check: 'catalog', state: 'problem', message, fix: hint };
+    return unreachable(withoutSecrets(url), message, 'catalog');
+  }
 }
 
 export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>): Promise<readonly Diagnosis[]> {
@@ -41,24 +57,29 @@ export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>):
   return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
 }
 
-/** Returns the store whose catalog is in the database, if any. Rejects if the database cannot be read. */
+/** Returns the store whose catalog is in the database, if any. Rejects if it is unreadable or has another format. */
 export async function findStoreId(url: string): Promise<StoreId | undefined> {
-  if (/^postgres(ql)?:/.test(url)) return findStoreIdInPostgres(url);
+  const store = await (/^postgres(ql)?:/.test(url) ? findStoreInPostgres(url) : findStoreInEtcd(url));
+  if (store !== undefined) requireFormatLevel(store.formatLevel, 'The catalog', 'store');
+  return store?.id;
+}
+
+async function findStoreInEtcd(url: string): Promise<StoreEntry | undefined> {
   using limit = deadline(systemClock, timeoutMs, 'the catalog');
   await using stack = new AsyncDisposableStack();
   const kv = stack.adopt(await raceAbort(openCatalogAt(url), limit.signal), (open) => open.close());
-  return (await readRecord(kv, storeCodec, storeKey, limit))?.record.id;
+  return (await readRecord(kv, storeCodec, storeKey, limit))?.record;
 }
 
 /** This check avoids the driver, which would create tables that get in the way of restoring a dump. */
-async function findStoreIdInPostgres(url: string): Promise<StoreId | undefined> {
+async function findStoreInPostgres(url: string): Promise<StoreEntry | undefined> {
   const primary = await findPrimary(url);
   if (typeof primary === 'string') throw new CopysetError('kv.unreachable', primary);
   const { entries } = namesIn('copyset');
   if ((await queryRow(primary.url, 'SELECT 1 WHERE to_regclass($1) IS NOT NULL', [entries])) === undefined)
     return undefined;
   const row = await queryRow(primary.url, `SELECT value FROM ${entries} WHERE key = $1`, [storeKey]);
-  return row && storeCodec.decode((row as { value: Uint8Array }).value).id;
+  return row && storeCodec.decode((row as { value: Uint8Array }).value);
 }
 
 async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {

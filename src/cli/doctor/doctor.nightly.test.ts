@@ -5,8 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { copyset, startDev } from '../../../test/support/dev-process.ts';
+import { runWithText } from '../../../test/support/run-command.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
+import { firstFormatLevel } from '../../base/format-level.ts';
+import type { StoreId } from '../../base/ids.ts';
+import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
+import { openCatalogAt } from '../../store/startup/catalog/catalog-url.ts';
 import { startLocalPostgres } from '../../store/startup/catalog/local-postgres.ts';
 import { checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
@@ -114,6 +119,19 @@ test.skipIf(noPostgres !== undefined)(`checks PostgreSQL and its settings${skipp
     expect.stringContaining('no synchronous standby'),
   ]);
   expect(await checkCatalog({ catalog: server.url })).toMatchObject([{ state: 'problem', fix: expect.any(String) }]);
+});
+
+test.skipIf(noPostgres !== undefined)(`refuses another format, as \`catalog recover\` does${skipped}`, async () => {
+  await using stack = new AsyncDisposableStack();
+  const { url } = stack.adopt(await startLocalPostgres({ directory: join(folder, 'postgres') }), (each) => each.stop());
+  const kv = stack.adopt(await openCatalogAt(url), (each) => each.close());
+  const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x12, copies: 3 };
+  const value = storeCodec.encode({ ...store, formatLevel: firstFormatLevel - 1 });
+  await kv.commit({ put: [{ key: storeKey, value }] });
+  const refusal = expect.stringContaining('`copyset import --all-buckets');
+  expect(await checkCatalog({ catalog: url })).toMatchObject([{ state: 'problem', message: refusal }]);
+  const result = await runWithText(['catalog', 'recover', '--dir', join(folder, 'new'), '--catalog', url]);
+  expect(result).toMatchObject({ code: 2, err: refusal });
 });
 
 test('finds the mount of a path', () => {

@@ -8,6 +8,7 @@ import { deadline, systemClock } from '../../base/clock.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { VerifyScope } from '../../clients/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../clients/admin/dev-site.ts';
 import { quickCheck } from '../../store/kv/sqlite/catalog-file.ts';
@@ -15,7 +16,7 @@ import { surveySite } from '../../store/managed-etcd/recovery/recover-site.ts';
 import { findJournalLoss, hasAcceptance, readStore } from '../../store/startup/catalog/accepted-loss.ts';
 import { socketScheme, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import { databasePath } from '../../store/startup/catalog/database.ts';
-import { hasCompleteJournal } from '../../store/startup/catalog/offline-catalog.ts';
+import { canRebuild } from '../../store/startup/catalog/offline-catalog.ts';
 import { devCatalogPath } from '../../store/startup/dev-site.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { unfinishedRestore } from '../../store/startup/directory/open-directory.ts';
@@ -43,7 +44,8 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
 /** A server goes on with its open files after they were deleted or damaged, so its status is not enough. */
 async function examineRunning(admin: AdminService, status: StoreStatus, directory?: string): Promise<CatalogFinding> {
   const found = judgeStatus(status);
-  const findings = await verifyOnServer(admin);
+  // The check of the database blocks its process, so this command does it if it can reach the file.
+  const findings = await verifyOnServer(admin, { journalsOnly: directory !== undefined });
   const { journals } = status.catalog;
   const bad = journals.filter(
     ({ path }) => path === '' || findings.some(({ where }) => `${where}/`.startsWith(`${path}/`)),
@@ -69,9 +71,9 @@ async function examineRunning(admin: AdminService, status: StoreStatus, director
   return { state: 'needs_server', message: `The verification of ${first.where} failed: ${first.problem}.` };
 }
 
-async function verifyOnServer(admin: AdminService): Promise<Finding[]> {
+async function verifyOnServer(admin: AdminService, scope: VerifyScope): Promise<Finding[]> {
   const found: Finding[] = [];
-  for await (const { findings = [], state, error, errorCode = 'bug' } of admin.verifyCatalog({})) {
+  for await (const { findings = [], state, error, errorCode = 'bug' } of admin.verifyCatalog(scope)) {
     found.push(...findings);
     if (state === 'failed' && found.length === 0)
       throw new CopysetError(errorCode, `The catalog could not be verified: ${error}`);
@@ -103,7 +105,7 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
   if (place === managedCatalog) return examineManaged(directory, failure);
   if (place === undefined && store.initialised) {
     const damage = (await examineJournals(directory, engine)) ?? (await examineSqlite(directory));
-    if (damage?.state === 'database_damaged' && !(await hasCompleteJournal(store)))
+    if (damage?.state === 'database_damaged' && !(await canRebuild(store)))
       return { state: 'lost', message: `${damage.message} No journal can be read completely.`, engine };
     return damage ?? notServing(failure, 'The database of the catalog is intact, and enough journals are left.');
   }
@@ -181,6 +183,7 @@ async function examineExternal(
     if (isNewDirectory || id === store.storeId) return undefined;
     return { state: 'other_store', message: `${name} has the catalog of store ${id}, not of ${store.storeId}.` };
   } catch (error) {
+    if (isCopysetError(error, 'format.unknown_version')) throw error;
     return { state: 'database_unreachable', message: `${name} cannot be used: ${(error as Error).message}.`, engine };
   }
 }

@@ -4,10 +4,13 @@ import type { JobProgress } from '../../base/jobs/job-progress.ts';
 
 type Nothing = Readonly<Record<never, never>>;
 
+/** `journalsOnly` skips the check of the database, during which a server answers no requests. */
+export type VerifyScope = { readonly journalsOnly?: boolean | undefined };
+
 /** Operations on the catalog. They also work while the server is stopped. */
 export type CatalogService = {
   /** Reads and compares the whole catalog and all journals. Ends with `failed` if they are damaged. */
-  verifyCatalog(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
+  verifyCatalog(input: VerifyScope, options?: CallOptions): AsyncIterable<JobProgress>;
   /** Rebuilds the catalog database from the journals. Rejects while a server is running. */
   rebuildCatalog(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
 };

@@ -64,6 +64,15 @@ describe('a single server', { timeout: 60_000 }, () => {
     await expect.poll(() => run(site, 'recover'), { timeout: 20_000 }).toMatchObject({ code: 0 });
   });
 
+  test('leaves the check of its database to the command', async () => {
+    await using site = await start();
+    await remove(site, 'catalog');
+    const verify = async (journalsOnly: boolean) =>
+      (await Array.fromAsync(site.admin.verifyCatalog({ journalsOnly }))).at(-1)?.state;
+    expect([await verify(true), await verify(false)]).toEqual(['done', 'failed']);
+    await expectDiagnosis('database_damaged', site.directory);
+  });
+
   test('must keep running with damaged journals, and needs a start after their loss is accepted', async () => {
     await using site = await start();
     await damageSnapshots(site, '*');

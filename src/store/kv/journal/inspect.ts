@@ -5,9 +5,11 @@
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Change, Revision } from '../kv.ts';
+import { AdoptedHistory } from './catch-up.ts';
+import { comparePoints } from './core/history.ts';
 import {
   decideRecovery,
   findRemaining,
@@ -117,6 +119,33 @@ export async function examineJournals({ places, storeId, inner, clock }: Examina
     journals: new Map(states),
     newestChanges: remaining?.journal === undefined ? [] : await changesOf(remaining.journal, found, storeId),
   };
+}
+
+/**
+ * Whether the journals have commits, and everything that is needed to rebuild a database. As in a recovery, the
+ * snapshot may come from another journal than the records, and damage to the records before it does not matter.
+ */
+export async function hasCompleteHistory(
+  places: readonly ReadablePlace[],
+  storeId: StoreId,
+  { signal }: CallOptions = {},
+): Promise<boolean> {
+  const found = await Promise.all(places.map((place) => readPlace(place, storeId)));
+  const intact = found.flatMap(({ report }) => (report.state === 'intact' ? report : []));
+  const [newest] = intact.toSorted((left, right) => comparePoints(right.tail, left.tail));
+  if (newest === undefined || newest.tail.revision === 0) return false;
+  const sources = found.flatMap(({ place, view }) => (view === undefined ? [] : { place, view }));
+  for (const { header, snapshot } of new AdoptedHistory(storeId, newest, sources).snapshots()) {
+    if (header.point.sequence > newest.tail.sequence) continue;
+    try {
+      for await (const _ of snapshot.batches) throwIfAborted(signal);
+      return true;
+    } catch (error) {
+      throwIfAborted(signal);
+      throwIfBug(error);
+    }
+  }
+  return false;
 }
 
 async function readPlace(place: ReadablePlace, storeId: StoreId): Promise<JournalReadResult> {

@@ -7,10 +7,10 @@ import { CopysetError } from '../../../base/errors.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
-import type { CatalogService } from '../../../clients/admin/catalog-service.ts';
+import type { CatalogService, VerifyScope } from '../../../clients/admin/catalog-service.ts';
 import type { JobKind, JobProgress } from '../../../clients/admin/contract.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import { verifyPlaces } from '../../kv/journal/inspect.ts';
+import { hasCompleteHistory, verifyPlaces } from '../../kv/journal/inspect.ts';
 import { readStoreDirectory, refuseOtherFormat } from '../directory/open-directory.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import { databasePath, removeDatabase } from './database.ts';
@@ -21,7 +21,10 @@ import { type OpenCatalog, openCatalog, verifyCatalog } from './open-catalog.ts'
 /** Returns the catalog operations for a stopped store. Each operation locks the data directory while it runs. */
 export function offlineCatalog(directory: string): CatalogService {
   return {
-    verifyCatalog: (_, call) => run(directory, { kind: 'catalog-verify', unit: 'revisions' }, verifyOffline, call),
+    verifyCatalog: (scope, call) => {
+      const work: Work = (store, folder, job) => verifyOffline(store, folder, scope, job);
+      return run(directory, { kind: 'catalog-verify', unit: 'revisions' }, work, call);
+    },
     rebuildCatalog: (_, call) => run(directory, { kind: 'catalog-rebuild', unit: 'bytes' }, rebuildOffline, call),
   };
 }
@@ -79,23 +82,26 @@ async function expectStore(directory: string): Promise<void> {
     throw new CopysetError('not_found', `${directory} does not contain a store`);
 }
 
-async function verifyOffline(store: StoreDirectory, folder: string, job: JobControl): Promise<void> {
+async function verifyOffline(
+  store: StoreDirectory,
+  folder: string,
+  scope: VerifyScope,
+  job: JobControl,
+): Promise<void> {
   const verifyJournals = (options: { readonly signal: AbortSignal }) =>
     verifyPlaces(store.local.map(journalPlace), store.storeId, options);
-  await verifyCatalog({ databasePath: databasePath(folder), verifyJournals }, job);
+  await verifyCatalog({ databasePath: databasePath(folder), verifyJournals }, scope, job);
 }
 
-/** Whether any journal has commits and can be read from its snapshot to its end. */
-export async function hasCompleteJournal(store: StoreDirectory, call?: CallOptions): Promise<boolean> {
-  const journals = await verifyPlaces(store.local.map(journalPlace), store.storeId, call);
-  return journals.some(({ revision = 0, problems }) => revision > 0 && problems.length === 0);
+export function canRebuild(store: StoreDirectory, call?: CallOptions): Promise<boolean> {
+  return hasCompleteHistory(store.local.map(journalPlace), store.storeId, call);
 }
 
 /**
  * Rebuilds the database from the journals. The old database is deleted only after the journals were read successfully.
  */
 async function rebuildOffline(store: StoreDirectory, folder: string, job: JobControl): Promise<void> {
-  if (!(await hasCompleteJournal(store, job))) {
+  if (!(await canRebuild(store, job))) {
     throw new CopysetError(
       'journal.missing',
       'all journals are missing, empty or damaged, so nothing was changed; run `copyset catalog recover`',

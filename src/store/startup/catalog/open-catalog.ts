@@ -14,7 +14,7 @@ import type { JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { shellWord } from '../../../base/shell-word.ts';
-import type { CatalogService } from '../../../clients/admin/catalog-service.ts';
+import type { CatalogService, VerifyScope } from '../../../clients/admin/catalog-service.ts';
 import type { CatalogStatus, Finding } from '../../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -122,9 +122,9 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
       await kv.close();
       await setAsideIfFailed(database, options);
     },
-    verifyCatalog: (_, call) =>
+    verifyCatalog: (scope, call) =>
       jobs.follow(
-        jobs.start({ kind: 'catalog-verify', unit: 'revisions' }, (job) => verifyCatalog(parts, job)),
+        jobs.start({ kind: 'catalog-verify', unit: 'revisions' }, (job) => verifyCatalog(parts, scope, job)),
         call,
       ),
     rebuildCatalog: () => {
@@ -270,9 +270,13 @@ export type CatalogParts = {
 };
 
 /** Checks the database and the journals, with or without a running server. Fails if anything is damaged or missing. */
-export async function verifyCatalog({ databasePath, verifyJournals }: CatalogParts, job: JobControl): Promise<void> {
+export async function verifyCatalog(
+  { databasePath, verifyJournals }: CatalogParts,
+  { journalsOnly }: VerifyScope,
+  job: JobControl,
+): Promise<void> {
   const journals = await verifyJournals(job);
-  const findings = [...(await checkDatabase(databasePath)), ...journals.flatMap(journalFindings)];
+  const findings = [...(journalsOnly ? [] : await checkDatabase(databasePath)), ...journals.flatMap(journalFindings)];
   for (const finding of findings) job.find(finding);
   job.advance(Math.max(0, ...journals.map(({ revision }) => revision ?? 0)));
   if (findings.length > 0) throw new CopysetError('catalog.damaged', summaryOf(findings));
