@@ -27,6 +27,7 @@ import {
   sequenceAt,
 } from '../segment/format.ts';
 import { garbageBytesOf, type Ledger, type SegmentAccount } from '../segment/ledger.ts';
+import { reportOnce } from '../segment/report-once.ts';
 import { findDamage } from '../stored-form.ts';
 import type { AppendLog } from './append-log.ts';
 import type { GroupWriter } from './group-writer.ts';
@@ -74,6 +75,7 @@ export const retryAfterMs = 10 * 60_000;
 
 export class Compactor {
   readonly #parts: CompactorParts;
+  readonly #reportDamage: (frame: Frame) => void;
   readonly #closing = new AbortController();
   /** The segments whose compaction failed, with their live bytes at the time of the failure. */
   readonly #failed = new Map<number, number>();
@@ -86,6 +88,7 @@ export class Compactor {
 
   constructor(parts: CompactorParts) {
     this.#parts = parts;
+    this.#reportDamage = reportOnce(parts.onDamage);
   }
 
   /** Why the last compaction has failed, as long as the volume has too much garbage. */
@@ -282,7 +285,7 @@ export class Compactor {
     try {
       return stored.subarray(0, await file.read(stored, frame.position + frameHeaderBytes));
     } catch (error) {
-      this.#parts.onDamage(decodeAddress(frame.address));
+      this.#reportDamage(frame);
       throw error;
     }
   }

@@ -39,11 +39,15 @@ test('while clients use the volume, small packs are merged when there are many m
   expect(choosePacks(packs(500, 5000), { isQuiet: false })).toHaveLength(500);
 });
 
-test('an unreadable pack is merged once the storage engine has recovered', async () => {
+test.each([
+  { code: 'disk.io', reports: 0 },
+  { code: 'block.damaged', reports: 1 },
+])('a merge that fails with $code is retried, and reports no block twice', async ({ code, reports }) => {
   const time = new SimTime();
   const clock = time.clock();
   const random = seededRandom(1);
   const stored = new Map<string, Buffer>();
+  const damaged: string[] = [];
   let isBroken = true;
   const history = async () => {
     const volume = await openPackedVolume({
@@ -53,8 +57,9 @@ test('an unreadable pack is merged once the storage engine has recovered', async
         read: async (name, { from, to }) => {
           const file = stored.get(name) as Buffer;
           // Only the index at the end of a pack stays readable.
-          if (isBroken && to < file.byteLength) throw new CopysetError('disk.io', 'no readable copy');
-          return file.subarray(from, to);
+          if (!isBroken || to >= file.byteLength) return file.subarray(from, to);
+          if (code === 'disk.io') throw new CopysetError(code, 'no readable copy');
+          return Buffer.alloc(to - from);
         },
         pathOf: (name) => name,
         remove: async (name) => void stored.delete(name),
@@ -66,6 +71,7 @@ test('an unreadable pack is merged once the storage engine has recovered', async
       assertThere: async () => undefined,
       assertOwner: async () => undefined,
       release: async () => undefined,
+      onDamage: ({ name }) => damaged.push(name),
       maxCalls: 10,
       clock,
     });
@@ -74,12 +80,13 @@ test('an unreadable pack is merged once the storage engine has recovered', async
       time.standStillFor(put);
       await put;
     }
-    await clock.sleep(60_000);
+    await clock.sleep(660_000);
     isBroken = false;
     await clock.sleep(60_000);
-    expect(volume.compactionFailure()).toMatchObject({ code: 'disk.io' });
+    expect(volume.compactionFailure()).toMatchObject({ code });
+    expect(damaged).toHaveLength(reports);
     await clock.sleep(600_000);
     expect([volume.compactionFailure(), stored.size]).toEqual([undefined, 1]);
   };
-  await time.run(history(), 800_000, 'the merges');
+  await time.run(history(), 1_400_000, 'the merges');
 });

@@ -21,6 +21,7 @@ import type { Capacity } from '../capacity.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { type Frame, frameBytesOf, frameHeaderBytes, recordsIn } from '../segment/format.ts';
 import { garbageBytesOf, type Ledger, type SegmentAccount } from '../segment/ledger.ts';
+import { reportOnce } from '../segment/report-once.ts';
 import { findDamage } from '../stored-form.ts';
 import { recordPack } from './pack-writer.ts';
 import type { Packs } from './packs.ts';
@@ -49,6 +50,7 @@ const quietMs = 1000;
 
 export class Merger {
   readonly #parts: MergerParts;
+  readonly #reportDamage: (frame: Frame) => void;
   readonly #closing = new AbortController();
   /** The packs that could not be copied, with their live bytes at the time of the failure. */
   readonly #unreadable = new Map<number, number>();
@@ -58,6 +60,7 @@ export class Merger {
 
   constructor(parts: MergerParts) {
     this.#parts = parts;
+    this.#reportDamage = reportOnce(parts.onDamage);
   }
 
   /** Why the last merge has failed, as long as there are packs to merge. */
@@ -179,7 +182,7 @@ export class Merger {
       const stored = bytes.subarray(start, start + frame.storedBytes);
       const address = decodeAddress(frame.address);
       if (findDamage(stored, { address, volumeId: identity.volumeId }) === undefined) return [stored];
-      this.#parts.onDamage(address);
+      this.#reportDamage(frame);
       throw new CopysetError('block.damaged', `block ${address.name} is corrupt and was not copied`);
     });
   }

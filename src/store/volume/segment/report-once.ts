@@ -1,0 +1,19 @@
+/** A failed compaction or merge is retried, and then finds the same bad frames again. */
+import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { Frame } from './format.ts';
+
+const maxRememberedFrames = 16_384;
+
+/**
+ * Returns a function that reports each bad frame once, because a report starts a scrub and counts as a disk error. A
+ * repaired block has a new frame, so new damage to it is reported.
+ */
+export function reportOnce(onDamage: (address: BlockAddress) => void): (frame: Frame) => void {
+  const reported = new BoundedMap<string, true>(maxRememberedFrames);
+  return ({ segment, position, address }) => {
+    const place = `${segment}:${position}`;
+    if (!reported.has(place)) onDamage(decodeAddress(address));
+    reported.set(place, true);
+  };
+}
