@@ -5,13 +5,13 @@
 import { CopysetError } from './errors.ts';
 
 /**
- * The level of new stores, and the lowest that is accepted. Until the first release, raise it with every incompatible
- * change of a format. After that release, it never changes.
+ * The level of new stores, and the lowest that is accepted. Until the first release, raise both levels with every
+ * incompatible change of a format. After that release, this one never changes.
  */
 export const firstFormatLevel = 7;
 
 /** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
-export const supportedFormatLevel = firstFormatLevel;
+export const supportedFormatLevel = 7;
 
 const importAdvice =
   'start a new store with its own directory, volumes, catalog and backups, and copy the objects into that one with ' +

@@ -47,7 +47,7 @@ const statusCodes = anyOf(`
   catalog.disk_full, catalog.few_journals, catalog.journal_failed, catalog.one_journal, catalog.read_only`);
 
 export function isStable([subject, member]: Name): boolean {
-  const [, kind, name = ''] = /^(status code|\w+) (.*)$/.exec(subject) ?? [];
+  const [, kind = '', name = ''] = /^(status code|\w+) (.*)$/.exec(subject) ?? [];
   switch (kind) {
     case 'command':
       return commands.test(name) && options.test(member.replace('--', ''));

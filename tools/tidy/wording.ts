@@ -51,25 +51,16 @@ function testsOfWording({ path, visit, lineOf }: Source): Violation[] {
 }
 
 function isMessage(node: Node | undefined): boolean {
-  switch (node?.type) {
-    case 'Identifier':
-    case 'PrivateIdentifier':
-      return messageName.test(node.name);
-    case 'MemberExpression':
-      return isMessage(node.property);
-    case 'ChainExpression':
-    case 'ParenthesizedExpression':
-    case 'TSAsExpression':
-      return isMessage(node.expression);
-    case 'LogicalExpression':
-    case 'BinaryExpression':
-      return isMessage(node.left) || isMessage(node.right);
-    case 'CallExpression':
-      if (node.callee.type === 'MemberExpression') return isMessage(node.callee.object);
-      return node.callee.type === 'Identifier' && node.callee.name === 'String' && isMessage(node.arguments[0]);
-    default:
-      return false;
-  }
+  if (node === undefined) return false;
+  const { type } = node;
+  if (type === 'Identifier' || type === 'PrivateIdentifier') return messageName.test(node.name);
+  if (type === 'MemberExpression') return isMessage(node.property);
+  if (type === 'ChainExpression' || type === 'ParenthesizedExpression' || type === 'TSAsExpression')
+    return isMessage(node.expression);
+  if (type === 'LogicalExpression' || type === 'BinaryExpression') return isMessage(node.left) || isMessage(node.right);
+  if (type !== 'CallExpression') return false;
+  if (node.callee.type === 'MemberExpression') return isMessage(node.callee.object);
+  return node.callee.type === 'Identifier' && node.callee.name === 'String' && isMessage(node.arguments[0]);
 }
 
 /** Code may change the punctuation and the line breaks of a message. */

@@ -78,7 +78,7 @@ export function BackupsPage() {
   );
 }
 
-function Summary({ backup, drill, neededKeys = [], missingKeys = [], pruneError }: BackupStatus) {
+function Summary({ backup, drill, neededKeys = [], missingKeys, pruneError }: BackupStatus) {
   const last = ({ lastGoodMs }: RunStatus) => (lastGoodMs === undefined ? 'None yet' : <Ago ms={lastGoodMs} />);
   const next = ({ nextMs }: RunStatus) =>
     nextMs === undefined ? 'No schedule' : nextMs <= Date.now() ? 'Due now' : <Ago ms={nextMs} />;

@@ -102,10 +102,10 @@ export type CheckpointProgress = {
  * matches, and with `request.too_large` if the run is too large to be judged.
  */
 export type CheckpointCalls<Options = CallOptions> = {
-  listCheckpointRules(bucket: string, options?: Options): Promise<readonly CheckpointRule[]>;
-  listCheckpoints(bucket: string, query: CheckpointQuery, options?: Options): Promise<CheckpointPage>;
+  readonly listCheckpointRules: (bucket: string, options?: Options) => Promise<readonly CheckpointRule[]>;
+  readonly listCheckpoints: (bucket: string, query: CheckpointQuery, options?: Options) => Promise<CheckpointPage>;
   /** `run` is a folder with its final slash, or empty for the bucket's root. */
-  latestCheckpoint(bucket: string, run: string, options?: Options): Promise<LatestCheckpoint>;
+  readonly latestCheckpoint: (bucket: string, run: string, options?: Options) => Promise<LatestCheckpoint>;
   /** `path` is the key of the checkpoint's object, or its folder with the final slash. */
-  checkpointProgress(bucket: string, path: string, options?: Options): Promise<CheckpointProgress>;
+  readonly checkpointProgress: (bucket: string, path: string, options?: Options) => Promise<CheckpointProgress>;
 };

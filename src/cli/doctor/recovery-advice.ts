@@ -106,7 +106,13 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
     case 'database_unreachable':
     case 'database_empty':
       return [...beforeRestore[found.state], { ...fromCopy, command: restore(found.engine) }, fromBackup];
-    default:
+    case 'stopped':
+    case 'unknown':
+    case 'needs_server':
+    case 'loss_accepted':
+    case 'other_store':
+    case 'unsafe_to_stop':
+    case 'database_mismatch':
       return manualSteps[found.state].map((text) => ({ text }));
   }
 }

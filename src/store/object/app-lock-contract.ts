@@ -23,10 +23,10 @@ export type AppLocks = {
    * Rejects with `conflict` if the lock is held, and with `request.too_large` if the access key holds too many. If the
    * same access key and holder ask again, their lock is renewed.
    */
-  acquireLock(lock: NewLock, options: ByAccessKey): Promise<LockInfo>;
+  readonly acquireLock: (lock: NewLock, options: ByAccessKey) => Promise<LockInfo>;
   /** Rejects with `precondition_failed` if the lock was lost. */
-  renewLock(lock: HeldLock, options?: CallOptions): Promise<LockInfo>;
+  readonly renewLock: (lock: HeldLock, options?: CallOptions) => Promise<LockInfo>;
   /** Rejects with `precondition_failed` if the lock was lost. */
-  releaseLock(lock: HeldLock, options: ByAccessKey): Promise<void>;
-  listLocks(bucket: string, query: LockQuery, options?: CallOptions): Promise<readonly LockInfo[]>;
+  readonly releaseLock: (lock: HeldLock, options: ByAccessKey) => Promise<void>;
+  readonly listLocks: (bucket: string, query: LockQuery, options?: CallOptions) => Promise<readonly LockInfo[]>;
 };

@@ -395,53 +395,63 @@ export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
 export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & LimitCalls & ServerCalls & ObjectCalls;
 
+/** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
 type ObjectCalls = {
-  createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
-  changeBucket(name: string, change: BucketChange, options?: BucketChangeOptions): Promise<BucketInfo>;
-  deleteBucket(name: string, options?: CallOptions): Promise<void>;
-  headBucket(name: string, options?: CallOptions): Promise<BucketInfo>;
+  readonly createBucket: (name: string, options?: CallOptions & NewBucket) => Promise<BucketInfo>;
+  readonly changeBucket: (name: string, change: BucketChange, options?: BucketChangeOptions) => Promise<BucketInfo>;
+  readonly deleteBucket: (name: string, options?: CallOptions) => Promise<void>;
+  readonly headBucket: (name: string, options?: CallOptions) => Promise<BucketInfo>;
   /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
-  freeQuota(name: string, options?: CallOptions): Promise<number | undefined>;
-  listBuckets(options?: CallOptions & { readonly page?: BucketPage }): Promise<readonly BucketInfo[]>;
+  readonly freeQuota: (name: string, options?: CallOptions) => Promise<number | undefined>;
+  readonly listBuckets: (options?: CallOptions & { readonly page?: BucketPage }) => Promise<readonly BucketInfo[]>;
   /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
-  findKeyChain(accessKeyId: string, options?: CallOptions): Promise<readonly AccessKeyRecord[]>;
+  readonly findKeyChain: (accessKeyId: string, options?: CallOptions) => Promise<readonly AccessKeyRecord[]>;
 
-  put(
+  readonly put: (
     bucket: string,
     key: string,
     object: NewObject & { readonly body: Body },
     options?: PutOptions,
-  ): Promise<ObjectInfo>;
-  get(bucket: string, key: string, options?: GetOptions): Promise<ObjectReader>;
-  head(bucket: string, key: string, options?: VersionOptions & CustomerKey): Promise<ObjectInfo>;
+  ) => Promise<ObjectInfo>;
+  readonly get: (bucket: string, key: string, options?: GetOptions) => Promise<ObjectReader>;
+  readonly head: (bucket: string, key: string, options?: VersionOptions & CustomerKey) => Promise<ObjectInfo>;
   /** Deletes an object or a version. Deleting something that does not exist is not an error. */
-  delete(bucket: string, key: string, options?: WriteOptions & BypassOptions): Promise<Deletion>;
+  readonly delete: (bucket: string, key: string, options?: WriteOptions & BypassOptions) => Promise<Deletion>;
   /** Copies `headers` and `tags` from the source unless they are given. */
-  copy(from: CopySource, to: ObjectPath, options?: CopyOptions): Promise<ObjectInfo>;
+  readonly copy: (from: CopySource, to: ObjectPath, options?: CopyOptions) => Promise<ObjectInfo>;
   /** Replaces the tags, the ACL or the lock of a version; resolves with the version. */
-  changeObject(bucket: string, key: string, change: ObjectChange, options?: BypassOptions): Promise<ObjectInfo>;
-  list(bucket: string, query: ListQuery, options?: CallOptions): Promise<ListPage>;
-  listVersions(bucket: string, query: VersionQuery, options?: CallOptions): Promise<VersionPage>;
+  readonly changeObject: (
+    bucket: string,
+    key: string,
+    change: ObjectChange,
+    options?: BypassOptions,
+  ) => Promise<ObjectInfo>;
+  readonly list: (bucket: string, query: ListQuery, options?: CallOptions) => Promise<ListPage>;
+  readonly listVersions: (bucket: string, query: VersionQuery, options?: CallOptions) => Promise<VersionPage>;
 
-  createUpload(bucket: string, key: string, options: CallOptions & NewUpload): Promise<UploadId>;
+  readonly createUpload: (bucket: string, key: string, options: CallOptions & NewUpload) => Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
-  putPart(upload: UploadPath, number: number, body: Body, options?: PutPartOptions): Promise<PartInfo>;
+  readonly putPart: (upload: UploadPath, number: number, body: Body, options?: PutPartOptions) => Promise<PartInfo>;
   /** Creates a part from the source or a range of it. */
-  copyPart(
+  readonly copyPart: (
     from: CopySource,
     to: UploadPath & { readonly number: number },
     options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
-  ): Promise<PartInfo>;
+  ) => Promise<PartInfo>;
   /** Completes an upload. Repeating the same request within a day returns the same result. */
-  completeUpload(upload: UploadPath, completion: Completion, options?: CompleteOptions): Promise<ObjectInfo>;
-  abortUpload(upload: UploadPath, options?: CallOptions): Promise<void>;
+  readonly completeUpload: (
+    upload: UploadPath,
+    completion: Completion,
+    options?: CompleteOptions,
+  ) => Promise<ObjectInfo>;
+  readonly abortUpload: (upload: UploadPath, options?: CallOptions) => Promise<void>;
   /** Returns the upload and its parts above `after`. With `orFinished`, an upload that was just completed counts. */
-  listParts(
+  readonly listParts: (
     upload: UploadPath,
     after: number,
     options: CallOptions & { readonly limit: number; readonly orFinished?: boolean },
-  ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }>;
-  listUploads(bucket: string, query: UploadQuery, options?: CallOptions): Promise<UploadPage>;
+  ) => Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }>;
+  readonly listUploads: (bucket: string, query: UploadQuery, options?: CallOptions) => Promise<UploadPage>;
 };
 
 export type NewObject = {

@@ -39,7 +39,7 @@ async function copyset(site: TestSite, line: string) {
 
 /** Returns all commands that `status` offers for its problems and warnings about other sites. */
 async function advice(site: TestSite): Promise<string[]> {
-  const { issues = [] } = await site.admin.status();
+  const { issues } = await site.admin.status();
   const aboutSites = issues.filter(({ code }) => /^(site|replication|arbiter|target|edge)\./.test(code));
   return aboutSites.map(({ commands }) => commands.map(({ line, site: at }) => line + (at ? ` at ${at}` : '')).join());
 }

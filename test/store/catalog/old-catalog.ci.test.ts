@@ -16,6 +16,21 @@ import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } f
 const missing = whyNoPostgres();
 const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 
+/** `other` becomes the data directory of another store. */
+async function expectWrongDatabasesDiagnosed(directory: string, other: string, catalog: string): Promise<void> {
+  const file = await readFile(join(directory, 'store.json'), 'utf8');
+  await mkdir(other);
+  await writeFile(join(other, 'store.json'), file.replace((await readStore(directory)).storeId, newId(systemRandom)));
+  await expectDiagnosis('other_store', other, '--catalog', catalog);
+  const steps = await expectDiagnosis(
+    'database_unreachable',
+    directory,
+    '--catalog',
+    'postgres://a:secret@127.0.0.1:1/a',
+  );
+  expect(JSON.stringify(steps)).not.toContain('secret');
+}
+
 test.skipIf(missing !== undefined)(
   `a store on an old dump deletes nothing until it is accepted${skipped}`,
   async () => {
@@ -36,20 +51,7 @@ test.skipIf(missing !== undefined)(
     await node.stop();
     await expectDiagnosis('stopped', node.directory, '--catalog', current);
     await expectDiagnosis('database_empty', node.directory, '--catalog', old);
-    const [file, other] = [await readFile(join(node.directory, 'store.json'), 'utf8'), join(site.folder, 'other')];
-    await mkdir(other);
-    await writeFile(
-      join(other, 'store.json'),
-      file.replace((await readStore(node.directory)).storeId, newId(systemRandom)),
-    );
-    await expectDiagnosis('other_store', other, '--catalog', current);
-    const steps = await expectDiagnosis(
-      'database_unreachable',
-      node.directory,
-      '--catalog',
-      'postgres://a:secret@127.0.0.1:1/a',
-    );
-    expect(JSON.stringify(steps)).not.toContain('secret');
+    await expectWrongDatabasesDiagnosed(node.directory, join(site.folder, 'other'), current);
     await (await dumpPostgres(current, site.folder))(old);
     node = await start(current);
     await put(node, 'later');

@@ -17,7 +17,7 @@ const under = ['env', `NODE_OPTIONS=--import=${new URL('../../support/without-na
 
 async function tierHits(nodes: readonly ServedNode[]): Promise<number> {
   const statuses = await Promise.all(nodes.map((node) => node.status()));
-  return statuses.flatMap(({ cacheTiers = [] }) => cacheTiers).reduce((sum, { hits }) => sum + hits, 0);
+  return statuses.flatMap(({ cacheTiers }) => cacheTiers).reduce((sum, { hits }) => sum + hits, 0);
 }
 
 describe.skipIf(missing !== undefined)(`the application cache${missing ? `, skipped: ${missing}` : ''}`, () => {

@@ -17,13 +17,18 @@ export type LimitCalls = {
    * Waits until the team may start a request and write `bodyBytes`. Resolves with the wait in milliseconds. The given
    * limits replace the earlier ones, also for running transfers.
    */
-  payForRequest(member: Membership, bodyBytes: number, options?: CallOptions): Promise<number>;
+  readonly payForRequest: (member: Membership, bodyBytes: number, options?: CallOptions) => Promise<number>;
   /** Waits until the team may transfer some of the wanted bytes, and at least one. */
-  payForBytes(member: Membership, rate: ByteRate, wantedBytes: number, options?: CallOptions): Promise<Taken>;
+  readonly payForBytes: (
+    member: Membership,
+    rate: ByteRate,
+    wantedBytes: number,
+    options?: CallOptions,
+  ) => Promise<Taken>;
   /** Charges work that is already done as further requests, without waiting. */
-  chargeRequests(member: Membership, requests: number, options?: CallOptions): Promise<void>;
+  readonly chargeRequests: (member: Membership, requests: number, options?: CallOptions) => Promise<void>;
   /** Waits until the team may run another large upload. Resolves when that turn has ended. */
-  takeUploadTurn(member: Membership, options: UploadTurnOptions): Promise<void>;
+  readonly takeUploadTurn: (member: Membership, options: UploadTurnOptions) => Promise<void>;
 };
 
 /** What a write needs if its team has a limit on writes. */
