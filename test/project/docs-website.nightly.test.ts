@@ -126,9 +126,9 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
 
   test('a link to a source file shows the file', async () => {
     await page.goto('/docs/decisions/object-lock.html');
-    await page.getByRole('link', { name: 'versions.ts' }).first().click();
-    await page.getByRole('heading', { name: 'src/store/catalog/versions.ts' }).waitFor();
-    const source = readFileSync(`${root}src/store/catalog/versions.ts`, 'utf8');
+    await page.getByRole('link', { name: 'plan-versions.ts' }).first().click();
+    await page.getByRole('heading', { name: 'src/store/catalog/plan-versions.ts' }).waitFor();
+    const source = readFileSync(`${root}src/store/catalog/plan-versions.ts`, 'utf8');
     expect(await page.locator('.vp-doc pre').textContent()).toBe(source.trimEnd());
   });
 

@@ -29,6 +29,7 @@ const rulesPath = join(root, 'deploy', 'monitoring', 'alerts.yaml');
 const rules = await readFile(rulesPath, 'utf8');
 const dashboard = JSON.parse(await readFile(join(root, 'deploy', 'monitoring', 'dashboard.json'), 'utf8')) as Dashboard;
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
+/** A healthy single server has no series of these metrics. */
 const siteMetrics = [
   'copyset_target_state',
   'copyset_target_lag_seconds',
@@ -36,6 +37,7 @@ const siteMetrics = [
   'copyset_conflicts',
   'copyset_mass_deletion_objects',
   'copyset_lifecycle_behind',
+  'copyset_jobs_failing',
   'copyset_checkpoint_troubled_runs',
   'copyset_catalog_copy_age_seconds',
   'copyset_catalog_member_up',
