@@ -207,7 +207,7 @@ test('an edge loses a bucket that is taken away, and everything when it is remov
   await upstream('set', 'lyon', '--buckets', 'second');
   await expect.poll(() => edge.status.buckets).toEqual([{ name: 'second', viewAgeMs: expect.any(Number) }]);
   expect(await statusOf(edge.client().getObject({ Bucket, Key: 'small/config' }))).toBe(403);
-  await upstream('remove', 'lyon');
+  expect(await upstream('rm', 'lyon')).toMatchObject({ code: 0 });
   await expect.poll(() => blockFiles(edge)).toEqual([]);
   expect(edge.status).toMatchObject({ state: 'removed', buckets: [] });
   expect((await upstream('ls')).lines.map(({ name }) => name)).not.toContain('lyon');
