@@ -44,6 +44,8 @@ test('one command lists the writes of all buckets, discards some, and restores t
   await west.start();
   for (const bucket of buckets) await west.admin.takeOverBucket({ bucket, force: true });
   await east.start();
+  const homes = async () => (await east.admin.listReplication()).map(({ home }) => home);
+  await expect.poll(homes).toEqual(['west', 'west']);
   for (const bucket of buckets) await Array.fromAsync(east.admin.rejoinBucket({ bucket }));
 
   const listed = await run();
