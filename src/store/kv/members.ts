@@ -12,6 +12,11 @@ export type DatabaseMember = {
   readonly hosts: readonly string[];
   /** `foreign`: a server of another database answers at this address, such as a restored copy. It is never used. */
   readonly state: 'up' | 'down' | 'foreign';
+  /**
+   * Set if a member of etcd is no longer used because of its records. It is `suspected` after it has returned a damaged
+   * record, and `outvoted` once a majority has agreed against it.
+   */
+  readonly damage?: 'suspected' | 'outvoted';
   /** Whether it counts towards `needed` while it is up. */
   readonly counts: boolean;
   /** Whether it is the primary of PostgreSQL, which is needed however many standbys are up. */
