@@ -14,7 +14,7 @@ export type Reading = { readonly rows: readonly Row[]; readonly cpuMs: number };
 const meter = new Meter();
 const caller = String(process.pid);
 
-for (const method of ['get', 'range', 'commit', 'changes', 'trim', 'status'] as const) {
+for (const method of ['get', 'range', 'commit', 'changes', 'trim', 'status', 'verify', 'confirmReads'] as const) {
   const original = PostgresKv.prototype[method];
   function counted(this: PostgresKv, ...request: unknown[]): unknown {
     const uncounted = { [method]: original.bind(this) } as unknown as KvCalls;

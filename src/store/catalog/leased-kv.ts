@@ -3,9 +3,11 @@
  * lease may have ended. Otherwise, a process that was paused could overwrite what others have written since, or answer
  * with stale data.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { Change, Commit, CommitResult, Entry, Kv, KvLimits, KvStatus, RangeQuery, RangeResult } from '../kv/kv.ts';
+import type { Verification, VerifyOptions } from '../kv/verification.ts';
 import type { Lease } from './lease.ts';
 
 export class LeasedKv implements Wrapper<Kv> {
@@ -43,6 +45,14 @@ export class LeasedKv implements Wrapper<Kv> {
 
   status(options?: CallOptions): Promise<KvStatus> {
     return this.#whileHeld(() => this.#inner.status(options));
+  }
+
+  verify(options?: VerifyOptions): Promise<Verification> {
+    return this.#whileHeld(() => this.#inner.verify(options));
+  }
+
+  confirmReads(since: number, options?: CallOptions): Promise<void> {
+    return this.#whileHeld(() => this.#inner.confirmReads(since, options));
   }
 
   /** Closes the store but does not release the lease, which is released separately after all writers have stopped. */

@@ -64,6 +64,8 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
     range: kv.range.bind(kv),
     changes: kv.changes.bind(kv),
     trim: kv.trim.bind(kv),
+    verify: kv.verify.bind(kv),
+    confirmReads: kv.confirmReads.bind(kv),
     status: kv.status.bind(kv),
     close: kv.close.bind(kv),
   };

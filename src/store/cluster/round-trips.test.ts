@@ -30,6 +30,8 @@ function distant(kv: Kv) {
     commit: (...args) => travel(() => kv.commit(...args)),
     changes: (...args) => travel(() => kv.changes(...args)),
     trim: (...args) => travel(() => kv.trim(...args)),
+    verify: (...args) => travel(() => kv.verify(...args)),
+    confirmReads: (...args) => travel(() => kv.confirmReads(...args)),
     status: (...args) => travel(() => kv.status(...args)),
     close: () => kv.close(),
   };

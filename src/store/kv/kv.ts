@@ -21,10 +21,14 @@
  * - Changes: `changes(after)` returns commits in revision order, each with its puts and deletes. If `trim` has deleted
  *   some of them, it rejects with `kv.compacted`. A store that may have lost revisions in a rebuild has a new
  *   `incarnation`.
+ * - Damage: a call that meets a damaged record rejects with `catalog.damaged`, and never treats the record as absent.
+ *   But a record whose key is damaged is no longer where a read looks for it. See `confirmReads`.
  * - Cancellation: every call takes `{signal}`; see base/async/abort.ts.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import type { Verification, VerifyOptions } from './verification.ts';
 
 export type Revision = number;
 
@@ -140,6 +144,22 @@ export type Kv = {
   /** Deletes the change log up to and including `upTo`. Entries are not affected. */
   trim(upTo: Revision, options?: CallOptions): Promise<void>;
   status(options?: CallOptions): Promise<KvStatus>;
+  /**
+   * Verifies the checksums of all records, in pages, and compares the members of the database at one revision. Damage
+   * is part of the result. The call rejects only if it could not finish.
+   */
+  verify(options?: VerifyOptions): Promise<Verification>;
+  /**
+   * Resolves if this client's reads since the revision `since` can be believed. Await it after reading, and before
+   * deleting anything because a record was absent. `since` is `status().revision` from before the first read.
+   *
+   * A majority of etcd's members must agree at one revision. It must include every member that has served this client
+   * since then, and none of those may have been replaced. Without a second opinion, all records must verify. Rejects
+   * with `catalog.damaged` otherwise, and with `kv.unreachable` or `busy` if the driver cannot tell now.
+   *
+   * This costs a pass over the catalog, so call it once for a batch, and only if there is something to delete.
+   */
+  confirmReads(since: Revision, options?: CallOptions): Promise<void>;
   /** Finishes running calls, then releases all resources. Later calls reject with `closed`. */
   close(): Promise<void>;
 };
@@ -156,6 +176,8 @@ export function withCommit(kv: Kv, commit: Kv['commit'], limits = kv.limits): Wr
     commit,
     changes: kv.changes.bind(kv),
     trim: kv.trim.bind(kv),
+    verify: kv.verify.bind(kv),
+    confirmReads: kv.confirmReads.bind(kv),
     status: kv.status.bind(kv),
     close: kv.close.bind(kv),
   };

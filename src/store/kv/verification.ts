@@ -1,8 +1,13 @@
-/** The result of verifying a whole catalog. Every driver with a database has `verify(options)`, which returns it. */
-import type { Revision } from './kv.ts';
+/** The options and the result of `Kv.verify`. */
+import type { CallOptions } from '../../base/async/abort.ts';
+
+export type VerifyOptions = CallOptions & {
+  /** Receives the number of records verified so far, after each page. It is not called across a socket. */
+  readonly onProgress?: ((records: number) => void) | undefined;
+};
 
 export type Verification = {
-  readonly revision: Revision;
+  readonly revision: number;
   /** The number of records whose checksums were verified. */
   readonly records: number;
   /** One sentence for each finding that the driver could not work around, up to a limit. They stop purges. */

@@ -175,6 +175,8 @@ async function storageWhere(meanwhile: (storage: MemoryStorage) => Promise<unkno
     },
     changes: (...args) => inner.changes(...args),
     trim: (...args) => inner.trim(...args),
+    verify: (...args) => inner.verify(...args),
+    confirmReads: (...args) => inner.confirmReads(...args),
     status: (...args) => inner.status(...args),
     close: () => inner.close(),
   };

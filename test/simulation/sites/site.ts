@@ -182,6 +182,8 @@ export class SimSite {
       changes: delayed(kv.changes.bind(kv)),
       status: delayed(kv.status.bind(kv)),
       trim: kv.trim.bind(kv),
+      verify: kv.verify.bind(kv),
+      confirmReads: kv.confirmReads.bind(kv),
       close: kv.close.bind(kv),
       commit: delayed(async (commit: Commit, options?: CallOptions) => {
         await pause(options);

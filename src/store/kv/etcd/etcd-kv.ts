@@ -6,6 +6,7 @@
  * The incarnation is the cluster id. A cluster restored from a backup needs a new `--initial-cluster-token`. With the
  * old token it has the same id, and lost revisions go unnoticed.
  */
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
@@ -31,6 +32,7 @@ import {
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim, isAcceptedWhenFull } from '../limits.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
+import type { Verification, VerifyOptions } from '../verification.ts';
 import { commitError, EtcdClient } from './client.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import { type Event, Event_EventType, type KeyValue } from './generated/kv_pb.js';
@@ -200,6 +202,15 @@ export class EtcdKv implements Kv {
       const compacted = newest === 0 ? 0 : await this.#compactedTo(Math.max(first - 1, trimmedTo), options);
       return { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster.toString(16) };
     });
+  }
+
+  async verify(options: VerifyOptions = {}): Promise<Verification> {
+    const { revision } = await this.status(options);
+    return { revision, records: 0, problems: [], members: [] };
+  }
+
+  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
+    await this.verify(options);
   }
 
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */

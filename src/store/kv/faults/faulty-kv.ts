@@ -34,6 +34,8 @@ export function withKvFaults(kv: Kv, faults: KvFaults): Wrapper<Kv> {
     changes: (after, limit, options) => call('changes', () => kv.changes(after, limit), options),
     trim: (upTo, options) => call('trim', () => kv.trim(upTo), options),
     status: (options) => call('status', () => kv.status(), options),
+    verify: (options) => call('verify', () => kv.verify(options), options),
+    confirmReads: (since, options) => call('confirmReads', () => kv.confirmReads(since), options),
     close: () => kv.close(),
   };
 }

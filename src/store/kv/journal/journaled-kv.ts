@@ -9,6 +9,7 @@
  * The inner store need not be durable, because it can be rebuilt from the journals. docs/formats/journal.md describes
  * the files and the recovery.
  */
+
 import { assert } from '../../../base/assert.ts';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
@@ -29,6 +30,7 @@ import type {
 } from '../kv.ts';
 import { checkCommit, isAcceptedWhenFull } from '../limits.ts';
 import type { StagedBatch, StagingKv } from '../staging.ts';
+import type { Verification, VerifyOptions } from '../verification.ts';
 import { changeSet } from './change-set.ts';
 import type { JournalPlace } from './files.ts';
 import type { JournalService } from './group.ts';
@@ -155,6 +157,14 @@ export class JournaledKv implements Kv {
 
   async status(options?: CallOptions): Promise<KvStatus> {
     return this.#open().status(options);
+  }
+
+  async verify(options?: VerifyOptions): Promise<Verification> {
+    return this.#open().verify(options);
+  }
+
+  async confirmReads(since: Revision, options?: CallOptions): Promise<void> {
+    return this.#open().confirmReads(since, options);
   }
 
   async commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {

@@ -2,6 +2,7 @@
  * The reference implementation of `Kv`. Tests and simulations use it as their catalog. Its states are immutable, so
  * readers never see a partial commit.
  */
+
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -25,6 +26,7 @@ import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../l
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
 import { ascend, find, insert, type OrderedMap } from '../ordered-map.ts';
 import { entryBatches, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
+import type { Verification, VerifyOptions } from '../verification.ts';
 
 export type MemoryKvOptions = {
   /** The source of the incarnation id for a new file. */
@@ -88,6 +90,16 @@ export class MemoryKv implements StagingKv {
   async status(options: CallOptions = {}): Promise<KvStatus> {
     this.#admit(options);
     return this.#file.status;
+  }
+
+  /** Records in memory have no checksums, so there is nothing to find. */
+  async verify(options: VerifyOptions = {}): Promise<Verification> {
+    const { revision } = await this.status(options);
+    return { revision, records: 0, problems: [], members: [] };
+  }
+
+  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
+    await this.verify(options);
   }
 
   close(): Promise<void> {

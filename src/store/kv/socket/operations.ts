@@ -5,7 +5,7 @@
 import { asBuffer, fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 
-export const kvMethods = ['get', 'range', 'commit', 'changes', 'trim', 'status'] as const;
+export const kvMethods = ['get', 'range', 'commit', 'changes', 'trim', 'status', 'verify', 'confirmReads'] as const;
 export type KvMethod = (typeof kvMethods)[number];
 
 export const operationOf = (method: KvMethod) => `kv.${method}`;

@@ -40,6 +40,8 @@ export async function openSocketKv(path: string, options: CallOptions = {}): Pro
     changes: (after, limit, more) => call('changes', [after, limit], more),
     trim: (upTo, more) => call('trim', [upTo], more),
     status: (more) => call('status', [], more),
+    verify: (more) => call('verify', [], more),
+    confirmReads: (since, more) => call('confirmReads', [since], more),
     close: () => {
       closing ??= inFlight.settled().then(() => connection.close());
       return closing;

@@ -28,6 +28,7 @@ import {
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
 import { batchBytes, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
+import type { Verification, VerifyOptions } from '../verification.ts';
 import {
   createCatalogFile,
   ensureSchema,
@@ -204,6 +205,15 @@ export class SqliteKv implements StagingKv {
   async status(options: CallOptions = {}): Promise<KvStatus> {
     this.#admit(options);
     return this.#status;
+  }
+
+  async verify(options: VerifyOptions = {}): Promise<Verification> {
+    const { revision } = await this.status(options);
+    return { revision, records: 0, problems: [], members: [] };
+  }
+
+  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
+    await this.verify(options);
   }
 
   close(): Promise<void> {

@@ -53,6 +53,8 @@ export class Catalog {
       changes: (after, limit, options) => call('changes', () => kv.changes(after, limit), options),
       trim: (upTo, options) => call('trim', () => kv.trim(upTo), options),
       status: (options) => call('status', () => kv.status(), options),
+      verify: (options) => call('verify', () => kv.verify(options), options),
+      confirmReads: (since, options) => call('confirmReads', () => kv.confirmReads(since), options),
       close: async () => {
         isClosed = true;
       },
@@ -83,6 +85,8 @@ export function countedKv(kv: KvCalls, meter: Meter, caller: string): KvCalls {
     range: (query, call) => read(`range ${kindOfKey(query.from)}`, kv.range(query, call), ({ entries }) => entries),
     changes: (...request) => read('changes', kv.changes(...request), (changes) => changes.flatMap(({ puts }) => puts)),
     status: (call) => read('status', kv.status(call), () => []),
+    verify: (call) => read('verify', kv.verify(call), () => []),
+    confirmReads: (since, call) => read('confirmReads', kv.confirmReads(since, call), () => []),
     trim: (upTo, call) => {
       meter.count(caller, 'commit', 'trim');
       return kv.trim(upTo, call);
