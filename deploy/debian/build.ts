@@ -3,12 +3,12 @@
  * other package source. Usage: `npm run package:debian`
  */
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { buildEtcd } from '../etcd/build.ts';
 import { buildPackage } from '../npm/build.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -44,15 +44,11 @@ async function addNode(tree: string): Promise<void> {
   await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.node'));
 }
 
-/**
- * Copies etcd and its license from Debian's package. A dependency on that package would start a second etcd as a
- * service, and would let an upgrade of the system change the version under a running site.
- */
+/** Debian's own etcd is out of support, and an upgrade of the system would change it under a running site. */
 async function addEtcd(tree: string): Promise<void> {
-  const license = '/usr/share/doc/etcd-server/copyright';
-  if (!existsSync(license)) throw new Error('The package carries etcd. To build it, run: apt-get install etcd-server');
-  await cp('/usr/bin/etcd', join(tree, 'usr/lib/copyset/libexec/etcd'));
-  await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.etcd'));
+  const etcd = buildEtcd();
+  await cp(join(etcd, 'bin/etcd'), join(tree, 'usr/lib/copyset/libexec/etcd'));
+  await cp(join(etcd, 'licenses'), join(tree, 'usr/share/doc/copyset/etcd'), { recursive: true });
 }
 
 async function writeTree(tree: string, content: string | undefined): Promise<void> {

@@ -2,28 +2,23 @@
  * Describes what a release contains: a bill of materials, and the texts of the licenses. Both come from the files of
  * the image, which has everything that the Debian package and the npm package have.
  *
- * Syft writes the bill. It cannot look into the console's bundle or into Debian's build of etcd, so this file adds
- * their parts, as Vite and dpkg list them.
+ * Syft writes the bill. It cannot look into the console's bundle, so this file adds its parts, as Vite lists them.
  */
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { installOnce } from '../../test/api/s3/stock-clients/support/install.ts';
 import { htmlFolder } from '../../tools/docs/website/pages.ts';
 import { packFolder } from './artifacts.ts';
 import { files, version } from './files.ts';
 import { condaProgram, shell } from './programs.ts';
 
-type Source = { readonly name: string; readonly version: string };
-
 const consoleLicenses = 'usr/lib/copyset/console/dist/licenses.md';
 
 const guide = `These are the licenses of the software in Copyset ${version}, at the paths that they have in the image.
 
-usr/share/doc/copyset/         Copyset, Node and etcd
+usr/share/doc/copyset/         Copyset, Node, etcd and its Go modules
 usr/lib/copyset/node_modules/  the npm packages that the server uses
 usr/lib/copyset/console/       the npm packages in the web console
 usr/share/                     the Debian packages in the image
-etcd/                          the Go libraries in etcd
 website.md                     the npm packages in the documentation website
 
 ${files.sbom} has the versions. It also names the license of each npm package that has no license file.
@@ -39,18 +34,11 @@ export async function describeDependencies(folder: string): Promise<void> {
   // The Dockerfile deletes no file, so the layers can simply be unpacked on top of each other.
   for (const layer of Layers)
     await shell(tree, 'tar -xf "$1" --anchored --exclude=dev --exclude=./dev', join(layers, layer));
-  const etcd = await sourcesOfEtcd();
-  await writeBill(tree, etcd, join(folder, files.sbom));
-  await writeLicenses(tree, etcd, folder);
+  await writeBill(tree, join(folder, files.sbom));
+  await writeLicenses(tree, folder);
 }
 
-/** Returns the source package of etcd, and those that Debian has compiled into the program. */
-async function sourcesOfEtcd(): Promise<readonly Source[]> {
-  const listed = await shell('/', `dpkg-query --show -f 'etcd (= \${source:Version}), \${Built-Using}' etcd-server`);
-  return [...listed.matchAll(/(\S+) \(= (\S+)\)/g)].map(([, name = '', version = '']) => ({ name, version }));
-}
-
-async function writeBill(tree: string, etcd: readonly Source[], path: string): Promise<void> {
+async function writeBill(tree: string, path: string): Promise<void> {
   const syft = await condaProgram('syft', ['syft=1.44']);
   const scan = `SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none "$1" scan dir:. --quiet \\
     --override-default-catalogers image --source-name copyset --source-version "$2" --output cyclonedx-json`;
@@ -61,46 +49,17 @@ async function writeBill(tree: string, etcd: readonly Source[], path: string): P
     const licenses = expression === undefined ? [] : [{ expression }];
     bill.components.push({ type: 'library', name, version, purl, licenses, description: 'Part of the web console' });
   }
-  for (const { name, version } of etcd) {
-    const purl = `pkg:deb/debian/${name}@${encodeURIComponent(version)}?arch=source&distro=debian-12`;
-    bill.components.push({ type: 'library', name, version, purl, description: 'Part of the program etcd' });
-  }
   await writeFile(path, `${JSON.stringify(bill, null, 2)}\n`);
 }
 
-async function writeLicenses(tree: string, etcd: readonly Source[], folder: string): Promise<void> {
+async function writeLicenses(tree: string, folder: string): Promise<void> {
   const licenses = join(folder, 'licenses');
   await mkdir(licenses);
   const copy = `find usr/share/{doc,common-licenses} usr/lib/copyset -type f -regextype egrep \\
     -iregex '.*/(common-licenses/|licen[cs]e|copying|copyright|notice|third.?party)[^/]*' \\
     -exec cp --parents --target-directory "$1" {} +`;
   await shell(tree, copy, licenses);
-  await cp(await licensesOfSources(etcd), join(licenses, 'etcd'), { recursive: true });
   await cp(join(htmlFolder, 'licenses.md'), join(licenses, 'website.md'));
   await writeFile(join(licenses, 'README'), guide);
   await packFolder(licenses, join(folder, files.licenses), `copyset-licenses-${version}`);
-}
-
-/** Returns a folder with one file for each source package. Each file comes from the smallest package built from it. */
-async function licensesOfSources(sources: readonly Source[]): Promise<string> {
-  const made = await installOnce('etcd-licenses', JSON.stringify(sources), async (folder) => {
-    const available = (await shell('/', "apt-cache dumpavail | grep -E '^(Package: |Source: |Size: |$)'"))
-      .trim()
-      .split('\n\n')
-      .map((text) => {
-        const field = (name: string) => new RegExp(`^${name}: (\\S+)`, 'm').exec(text)?.[1];
-        return { name: field('Package'), source: field('Source') ?? field('Package'), bytes: Number(field('Size')) };
-      })
-      .sort((left, right) => left.bytes - right.bytes);
-    const chosen = sources.map(({ name }) => {
-      const binary = available.find(({ source }) => source === name)?.name;
-      if (binary === undefined) throw new Error(`apt knows no package that is built from ${name}. Run: apt-get update`);
-      return { name, binary };
-    });
-    await shell(folder, 'mkdir texts && apt-get download "$@"', ...chosen.map(({ binary }) => binary));
-    const extract = 'dpkg-deb --fsys-tarfile "$1"_*.deb | tar -xO "./usr/share/doc/$1/copyright" > "texts/$2"';
-    for (const { name, binary } of chosen) await shell(folder, `${extract} && rm "$1"_*.deb`, binary, name);
-  });
-  if ('missing' in made) throw new Error(made.missing);
-  return join(made.folder, 'texts');
 }

@@ -75,7 +75,7 @@ export function replayCommand(name: string, seed: number): string {
   return `COPYSET_SEED=${seed} npm run test:long -- test/planted -t "${name}"`;
 }
 
-const copied = ['bin', 'planner', 'src', 'test', 'tools', 'vitest.config.ts', 'package.json'];
+const copied = ['bin', 'deploy/etcd', 'planner', 'src', 'test', 'tools', 'vitest.config.ts', 'package.json'];
 
 /** Runs `work` in a temporary copy of the project with these edits. */
 export async function withPlanted<T>(edits: readonly Edit[], work: (directory: string) => Promise<T>): Promise<T> {

@@ -1,5 +1,5 @@
 /** A copy of the program with a deliberate fault. It shows that a durability test fails when durability is missing. */
-import { cp, readFile, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -30,7 +30,8 @@ export async function plantProgram(directory: string, plant: Plant): Promise<str
 /** `names`: files and directories of the project. */
 export async function copyProgram(directory: string, names: readonly string[]): Promise<void> {
   for (const name of names) await cp(join(projectRoot, name), join(directory, name), { recursive: true });
-  await symlink(join(projectRoot, 'node_modules'), join(directory, 'node_modules'));
+  await mkdir(join(projectRoot, '.tools'), { recursive: true });
+  for (const name of ['node_modules', '.tools']) await symlink(join(projectRoot, name), join(directory, name));
 }
 
 export async function plantIn(directory: string, plant: Plant): Promise<void> {

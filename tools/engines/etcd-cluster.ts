@@ -69,19 +69,18 @@ function memberAt({ name, host, endpoint, peerUrl }: Place, cluster: string, dat
   };
   const restoreAlone: EtcdMember['restoreAlone'] = async (how) => {
     const [copy, snapshot] = [`${data}-copy`, `${data}.snapshot`];
-    const etcdctl = (...args: readonly string[]) => run('etcdctl', args, { env: { ...process.env, ETCDCTL_API: '3' } });
-    if (how === 'snapshot') await etcdctl(`--endpoints=${endpoint}`, 'snapshot', 'save', snapshot);
+    if (how === 'snapshot') await run('etcdctl', [`--endpoints=${endpoint}`, 'snapshot', 'save', snapshot]);
     await stop();
     await rm(copy, { recursive: true, force: true });
     if (how === 'snapshot')
-      await etcdctl(
+      await run('etcdutl', [
         'snapshot',
         'restore',
         snapshot,
         ...identity,
         `--initial-cluster=${name}=${peerUrl}`,
         `--data-dir=${copy}`,
-      );
+      ]);
     else await run('cp', ['-a', data, copy]);
     // The other members would disturb a copy that has their cluster id, so it does not listen for them.
     const apart = `--listen-peer-urls=${peerUrl.replace('127.0.0.', '127.0.1.')}`;

@@ -7,8 +7,8 @@ import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { buildEtcd } from '../../deploy/etcd/build.ts';
 import { freePort, kill, sendSignal } from './child.ts';
-import { installIfPossible, whyNotInstalled } from './debian.ts';
 import type { Engine } from './engine.ts';
 
 export type RunningEtcd = {
@@ -23,19 +23,29 @@ export type RunningEtcd = {
 
 const readyWithinMs = 20_000;
 const pollMs = 50;
-const needed = ['etcd', 'etcd-server'] as const;
 
 export const etcd: Engine = {
-  whyMissing: () => whyNotInstalled(...needed),
+  whyMissing: whyNoEtcd,
   start: async () => {
     const server = await startEtcdAt(await freePort(2379), [`--quota-backend-bytes=${8 * 2 ** 30}`]);
     return { options: { catalog: `etcd://${server.endpoint}/copyset` }, stop: () => server.stop() };
   },
 };
 
-/** Installs etcd if possible. Returns undefined if it is available, otherwise the reason. */
+/**
+ * Builds the etcd of the packages if necessary, and puts it first in this process's PATH. Returns undefined if it is
+ * available, otherwise the reason. In CI, a failed build throws, because the run would otherwise pass without its
+ * tests.
+ */
 export function whyNoEtcd(): string | undefined {
-  return installIfPossible(...needed);
+  try {
+    const entry = `${join(buildEtcd(), 'bin')}:`;
+    if (!process.env.PATH?.startsWith(entry)) process.env.PATH = entry + process.env.PATH;
+    return undefined;
+  } catch (error) {
+    if (process.env.CI !== undefined) throw error;
+    return `etcd could not be built. ${(error as Error).message.trim().split('\n').at(-1)}`;
+  }
 }
 
 export async function startEtcd(...options: readonly string[]): Promise<RunningEtcd> {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: with-packages.sh COMMAND...
-# As root on Debian, this script installs the packages that tests need. Then it runs the command.
+# As root on Debian, this script installs the packages that tests need. Then it builds etcd and runs the command.
 set -euo pipefail
 
 missing_packages() {
@@ -23,4 +23,6 @@ install_packages() {
 }
 
 install_packages "$@"
+# The first build takes all cores, so it would disturb the tests that run meanwhile.
+"$(dirname "$0")/../../deploy/etcd/build.sh" >/dev/null
 exec "$@"

@@ -5,12 +5,13 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { CopysetError } from '../../base/errors.ts';
 
-/** `version` has the form `3.4.23`. */
+/** `version` has the form `3.7.4`. */
 export type EtcdProgram = { readonly path: string; readonly version: string };
 
 const packaged = join(import.meta.dirname, '../../../libexec/etcd');
+export const supportedEtcd = 'etcd 3.6.9 or later';
 const howToInstall =
-  "Copyset's Debian package and image include etcd. Otherwise put etcd 3.4.22, 3.5.6 or a later release in PATH; " +
+  `Copyset's Debian package and image include etcd. Otherwise put ${supportedEtcd} in PATH; ` +
   'see https://etcd.io/docs/latest/install/';
 
 /** etcd reads options and proxies from the environment, so it gets only this one. */
@@ -48,6 +49,12 @@ export function partsOf(version: string): { readonly minor: number; readonly pat
 export function isSafe(version: string): boolean {
   const { minor, patch } = partsOf(version);
   return minor > 5 || (minor === 5 && patch >= 6) || (minor === 4 && patch >= 22);
+}
+
+/** Earlier releases are at the end of their life, or have https://github.com/etcd-io/etcd/issues/20418. */
+export function isSupported(version: string): boolean {
+  const { minor, patch } = partsOf(version);
+  return minor > 6 || (minor === 6 && patch >= 9);
 }
 
 /** Throws `precondition_failed` unless etcd `own` can open the data, or join the cluster, of etcd `used`. */

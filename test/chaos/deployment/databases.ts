@@ -3,7 +3,7 @@ import { findPostgres } from '../../../src/store/startup/catalog/local-postgres.
 import { asUser } from '../../store/cluster/machines/databases.ts';
 import { type Host, systemDisk } from './host.ts';
 
-/** The flags that name a member and its cluster. Both `etcd` and `etcdctl snapshot restore` take them. */
+/** The flags that name a member and its cluster. Both `etcd` and `etcdutl snapshot restore` take them. */
 export function etcdIdentity(host: Host, members: readonly Host[], directory = 'etcd'): string[] {
   const peerUrl = ({ machine }: Host) => `http://${machine.address}:2380`;
   return [

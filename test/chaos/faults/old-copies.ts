@@ -45,7 +45,7 @@ async function saveEtcd(world: World, host: Host): Promise<string | undefined> {
 async function restoreEtcd(host: Host, snapshot: string): Promise<string> {
   const identity = etcdIdentity(host, [host], 'restored').join(' ');
   await host.shell(
-    `rm -rf ${systemDisk}/restored ${systemDisk}/filler; etcdctl snapshot restore ${snapshot} ${identity}`,
+    `rm -rf ${systemDisk}/restored ${systemDisk}/filler; etcdutl snapshot restore ${snapshot} ${identity}`,
   );
   return installEtcd([host], 'restored');
 }

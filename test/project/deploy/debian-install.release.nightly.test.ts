@@ -58,7 +58,7 @@ describe.skipIf(missing !== undefined)(title, () => {
     const [, configuration = ''] = /`\/etc\/copyset.yaml`:\n\n```yaml\n(.*?)```/s.exec(text) ?? [];
     await inside(`cd /dist && ${install}`);
     expect(await inside(serveAsInstalled)).toBe('200');
-    expect(await inside('/usr/lib/copyset/libexec/etcd --version')).toContain('etcd Version: 3.');
+    expect(await inside('/usr/lib/copyset/libexec/etcd --version')).toContain('etcd Version: 3.7.');
     // Other users must not read the passwords in the configuration.
     const modes = await inside('stat -c "%U:%G %a" /etc/copyset.yaml /etc/default/copyset');
     expect(modes).toBe('root:copyset 640\nroot:copyset 640');

@@ -14,7 +14,6 @@ const needed = {
   iptables: 'iptables',
   ip: 'iproute2',
   mmdebstrap: 'mmdebstrap',
-  etcd: 'etcd-server',
 };
 /** The packages that each system has beyond the minimum. Neither has a compiler. */
 const systems = {

@@ -129,15 +129,17 @@ if (releaseFolder !== undefined) {
     expect(needed.length).toBeGreaterThan(100);
     expect([...needed, `node@${process.versions.node}`].filter((name) => !listed.includes(name))).toEqual([]);
     const names = components.map(({ name }) => name);
-    expect(['etcd', 'golang-google-grpc', 'libc6', 'koffi', 'react'].filter((name) => !names.includes(name))).toEqual(
-      [],
-    );
+    expect(
+      ['go.etcd.io/etcd/server/v3', 'google.golang.org/grpc', 'libc6', 'koffi', 'react'].filter(
+        (name) => !names.includes(name),
+      ),
+    ).toEqual([]);
   });
 
   test.each([
     ['usr/share/doc/copyset/LICENSE.node', 'Node.js is licensed for use as follows'],
-    ['usr/share/doc/copyset/LICENSE.etcd', 'Apache'],
-    ['etcd/golang-google-grpc', 'Apache'],
+    ['usr/share/doc/copyset/etcd/go.etcd.io/etcd/server/v3/LICENSE', 'Apache'],
+    ['usr/share/doc/copyset/etcd/google.golang.org/grpc/LICENSE', 'Apache'],
     ['usr/share/doc/libc6/copyright', 'Free Software Foundation'],
     ['usr/lib/copyset/node_modules/undici/LICENSE', 'MIT License'],
     ['usr/lib/copyset/console/dist/licenses.md', '## react '],

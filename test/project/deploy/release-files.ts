@@ -32,10 +32,8 @@ const contentInputs = [
   ...['bin', 'src', 'planner', 'console', 'docs', 'README.md', 'CHANGELOG.md', 'LICENSE'],
   ...['npm', 'compose', 'kubernetes', 'monitoring'].map((name) => `deploy/${name}`),
 ];
-const debianInputs = [...contentInputs, 'deploy/debian'];
+const debianInputs = [...contentInputs, 'deploy/debian', 'deploy/etcd'];
 const imageInputs = [...debianInputs, 'deploy/docker', 'test/project/deploy/docker.ts'];
-/** The Debian package carries the etcd of this machine. */
-const etcd = '/usr/bin/etcd';
 
 /** Hashes the inputs as they are in the work tree, without tests, and the `others`. A folder counts by its names. */
 async function recipeOf(inputs: readonly string[], others: readonly string[] = []): Promise<string> {
@@ -85,10 +83,10 @@ const builders = {
     build: async (folder: string) => packContent(folder, await compiledContent()),
   },
   debian: {
-    recipe: () => recipeOf(debianInputs, [etcd]),
+    recipe: () => recipeOf(debianInputs),
     build: async (folder: string) => buildDebianPackage(folder, await compiledContent(), 'none'),
   },
-  image: { recipe: () => recipeOf(imageInputs, [etcd]), build: buildTestImage },
+  image: { recipe: () => recipeOf(imageInputs), build: buildTestImage },
   chart: { recipe: () => recipeOf(['deploy/helm', 'test/project/deploy/conda.ts']), build: buildChart },
   wheel: { recipe: () => recipeOf(['python', 'test/clients/python/wheel.ts']), build: buildWheel },
   docs: { recipe: () => recipeOf(['tools/docs'], shownPaths()), build: buildWebsite },

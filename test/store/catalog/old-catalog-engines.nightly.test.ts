@@ -52,7 +52,7 @@ databaseTest(`a node notices a snapshot of etcd that was taken just before its l
   await node.status();
   await node.stop('SIGKILL');
 
-  await run('etcdctl', ['snapshot', 'restore', snapshot, '--data-dir', restored]);
+  await run('etcdutl', ['snapshot', 'restore', snapshot, '--data-dir', restored]);
   await etcd.restart(`--data-dir=${restored}`);
   node = await start();
   expect(await isOld(node)).toBe(true);

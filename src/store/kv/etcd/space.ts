@@ -1,5 +1,5 @@
 /**
- * Reads the space usage of etcd members from their metrics, which are available in all versions and without a login.
+ * Reads the space usage and the versions of etcd members from their metrics, which are available without a login.
  * The gRPC call `Status` is not used, because it needs an administrator and reports the quota only since etcd 3.6.
  */
 import { get as getHttp } from 'node:http';
@@ -24,13 +24,26 @@ export type SpaceUsage = {
   readonly isManaged?: boolean;
 };
 
+type Members = { readonly endpoints: readonly string[]; readonly tls?: EtcdTls | undefined };
+
 const timeoutMs = 5_000;
 
-/** Returns the usage of the fullest member that answers, or undefined if no member answers. */
-export async function readSpace(
-  { endpoints, tls }: { readonly endpoints: readonly string[]; readonly tls?: EtcdTls | undefined },
+/** Returns the version, such as `3.7.4`, of each member that answers. */
+export async function readVersions(
+  { endpoints, tls }: Members,
   options: CallOptions,
-): Promise<SpaceUsage | undefined> {
+): Promise<{ readonly endpoint: string; readonly version: string }[]> {
+  using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
+  const ask = async (endpoint: string) => {
+    const metrics = await readMetrics(endpoint, tls, limit.signal).catch(() => '');
+    const version = /^etcd_server_version\{server_version="([\d.]+)/m.exec(metrics)?.[1];
+    return version === undefined ? [] : [{ endpoint, version }];
+  };
+  return (await Promise.all(endpoints.map(ask))).flat();
+}
+
+/** Returns the usage of the fullest member that answers, or undefined if no member answers. */
+export async function readSpace({ endpoints, tls }: Members, options: CallOptions): Promise<SpaceUsage | undefined> {
   using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
   const answers = await Promise.allSettled(endpoints.map((endpoint) => readMetrics(endpoint, tls, limit.signal)));
   const usages = answers.flatMap((answer, at) => {

@@ -58,7 +58,7 @@ export function withoutSecrets(url: string): string {
 }
 
 /** Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
-async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
+export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
   const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
   const [, name, password = '', hosts = '', prefix = '', query = ''] = parts;
   const parameters = new URLSearchParams(query);
