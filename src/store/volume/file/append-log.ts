@@ -144,11 +144,6 @@ export class AppendLog {
     await this.#write(address, this.#admit(newJob({ kind: 'delete', address })));
   }
 
-  /** Deletes a block on behalf of a compaction. Unlike `delete`, it never rejects with `busy`. */
-  async leaveOut(address: BlockAddress): Promise<void> {
-    await this.#write(address, newJob({ kind: 'delete', address }));
-  }
-
   /** Copies a frame to the end of the log, unless it is no longer needed by then. */
   async move(from: Frame, stored: Uint8Array): Promise<void> {
     const job = newJob({ kind: 'move', from, stored });

@@ -175,16 +175,20 @@ describe('compaction', () => {
     expect(await readable(volume, kept)).toHaveLength(10);
   });
 
-  test('does not copy damaged blocks: it reports them, and they are missing afterwards', async () => {
+  test('reports a damaged block and keeps its bytes as they are, also through a power cut', async () => {
     const { trial, volume, blocks } = await opened(20);
-    await trial.damage(1, positionOf(8) + frameHeaderBytes + 500);
-    await deleteAll(volume, blocks.slice(0, 8));
-    await volume.compact();
-    expect(trial.damaged).toEqual([blocks[8]?.address]);
+    await volume.close();
+    const { address } = blocks[9] as SealedBlock;
+    await trial.damage(1, positionOf(9) + frameHeaderBytes + 500);
+    const compacting = await trial.open({ checkpointBytes: limits.segmentBytes });
+    const stored = await compacting.read(address);
+    await deleteAll(compacting, blocks.slice(0, 8));
+    await compacting.compact();
+    expect([trial.damaged, trial.problems]).toEqual([[address], []]);
     expect(Object.keys(await trial.files())).not.toContain('00000001.seg');
-    await expect(volume.read((blocks[8] as SealedBlock).address)).rejects.toMatchObject({ code: 'block.missing' });
-    trial.kill();
-    expect(await readable(await trial.open(), blocks)).toEqual([9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19]);
+    expect(await compacting.read(address)).toEqual(stored);
+    trial.boot(trial.memory.powerCut(seededRandom(1)));
+    expect(await (await trial.open()).read(address)).toEqual(stored);
   });
 
   test('does not report a repaired block as damaged', async () => {

@@ -6,8 +6,8 @@
  * A busy volume tolerates much garbage, because waiting makes compaction cheaper. An idle one gives most of it back to
  * the file system, so that a large delete or a conversion shows there.
  *
- * A frame that fails verification is not copied. Its block is reported and counts as missing from then on, so that
- * repair restores it. If a frame is unreadable, its segment stays until repair has replaced the block.
+ * A block that fails verification is reported, and copied as it is, with its old checksums: its intact chunks may be
+ * needed to restore it. If a frame is unreadable, its segment stays until repair has replaced the block.
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
@@ -80,6 +80,8 @@ export class Compactor {
   /** The segments whose compaction failed, with their live bytes at the time of the failure. */
   readonly #failed = new Map<number, number>();
   #isTight = false;
+  /** Whether a damaged block was copied since the position was last saved. */
+  #hasCopiedDamage = false;
   /** The size of all blocks, and since when it has been the same. A compaction does not change it. */
   #content = { bytes: -1, sinceMs: 0, isIdle: false };
   #running: Promise<void> | undefined;
@@ -224,14 +226,26 @@ export class Compactor {
     await log.seal(segment);
     const segmentBytes = ledger.segment(segment)?.bytes ?? 0;
     const { records } = await readSealed(disk, identity, { segment, segmentBytes });
-    await this.#copyNeeded(segment, recordsIn(records));
+    if (ledger.segment(segment)?.liveBytes !== 0) await this.#copyNeeded(segment, recordsIn(records));
     const unlisted = ledger.segment(segment)?.liveBytes === 0 ? [] : ledger.neededIn(segment);
     if (unlisted.length > 0) await this.#copyNeeded(segment, unlisted);
     if (ledger.segment(segment) === undefined) return; // The segment was lost in the meantime.
     assert(ledger.segment(segment)?.liveBytes === 0, `segment ${segment} is not needed`);
-    if (holdsSequence(records, log.position)) await writePosition(disk, log.position);
+    if (this.#hasCopiedDamage || holdsSequence(records, log.position)) await this.#savePosition();
     await this.#remove(segment);
     ledger.segmentRemoved(segment, recordsIn(records));
+  }
+
+  async #savePosition(): Promise<void> {
+    const { disk, ledger, log } = this.#parts;
+    const { segment = 0, bytes = 0 } = ledger.segments.findLast(({ liveBytes }) => liveBytes > 0) ?? {};
+    try {
+      await writePosition(disk, { sequence: log.position, segment, syncedBytes: bytes });
+      this.#hasCopiedDamage = false;
+    } catch (error) {
+      // A full disk must not prevent the deletion of a segment.
+      if (!isCopysetError(error, 'disk.full')) throw error;
+    }
   }
 
   async #copyNeeded(segment: number, frames: Iterable<Frame>): Promise<void> {
@@ -275,30 +289,24 @@ export class Compactor {
     const address = decodeAddress(frame.address);
     const expected = { address, volumeId: this.#parts.identity.volumeId };
     const isWhole = frame.kind === 'tombstone' || findDamage(stored, expected) === undefined;
-    if (isWhole) await this.#parts.log.move(frame, stored);
-    else await this.#leaveOut(frame, address);
+    if (!isWhole) {
+      this.#hasCopiedDamage = true;
+      if (this.#parts.ledger.isNeeded(frame)) this.#reportDamage(frame);
+    }
+    await this.#parts.log.move(frame, stored);
   }
 
   async #read(file: DiskFile, frame: Frame): Promise<Uint8Array> {
     if (frame.kind === 'tombstone') return emptyBytes;
     const stored = new Uint8Array(frame.storedBytes);
     try {
-      return stored.subarray(0, await file.read(stored, frame.position + frameHeaderBytes));
+      // If the file was cut short, the rest of the block is zeros and fails verification.
+      await file.read(stored, frame.position + frameHeaderBytes);
+      return stored;
     } catch (error) {
       this.#reportDamage(frame);
       throw error;
     }
-  }
-
-  /** Reports a damaged block and deletes it, unless the block has been replaced or deleted in the meantime. */
-  async #leaveOut(frame: Frame, address: BlockAddress): Promise<void> {
-    const { log, ledger, onDamage } = this.#parts;
-    for (let other = log.pendingOf(address); other !== undefined; other = log.pendingOf(address)) {
-      await Promise.allSettled([other.done]);
-    }
-    if (!ledger.isNeeded(frame)) return;
-    onDamage(address);
-    await log.leaveOut(address);
   }
 
   /**

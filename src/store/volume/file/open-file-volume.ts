@@ -2,7 +2,7 @@
 
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Gather } from '../../../base/async/gather.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
+import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
@@ -104,7 +104,7 @@ export type OpenFileVolume = {
    * Rejects if the volume must not be taken. It runs before the lock is taken, and again before anything is written.
    */
   readonly admit?: () => Promise<void>;
-  /** Called when compaction finds a damaged block, which is missing or unreadable from then on. */
+  /** Called when a scan or a compaction finds a damaged block. The volume keeps it. */
   readonly onDamage?: (address: BlockAddress) => void;
   /** Called for errors in the background. The volume stays in service. */
   readonly onProblem?: (error: CopysetError) => void;
@@ -157,6 +157,8 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     onGroup: (roomBytes) => compactor.wake(roomBytes),
   });
   const { onDamage = () => undefined, onProblem = () => undefined } = options;
+  for (const frame of started.segments.flatMap(({ damaged }) => damaged))
+    if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
   const compactor = new Compactor({ ...shared, disk: compactionDisk, segments, log, onDamage, onProblem });
   compactor.wake();
   const { reserveBytes } = limits;

@@ -216,6 +216,19 @@ describe('a start finds', () => {
     expect(await trial.files()).toEqual(files);
   });
 
+  test('the blocks that were appended to a truncated segment, and not those of its old sidecar', async () => {
+    const trial = await Trial.create();
+    const blocks = blocksOf(6);
+    const volume = await trial.open();
+    for (const block of blocks.slice(0, 3)) await volume.put(block);
+    await volume.close();
+    await (await trial.memory.open(segmentPath(1), 'write')).truncate(segmentHeaderBytes + frameBytes);
+    const again = await trial.open();
+    for (const block of blocks.slice(3)) await again.put(block);
+    trial.kill();
+    expect(await readable(await trial.open(), blocks)).toEqual([0, 3, 4, 5]);
+  });
+
   test('no blocks of a sidecar without segment', async () => {
     const trial = await Trial.create({ segmentBytes: 5000 });
     const blocks = blocksOf(8);
@@ -329,7 +342,7 @@ describe('damage', () => {
     expect(await readable(again, blocks)).toEqual([0, 1, 2, 3]);
   });
 
-  test.each(positions)('in %s makes one block missing, in a segment that is scanned', async (_, at) => {
+  test.each(positions)('in %s affects one block, in a segment that is scanned', async (_, at) => {
     const trial = await Trial.create({ segmentBytes: 5000 });
     const blocks = blocksOf(6);
     const volume = await trial.open();
@@ -338,7 +351,10 @@ describe('damage', () => {
     await trial.memory.remove('segments/00000001.idx');
     await trial.damage(1, segmentHeaderBytes + frameBytes + at);
     const before = await trial.bytesOf(1);
-    expect(await readable(await trial.open(), blocks)).toEqual([0, 2, 3, 4, 5]);
+    const again = await trial.open();
+    expect(await readable(again, blocks)).toEqual([0, 2, 3, 4, 5]);
+    const kept = at < 64 ? [] : [blocks[1]?.address];
+    expect([again.blocks, trial.damaged]).toEqual([5 + kept.length, kept]);
     expect(await trial.bytesOf(1)).toEqual(before);
   });
 

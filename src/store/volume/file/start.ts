@@ -8,7 +8,14 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { decodeLine, encodeLine, type VolumeIdentity } from '../identity.ts';
-import { recordBytes, segmentHeaderBytes, segmentSeed, sequenceAt } from '../segment/format.ts';
+import {
+  type Frame,
+  frameHeaderBytes,
+  recordBytes,
+  segmentHeaderBytes,
+  segmentSeed,
+  sequenceAt,
+} from '../segment/format.ts';
 import type { SegmentAccount } from '../segment/ledger.ts';
 import type { ActiveSegment } from './append-log.ts';
 import type { GroupWriter } from './group-writer.ts';
@@ -32,7 +39,11 @@ export type StartParts = {
   readonly writer: GroupWriter;
 };
 
-export type LoadedSegment = { readonly account: Omit<SegmentAccount, 'liveBytes'>; readonly records: Buffer };
+export type LoadedSegment = {
+  readonly account: Omit<SegmentAccount, 'liveBytes'>;
+  readonly records: Buffer;
+  readonly damaged: readonly Frame[];
+};
 
 export type Started = {
   readonly segments: readonly LoadedSegment[];
@@ -46,15 +57,16 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
   const names = await listSegmentFiles(parts);
   const numbers = names.filter(({ kind }) => kind === 'segment').map(({ segment }) => segment);
   const last = numbers.pop();
+  const saved = await readPosition(parts.disk);
   const segments: LoadedSegment[] = [];
   for (const segment of numbers) segments.push(await loadSealed(parts, await findSegment(parts, segment)));
-  const active = last === undefined ? undefined : await loadLast(parts, last, segments);
+  const active = last === undefined ? undefined : await loadLast(parts, last, segments, saved);
   return {
     segments,
     active,
     spareFiles: await findSpares(parts.disk, names),
-    nextSegment: 1 + (names.at(-1)?.segment ?? 0),
-    nextSequence: 1 + Math.max(highestSequence(segments), await readPosition(parts.disk)),
+    nextSegment: 1 + Math.max(names.at(-1)?.segment ?? 0, saved.segment),
+    nextSequence: 1 + Math.max(highestSequence(segments), saved.sequence),
   };
 }
 
@@ -91,8 +103,8 @@ async function findSegment({ disk, guard }: StartParts, segment: number): Promis
 
 async function loadSealed({ disk, identity, guard }: StartParts, file: SegmentFile): Promise<LoadedSegment> {
   const readOnly = guard.retired !== undefined;
-  const { records, sidecarBytes } = await readSealed(disk, identity, file, { readOnly });
-  return { account: { segment: file.segment, bytes: file.segmentBytes, sidecarBytes, sealed: true }, records };
+  const { records, sidecarBytes, damaged } = await readSealed(disk, identity, file, { readOnly });
+  return { account: { segment: file.segment, bytes: file.segmentBytes, sidecarBytes, sealed: true }, records, damaged };
 }
 
 /** Adds the newest segment to `segments`, and returns it if more frames can be appended to it. */
@@ -100,9 +112,11 @@ async function loadLast(
   parts: StartParts,
   segment: number,
   segments: LoadedSegment[],
+  saved: SavedPosition,
 ): Promise<ActiveSegment | undefined> {
   const file = await findSegment(parts, segment);
-  const frames = await readFrames(parts.disk, parts.identity, file);
+  const syncedBytes = saved.segment === segment ? saved.syncedBytes : 0;
+  const frames = await readFrames(parts.disk, parts.identity, { ...file, syncedBytes });
   if (frames.end === segmentHeaderBytes && parts.guard.retired === undefined) {
     // The segment has no frames, so nothing in it was acknowledged.
     await parts.disk.remove(segmentPath(segment));
@@ -111,7 +125,7 @@ async function loadLast(
   const active = await reopen(parts, file, frames);
   const bytes = active?.end ?? file.segmentBytes;
   const account = { segment, bytes, sidecarBytes: frames.sidecarBytes, sealed: active === undefined };
-  segments.push({ account, records: frames.records.bytes });
+  segments.push({ account, records: frames.records.bytes, damaged: frames.damaged });
   return active;
 }
 
@@ -121,12 +135,15 @@ async function loadLast(
 async function reopen(
   { disk, identity, guard, writer }: StartParts,
   { segment, segmentBytes }: SegmentFile,
-  { end: framesEnd, records, isListed }: FoundFrames,
+  { end: framesEnd, records, isListed, sidecarBytes, torn }: FoundFrames,
 ): Promise<ActiveSegment | undefined> {
   if (guard.retired !== undefined) return undefined;
   const file = await disk.open(segmentPath(segment), 'write', { direct: writer.direct });
   const end = alignUp(framesEnd, writer.alignBytes);
   try {
+    // The sidecar of a file that was cut short would seem valid again once the file has grown.
+    if (sidecarBytes === 0) await disk.remove(sidecarPath(segment));
+    for (const frame of torn) if (frame.position < framesEnd) await eraseHeader(disk, frame);
     if (framesEnd < segmentBytes) await file.truncate(framesEnd);
     // Pad the file with zeros where a torn frame may have been.
     if (framesEnd < end) await file.truncate(end);
@@ -139,6 +156,16 @@ async function reopen(
     await file.close();
     if (guard.retired !== undefined) return undefined;
     throw error;
+  }
+}
+
+/** Hides a torn frame from later scans, which would take it for a block that was complete and has been damaged. */
+async function eraseHeader(disk: Disk, { segment, position }: Frame): Promise<void> {
+  const file = await disk.open(segmentPath(segment), 'write');
+  try {
+    await file.write([new Uint8Array(frameHeaderBytes)], position);
+  } finally {
+    await file.close();
   }
 }
 
@@ -157,23 +184,23 @@ function highestSequence(segments: readonly LoadedSegment[]): number {
  */
 const positionKind = { format: 'copyset-position', version: 1 };
 
-/** Reads the saved position. Returns 0 if the file is missing or damaged, so that damage does not prevent the start. */
-async function readPosition(disk: Disk): Promise<number> {
+/** The file also says how much of a segment was synced, so that a damaged frame there does not pass for a torn one. */
+type SavedPosition = { readonly sequence: number; readonly segment: number; readonly syncedBytes: number };
+
+const noPosition: SavedPosition = { sequence: 0, segment: 0, syncedBytes: 0 };
+
+/** Reads the saved position. A damaged file counts as missing, so that it does not prevent the start. */
+async function readPosition(disk: Disk): Promise<SavedPosition> {
   const bytes = await readWholeFile(disk, positionPath);
-  if (bytes === undefined) return 0;
+  if (bytes === undefined) return noPosition;
   try {
-    return Number(decodeLine(bytes, positionKind, `${disk.root}: the position of the volume`).sequence);
+    return { ...noPosition, ...decodeLine(bytes, positionKind, `${disk.root}: the position of the volume`) };
   } catch (error) {
-    if (isCopysetError(error, 'format.damaged')) return 0;
+    if (isCopysetError(error, 'format.damaged')) return noPosition;
     throw error;
   }
 }
 
-/** Saves the position. A full disk is ignored, because it must not prevent the deletion of a segment. */
-export async function writePosition(disk: Disk, sequence: number): Promise<void> {
-  try {
-    await replaceFile(disk, positionPath, encodeLine(positionKind, { sequence }));
-  } catch (error) {
-    if (!isCopysetError(error, 'disk.full')) throw error;
-  }
+export function writePosition(disk: Disk, position: SavedPosition): Promise<void> {
+  return replaceFile(disk, positionPath, encodeLine(positionKind, position));
 }

@@ -7,13 +7,12 @@ const maxRememberedFrames = 16_384;
 
 /**
  * Returns a function that reports each bad frame once, because a report starts a scrub and counts as a disk error. A
- * repaired block has a new frame, so new damage to it is reported.
+ * frame keeps its sequence number when it is moved. A repaired block has a new one, so new damage to it is reported.
  */
 export function reportOnce(onDamage: (address: BlockAddress) => void): (frame: Frame) => void {
-  const reported = new BoundedMap<string, true>(maxRememberedFrames);
-  return ({ segment, position, address }) => {
-    const place = `${segment}:${position}`;
-    if (!reported.has(place)) onDamage(decodeAddress(address));
-    reported.set(place, true);
+  const reported = new BoundedMap<number, true>(maxRememberedFrames);
+  return ({ sequence, address }) => {
+    if (!reported.has(sequence)) onDamage(decodeAddress(address));
+    reported.set(sequence, true);
   };
 }
