@@ -106,15 +106,15 @@ export class Machine {
     return readSiteFile(this.directory);
   }
 
-  /** Returns a client with the root key that makes no retries. */
-  s3(): S3Client {
+  /** Returns a client with the root key. By default, it makes no retries. */
+  s3({ maxAttempts = 1 } = {}): S3Client {
     const credentials = { ...this.#site.rootKey };
     return new S3Client({
       endpoint: this.endpoint,
       region: 'us-east-1',
       forcePathStyle: true,
       credentials,
-      maxAttempts: 1,
+      maxAttempts,
     });
   }
 }
