@@ -25,7 +25,6 @@ import { scrub } from '../../store/maintenance/scrubber.ts';
 import { findIncomplete } from '../../store/replica/stored-slots.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
 import type { Storage } from '../../store/startup/storage.ts';
-import { areOnOneDisk } from '../../store/startup/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
@@ -153,7 +152,7 @@ async function storeStatus(
   const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
   const facts = { ...measured, underReplicatedBlocks, state, classes };
-  const isOneDisk = await sharesOneDisk(storage, volumes, site);
+  const isOneDisk = sharesOneDisk(volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
   const copies = possibleCopies(storage, classes);
   const status = {
@@ -230,10 +229,11 @@ async function countShortBlocks(
   return reports.reduce((sum, { missing }) => sum + missing, known);
 }
 
-async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[], site: SiteStatus | undefined) {
-  const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
+function sharesOneDisk(volumes: readonly VolumeStatus[], site: SiteStatus | undefined): boolean {
+  const inUse = volumes.filter((volume) => volume.state === 'active');
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
-  return hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock));
+  const isCommon = (disk: string) => inUse.every(({ disks }) => disks?.includes(disk));
+  return hosts.size <= 1 && inUse[0]?.disks?.some(isCommon) === true;
 }
 
 type SiteFacts = {

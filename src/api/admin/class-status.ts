@@ -1,10 +1,12 @@
 /** Describes each placement class for `status`. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { codeOfClass, isCodedClass, printCode } from '../../base/erasure-code.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { bucketsOf } from '../../clients/admin/replication-status.ts';
+import { isTrial } from '../../clients/admin/shared-disks.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { printClass, printRule } from '../../store/layout/layout.ts';
@@ -42,7 +44,7 @@ export async function classStatuses(storage: Storage, facts: ClassFacts, call: C
       usableBytes: usableBytesOf(layout, facts.volumes),
       survives,
       incompleteBlocks,
-      summary: describeSpare(survives) + (incompleteBlocks > 0 ? ` ${waiting}` : ''),
+      summary: describeSpare(survives, isTrial(facts.volumes)) + (incompleteBlocks > 0 ? ` ${waiting}` : ''),
     });
   }
   return statuses;
@@ -66,10 +68,11 @@ async function survivalOfClass(
   };
 }
 
-function describeSpare({ volumes, nodes = 0 }: ClassStatus['survives']): string {
+function describeSpare({ volumes, nodes = 0 }: ClassStatus['survives'], sharesDisks: boolean): string {
   if (volumes < 0 || nodes < 0) return 'Some data may be unreadable now.';
-  if (volumes === 0) return 'No further disk may fail.';
-  return `Any ${counted(volumes, 'disk')}${nodes > 0 ? ` or any ${counted(nodes, 'node')}` : ''} may fail.`;
+  const [unit, note] = sharesDisks ? ['volume', ' This is a trial, whose volumes share a disk.'] : ['disk', ''];
+  if (volumes === 0) return `No further ${unit} may fail.${note}`;
+  return `Any ${counted(volumes, unit)}${nodes > 0 ? ` or any ${counted(nodes, 'node')}` : ''} may fail.${note}`;
 }
 
 /** Adds how many more disks the journals survive. An idle journal may not have noticed that its volume is offline. */

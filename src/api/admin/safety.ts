@@ -13,7 +13,7 @@ export type SafetyFacts = Pick<
 > & {
   /** The number of copies that blocks get in each bucket with copies, or in a new bucket if there are no buckets. */
   readonly copies: readonly number[];
-  /** Whether all volumes are on one file system. */
+  /** Whether all volumes are on one disk. */
   readonly sharesOneDisk: boolean;
   /** Whether some coded blocks cannot be read without one of several nodes. */
   readonly dependsOnOneNode?: boolean;

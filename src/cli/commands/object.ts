@@ -100,7 +100,7 @@ function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCo
 function describePlacement(placement: BlockPlacement): string {
   const { rule, erasure, copies, partition, spread, movesTo, repairSinceMs } = placement;
   const form = erasure === undefined ? counted(copies, 'copy', 'copies') : `${erasure} fragments`;
-  // By default a volume is its own domain of the level `disk`, even if it shares a device with others.
+  // In a trial, a volume is its own domain of the level `disk`, although it shares the device with others.
   const apart = copies === 1 ? '' : `, each on its own ${spread === 'disk' ? 'volume' : spread}`;
   return [
     `${form}, placement ${rule}, partition ${partition}${apart}`,

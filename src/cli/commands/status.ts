@@ -10,6 +10,7 @@ import type {
   VolumeStatus,
 } from '../../clients/admin/contract.ts';
 import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
+import { isTrial } from '../../clients/admin/shared-disks.ts';
 import { withVolumeNames } from '../../clients/admin/volume-names.ts';
 import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
@@ -198,12 +199,13 @@ function wrapProblem(text: string): string {
  * The lines of `status` about erasure codes and copies. A store that has only copies gets no lines, because the first
  * sentence of `status` says it all.
  */
-function describeClasses({ classes, catalog }: StoreStatus): string[] {
+function describeClasses({ classes, catalog, volumes }: StoreStatus): string[] {
   if (classes.every(({ erasure }) => erasure === undefined)) return [];
   const lines = classes.flatMap(describeClass);
   const { journals, survivesVolumes } = catalog;
   if (survivesVolumes === undefined) return lines;
-  const spare = survivesVolumes > 0 ? `Any ${counted(survivesVolumes, 'disk')}` : 'No further disk';
+  const unit = isTrial(volumes) ? 'volume' : 'disk';
+  const spare = survivesVolumes > 0 ? `Any ${counted(survivesVolumes, unit)}` : `No further ${unit}`;
   return [...lines, `Catalog: ${counted(journals.length, 'journal')}. ${spare} may fail.`];
 }
 

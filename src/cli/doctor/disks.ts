@@ -8,12 +8,12 @@ import { dirname, join } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from '../../base/mounts.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';
 import { identify } from '../../store/startup/volumes/volumes.ts';
 import type { Diagnosis } from './diagnosis.ts';
-import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from './mounts.ts';
 import { isNode } from './site.ts';
 
 type Location = {

@@ -10,6 +10,7 @@ import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { firstFormatLevel } from '../../base/format-level.ts';
 import type { StoreId } from '../../base/ids.ts';
+import { mountOf, parseMounts } from '../../base/mounts.ts';
 import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { openCatalogAt } from '../../store/startup/catalog/catalog-url.ts';
 import { startLocalPostgres } from '../../store/startup/catalog/local-postgres.ts';
@@ -17,7 +18,6 @@ import { checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
-import { mountOf, parseMounts } from './mounts.ts';
 
 let folder: string;
 

@@ -35,6 +35,8 @@ export type VolumeStatus = {
   readonly freeBytes: number;
   /** Identifies the file system among those of its node. */
   readonly device?: string | undefined;
+  /** The physical disks below that file system, as far as they are known. A reboot can change their names. */
+  readonly disks?: readonly string[] | undefined;
   /** The size of that file system. */
   readonly totalBytes?: number | undefined;
   /** The number of copies that the volume's storage engine makes of every stored byte. */

@@ -78,6 +78,8 @@ export type DiskSpace = {
   readonly freeBytes: number;
   /** Identifies the file system on this machine. Undefined for a simulated disk. */
   readonly device?: string;
+  /** The physical disks below that file system, as far as they are known. A reboot can change their names. */
+  readonly disks?: readonly string[] | undefined;
 };
 
 /** A lock that is held until `release`. The kernel releases it when the process ends, so stale locks cannot occur. */

@@ -10,6 +10,7 @@ import { removeVolumeEntry } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { readWithheld } from '../catalog/volume-claims.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
+import { givenDomainOf } from '../replica/core/disk-domains.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
@@ -155,7 +156,7 @@ function newEntry(
   const previous = replaced ?? registry.get(known.id)?.entry;
   const configured = places.find(({ path }) => absoluteLocation(path) === known.path);
   const weight = input.weight ?? (previous === undefined ? configured?.weight : chosenWeightOf(previous));
-  const previousDomain = previous?.domain.join('/').replace(previous.id, known.id);
+  const previousDomain = previous && givenDomainOf(previous).join('/').replace(previous.id, known.id);
   const domain = input.domain ?? previousDomain ?? configured?.domain ?? domainOfEngine(known.path, registry.all());
   const kind = input.kind ?? previous?.kind ?? configured?.kind;
   const others = registry
@@ -167,7 +168,11 @@ function newEntry(
   const entry = entryOf(known, repair.clock, place, domains);
   if (previous !== undefined) return { ...entry, weight: weight ?? previous.weight };
   // The check counts volumes, not bytes. Otherwise it would refuse a second small disk for a node that has too little.
-  const counted = others.map((other) => (other.capacityBytes === undefined ? other : { ...other, weight: 1 }));
+  const counted = others.map((other) => ({
+    ...other,
+    domain: givenDomainOf(other),
+    weight: other.capacityBytes === undefined ? other.weight : 1,
+  }));
   if (input.allowUnbalanced !== true) refuseOverload(context.bucketDefaults.copies, [...counted, entry], entry);
   return entry;
 }

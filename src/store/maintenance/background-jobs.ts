@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
@@ -29,6 +29,7 @@ import { LogTrimmer } from './log-trimmer.ts';
 import { moveRound } from './move-buckets.ts';
 import { repairRound } from './repair.ts';
 import { continueComparison, scrub, suggestsDamage } from './scrubber.ts';
+import { SharedDisks } from './shared-disks.ts';
 import { TakeBack } from './take-back.ts';
 import { VolumeMonitor } from './volume-monitor.ts';
 import { recordLast, VolumePositions } from './volume-positions.ts';
@@ -118,6 +119,8 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const volumeMonitor = newVolumeMonitor(options, () => wakeRepair());
   const positions = new VolumePositions({ storage, catalog, log, duties, onMissing: () => wakeRepair() });
   await positions.opened(storage.registry.local(), call);
+  const sharedDisks = await startSpreading(options, runner, call);
+  const adopting = { storage, directory, positions, places, node: duties.node };
   const monitoringVolumes = runner.every('volume monitor', { ...urgent, pauseMs: monitorPauseMs }, ({ signal }) =>
     monitorVolumes({ ...options, volumeMonitor, positions }, signal),
   );
@@ -130,9 +133,6 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const wakeRepair = () => repairing.wake();
   startCoordinatorJobs(options, runner);
   const collection = startReclaiming(options, runner);
-  runner.every('journal monitor', { ...urgent, pauseMs: journalPauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
-    maintainJournals({ storage, catalog, log }, signal),
-  );
   const scrubbing = startScrubbing(options, runner);
   const journalScrubber = startJournalScrubber(options, runner);
   const recording = runner.every('volume positions', { ...listing, pauseMs: positionPauseMs }, ({ signal }) =>
@@ -165,7 +165,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     volumeMonitor,
     collection,
     positions,
-    adopt: (volume, call) => adoptVolume({ storage, directory, positions, places, node: duties.node }, volume, call),
+    adopt: async (volume, call) => sharedDisks.place(await adoptVolume(adopting, volume, call), call),
     compareVolumes: async (volumes, call) => {
       await positions.compare(volumes, call);
       recording.wake();
@@ -180,6 +180,17 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
       await recordLast(positions, log);
     },
   };
+}
+
+/** Starts the jobs that keep failure domains and journals in line with the disks. */
+async function startSpreading(options: BackgroundOptions, runner: JobRunner, call: CallOptions): Promise<SharedDisks> {
+  const sharedDisks = new SharedDisks(options.storage, options.directory.path);
+  // The first write needs the right domains. If the catalog is read-only, the job reports that and tries again.
+  await sharedDisks.round(call).catch(throwIfBug);
+  const rules = { ...urgent, pauseMs: journalPauseMs, stalledAfterMs: hourMs };
+  runner.every('search for shared disks', rules, ({ signal }) => sharedDisks.round({ signal }));
+  runner.every('journal monitor', rules, ({ signal }) => maintainJournals(options, signal));
+  return sharedDisks;
 }
 
 async function monitorVolumes(

@@ -64,7 +64,10 @@ export function chooseJournalVolumes(
   const isAnyDraining = registry.some(({ entry }) => now.includes(entry.id) && entry.state === 'draining');
   const working = staying.filter(({ volume, isOffline }) => volume !== undefined && !isOffline);
   const shrinks = isAnyDraining && working.length === staying.length && staying.length >= journalCount;
-  return chosen.size > staying.length || shrinks ? [...chosen.values()] : undefined;
+  const domains = new Set(staying.map(domainOf)).size;
+  // Two journals on one disk could be a majority, and acknowledge a commit that no other disk has.
+  const isCrowded = domains > 1 && domains < staying.length && working.length === staying.length;
+  return chosen.size > domains || shrinks || isCrowded ? [...chosen.values()] : undefined;
 }
 
 function domainOf({ entry }: RegisteredVolume): string {

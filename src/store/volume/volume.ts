@@ -56,6 +56,8 @@ export type VolumeUsage = {
   readonly freeBytes: number;
   /** Identifies the file system on this machine, if there is one. Volumes on one file system share its free space. */
   readonly device?: string | undefined;
+  /** The physical disks below that file system, as far as they are known. A reboot can change their names. */
+  readonly disks?: readonly string[] | undefined;
   /** The size of that file system. */
   readonly totalBytes?: number | undefined;
 };

@@ -1,39 +1,19 @@
 /** Servers on file systems of different sizes. Each process mounts its own, in a private mount namespace. */
-import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm, statfs } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { eachBounded } from '../../../src/base/async/promises.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { settingsKey } from '../../../src/store/catalog/records/lease.ts';
 import { changeVolumes } from '../../../src/store/replica/change-volumes.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
-import { S3Client } from '../../support/client.ts';
-import { launchDev, whenReady } from '../../support/dev-process.ts';
+import type { S3Client } from '../../support/client.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { commandOn, untilSettled, waiting, withEtcd } from '../cluster/operated-site.ts';
 import { type ServedNode, ServedSite } from '../cluster/served-site.ts';
-
-type Disk = { readonly path: string; readonly mebibytes: number };
-
-const canMount = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'trial', tmpdir()]).status === 0;
-
-/** The command that runs a server with these disks. */
-function withDisks(disks: readonly Disk[]): string[] {
-  const mounts = disks.map(
-    ({ path, mebibytes }) => `mkdir '${path}'; mount -t tmpfs -o size=${mebibytes}M d '${path}'`,
-  );
-  return ['unshare', '--mount', 'sh', '-ec', `${mounts.join('; ')}; exec "$@"`, 'sh'];
-}
-
-function resize(pid: number, { path, mebibytes }: Disk): void {
-  const args = ['-t', String(pid), '-m', 'mount', '-o', `remount,size=${mebibytes}M`, path];
-  expect(String(spawnSync('nsenter', args).stderr)).toBe('');
-}
+import { canMount, type Disk, resize, startOnDisks, withDisks } from './private-disks.ts';
 
 async function usedBytesOf(pid: number, { path }: Disk): Promise<number> {
   const { blocks, bfree, bsize } = await statfs(`/proc/${pid}/root${path}`);
@@ -64,21 +44,12 @@ function expectEven(fills: readonly number[]): void {
 
 describe.skipIf(!canMount)('one machine', () => {
   /** The store begins with four disks. Two more are mounted. */
-  async function startStore(stack: AsyncDisposableStack) {
-    const folder = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-unequal-')), (path) =>
-      rm(path, { recursive: true }),
-    );
-    const disks = [100, 200, 200, 300, 400, 500].map((mebibytes, at) => ({ path: join(folder, `d${at}`), mebibytes }));
-    const [directory, first] = [join(folder, 'store'), disks.slice(0, 4)];
-    const args = ['--replicas', '2', '--volumes', first.map(({ path }) => `${path}/v`).join()];
-    const program = stack.adopt(launchDev(directory, args, { under: withDisks(disks) }), async (each) => {
-      each.signal('SIGKILL');
-      await each.ended;
+  const startStore = (stack: AsyncDisposableStack) =>
+    startOnDisks(stack, {
+      sizes: [100, 200, 200, 300, 400, 500],
+      volumes: ['d0/v', 'd1/v', 'd2/v', 'd3/v'],
+      args: ['--replicas', '2'],
     });
-    const client = new S3Client((await whenReady(program)).ready);
-    await client.createBucket('models');
-    return { directory, disks, program, client, status: () => connectAdmin(directory).status({}) };
-  }
 
   test('fills disks of 1:2:2:3 evenly with two copies', async () => {
     await using stack = new AsyncDisposableStack();

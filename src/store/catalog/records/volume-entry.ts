@@ -47,6 +47,8 @@ const fields = {
   scrubs: optional(12, uintField),
   /** The code of `reason`, if the store has changed the state by itself. The two fields always change together. */
   cause: optional(13, enumField(['offline', 'offline-while-draining', 'sync-failed', 'errors'])),
+  /** The last name of `domain` as it was given, while the volume is in the domain of another one on its disk. */
+  givenDisk: optional(14, textField),
 };
 
 export type VolumeEntry = RecordOf<typeof fields>;

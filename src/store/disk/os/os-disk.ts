@@ -1,4 +1,5 @@
 /** The disk driver for real file systems. The files and directories that it creates are private to the current user. */
+
 import { constants, fdatasync, writev } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import * as fs from 'node:fs/promises';
@@ -7,6 +8,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
 import { type FileSpan, libc } from '../../../base/libc.ts';
+import { diskNamesOf } from '../../../base/mounts.ts';
 import { openAbortable, runAbortable } from '../calls.ts';
 import { assertDirect } from '../direct.ts';
 import {
@@ -42,6 +44,8 @@ export function openOsDisk(root: string): Disk {
 
 class OsDisk implements Disk {
   readonly root: string;
+  /** The disks of the file system that the root was last found on. */
+  #below: Pick<DiskSpace, 'device' | 'disks'> | undefined;
 
   constructor(root: string) {
     this.root = root;
@@ -80,7 +84,13 @@ class OsDisk implements Disk {
   }
 
   space(options?: CallOptions): Promise<DiskSpace> {
-    return this.#call('space', '', freeSpace, options);
+    const measure = async (absolute: string) => {
+      const [{ bsize, blocks, bavail }, { dev }] = await Promise.all([fs.statfs(absolute), fs.stat(absolute)]);
+      const device = String(dev);
+      if (this.#below?.device !== device) this.#below = { device, disks: await diskNamesOf(absolute) };
+      return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, ...this.#below };
+    };
+    return this.#call('space', '', measure, options);
   }
 
   /**
@@ -175,11 +185,6 @@ async function syncDirectory(absolute: string): Promise<void> {
   } finally {
     await handle.close();
   }
-}
-
-async function freeSpace(absolute: string): Promise<DiskSpace> {
-  const [{ bsize, blocks, bavail }, { dev }] = await Promise.all([fs.statfs(absolute), fs.stat(absolute)]);
-  return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, device: String(dev) };
 }
 
 /**

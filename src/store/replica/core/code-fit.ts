@@ -49,12 +49,13 @@ export function requireFit(volumes: readonly VolumeEntry[], { code, kind }: Code
       : `${needs}, and uses at most ${code.parity - 1} on each node, so that data survives the loss of a node and ` +
         `one more disk. This site has ${counted(total, 'disk')}${ofKind} on ` +
         `${counted(nodes.filter((disks) => disks > 0).length, 'node')}.`;
+  const sharing = volumes.some(({ givenDisk }) => givenDisk !== undefined) ? ' Volumes on one disk count once.' : '';
   const fitting = suggestCode(nodes);
   const advice =
     fitting === undefined
       ? `No code fits. Use copies, or add ${nodes.length === 2 ? 'a node' : 'disks'}.`
       : `Use --erasure ${printCode(fitting)}, which fits.`;
-  throw new CopysetError('precondition_failed', `${problem} ${advice}`);
+  throw new CopysetError('precondition_failed', `${problem}${sharing} ${advice}`);
 }
 
 /** The most fragments of a block that the planner puts on one of these nodes. It is infinite if disks are missing. */

@@ -282,12 +282,6 @@ export async function isUnlocked(path: string): Promise<boolean> {
   }
 }
 
-export async function areOnOneDisk(paths: readonly string[], clock: Clock): Promise<boolean> {
-  if (paths.some(isUrl)) return false;
-  const [first, ...others] = await devicesOf(paths, clock);
-  return typeof first === 'number' && others.every((device) => device === first);
-}
-
 type Device = number | 'missing' | undefined;
 
 /**

@@ -196,7 +196,7 @@ export class FileVolume implements Volume, PageCache {
     this.#admit(options);
     const { guard, disk, ledger, log, spares, reserveBytes } = this.#parts;
     await guard.check(disk.urgent, options);
-    const { freeBytes, totalBytes, device } = await this.#space(options);
+    const { freeBytes, totalBytes, device, disks } = await this.#space(options);
     // This space is already allocated, and puts use it before they take free space.
     const preparedBytes = spares.bytes + log.preparedBytes;
     return {
@@ -205,6 +205,7 @@ export class FileVolume implements Volume, PageCache {
       usedBytes: ledger.usedBytes,
       freeBytes: Math.max(0, freeBytes + preparedBytes - reserveBytes),
       device,
+      disks,
       totalBytes,
     };
   }

@@ -59,6 +59,18 @@ export async function disksBelow(path: string, mount: Mount | undefined): Promis
   return device === undefined ? [] : physicalDisks(device);
 }
 
+/**
+ * Names the disks of `path`, so that paths which fail together have a name in common until the next reboot. A file
+ * system without a block device counts as a disk. The list is empty for FUSE, which hides where it stores its files.
+ */
+export async function diskNamesOf(path: string): Promise<readonly string[]> {
+  const mount = mountOf(await realpath(path), await readMounts());
+  if (mount?.type === 'zfs') return [`pool ${mount.source.split('/')[0]}`];
+  const disks = await disksBelow(path, mount);
+  if (disks.length > 0) return disks.map(({ name }) => name);
+  return mount?.type.startsWith('fuse') ? [] : [String((await stat(path)).dev)];
+}
+
 async function physicalDisks(device: string): Promise<readonly BlockDevice[]> {
   if (await exists(`${device}/partition`)) return physicalDisks(dirname(device));
   const parts = await readdir(`${device}/slaves`).catch(() => []);
