@@ -48,9 +48,9 @@ test('--dir comes first, then --config, the variable, and the installed service'
   expect((await resolve('dev', {}, {}, config)).values.dir).toBe('./copyset-data');
 });
 
-test('the file gives the root key and the catalog to move, but not the one to compare with', async () => {
+test('the file gives the root key and the catalog to move or to verify', async () => {
   const key = await (await resolve('ls', { config })).configuredKey();
   expect(key).toEqual({ accessKeyId: 'ROOT', secretAccessKey: 'a-secret' });
   expect((await resolve('catalog migrate', { config })).values.catalog).toBe('etcd://db');
-  expect((await resolve('catalog verify', { config })).values.catalog).toBeUndefined();
+  expect((await resolve('catalog verify', { config })).values.catalog).toBe('etcd://db');
 });

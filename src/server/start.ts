@@ -283,6 +283,7 @@ function storageParts(
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
     maintainJournals: background.maintainJournals,
+    catalogScrubber: background.catalogScrubber,
     scrubJournals: (job: JobControl) => background.scrubJournals(job),
   };
 }

@@ -30,6 +30,7 @@ const storageJobs: readonly JobKind[] = [
   'rebalance',
   'scrub',
   'journal-scrub',
+  'catalog-verify',
   'collect',
   'loss-search',
 ];

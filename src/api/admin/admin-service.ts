@@ -1,5 +1,7 @@
 /** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
 
+import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
+import { withCatalogDamage } from './catalog-damage.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
@@ -70,10 +72,10 @@ export function createAdminService(parts: ServiceParts) {
   const space = new StoredSpace(storage.repair);
   parts.cluster?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
-    status: (_, options = {}) =>
-      withOldCatalog(parts, () => storeStatus(parts, { losses, space }, options), options).then((status) =>
-        withClocks(status, parts),
-      ),
+    status: async (_, options = {}) => {
+      const reading = withOldCatalog(parts, () => storeStatus(parts, { losses, space }, options), options);
+      return withClocks(await withCatalogDamage(parts, reading, options), parts);
+    },
     ...volumeService(parts),
     ...nodeService(parts),
     ...oldCatalogService(parts),
@@ -106,7 +108,8 @@ export function createAdminService(parts: ServiceParts) {
     ...accessKeyService(parts),
     ...roleService(parts),
     ...parts.console,
-    verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
+    verifyCatalog: (input, options) => parts.catalog.verifyCatalog?.(input, options) ??
+      follow({ kind: 'catalog-verify', unit: 'records' }, async (job) => requireIntact(await parts.catalogScrubber.scrub(job), parts.directory.catalog), options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
   } satisfies Partial<AdminService>;
 }
@@ -299,9 +302,12 @@ type ScrubRequest = { readonly volume?: string | undefined; readonly deep?: bool
 async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubRequest, job: JobControl): Promise<void> {
   const only = volume === undefined ? undefined : findRegistered(parts.storage, volume).entry.id;
   const uncounted = { ...job, expect: () => undefined, advance: () => undefined };
+  const verification = only === undefined ? await parts.catalogScrubber.scrub(uncounted) : undefined;
   const journals = only === undefined ? parts.scrubJournals(uncounted) : undefined;
   await Promise.all([journals, scrub(parts.storage, fullSpeed, { ...job, only, deep })]);
   await repairAll(parts.storage, uncounted);
+  // A member that a majority has outvoted is only a finding, like a copy that can be repaired.
+  if (verification?.problems[0] !== undefined) requireIntact(verification, parts.directory.catalog);
   const lost = await countLost(parts.storage, uncounted);
   if (lost.objects === 0) return;
   const advice =

@@ -4,6 +4,7 @@
  * sentences say so.
  */
 
+import { isWorking } from '../../clients/admin/catalog-database.ts';
 import { counted } from '../../base/counted.ts';
 import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
 import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
@@ -67,7 +68,7 @@ export function whyCatalogStops(database: CatalogDatabase | undefined, without: 
       ? `${describeMember(database, member)} may be on the machine of any node`
       : `${describeMember(database, member)} is on the machine of node ${member.nodes[0]}`,
   );
-  const down = database.members.filter(({ state, counts }) => counts && state !== 'up');
+  const down = database.members.filter((member) => member.counts && !isWorking(member));
   const reasons = [...places, ...down.map((member) => `${describeMember(database, member)} does not work`)];
   const doubts = describeDoubts(database);
   const verb = doubts.length > 0 ? 'might' : 'would';
@@ -85,7 +86,7 @@ function nodeList(names: readonly string[]): string {
 
 function membersUp({ members }: CatalogDatabase, without: readonly string[]): CatalogMember[] {
   return members.filter(
-    ({ state, counts, nodes }) => state === 'up' && counts && !nodes.some((node) => without.includes(node)),
+    (member) => isWorking(member) && member.counts && !member.nodes.some((node) => without.includes(node)),
   );
 }
 

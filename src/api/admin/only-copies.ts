@@ -1,3 +1,4 @@
+import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { counted } from '../../base/counted.ts';
@@ -29,8 +30,9 @@ export async function refuseOnlyCopies(storage: Storage, removal: Removal, job: 
     found += 1;
     if (found <= maxFindings) job.find({ where: key, problem: `may have its only copy on ${removal.subject}` });
   };
+  const confirm = await beginReads(storage.repair.kv, job);
   await findOnlyCopies(storage, removal.volumes, onFound, job);
-  if (found === 0) return;
+  if (found === 0) return await confirm();
   const problem = `${counted(found, 'object has', 'objects have')} blocks that no other volume has`;
   throw new CopysetError('precondition_failed', `${problem}. Delete those objects, or ${removal.remedy}.`);
 }

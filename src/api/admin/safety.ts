@@ -55,6 +55,7 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
   if (offline.length === 1) return `volume ${offline[0]?.name} is offline`;
   if (offline.length > 1) return `${offline.length} volumes are offline`;
   if (underReplicatedBlocks > 0) return `${counted(underReplicatedBlocks, 'block waits', 'blocks wait')} for repair`;
+  if (database?.members.some(({ damage }) => damage !== undefined)) return 'a member of etcd is damaged';
   if (database?.members.some(({ state, counts }) => counts && state !== 'up'))
     return "a server of the catalog's database does not work";
   const isBroken = catalog.journals.some(({ state, damage }) => state !== 'ok' || damage !== undefined);

@@ -60,6 +60,7 @@ export type ServiceParts = {
   readonly wakeRepair: () => void;
   /** The most bytes per second that a repair writes to one volume, if there is a limit. */
   readonly repairRate?: number | undefined;
+  readonly catalogScrubber: BackgroundJobs['catalogScrubber'];
   readonly scrubJournals: (job: JobControl) => Promise<void>;
   readonly identity: Pick<
     StoreStatus,

@@ -1,4 +1,5 @@
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { catalogUrl, managedCatalog, readValue } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -16,17 +17,23 @@ import { catalogRestore } from './restore-catalog.ts';
 
 const catalogVerify = defineCommand({
   name: 'catalog verify',
-  text: 'verify the catalog and its journals, and compare them; with --catalog, compare SQLite with that database',
+  text: 'verify all records, and compare the journals or members; with --catalog, compare SQLite with that database',
   arguments: [],
   options: ['dir', 'catalog', 'json'],
-  run: async ({ options }, context) => {
-    if (options.catalog !== undefined) {
-      refuseRemote(context, 'catalog verify --catalog');
-      const { compareCatalogs } = await loadOffline(options.dir);
-      return followProgress(compareCatalogs(resolve(options.dir), options.catalog), context);
-    }
-    const catalog = await openCatalog(options.dir, context);
-    return followProgress(catalog.verifyCatalog({}), context);
+  fromServerFile: ['catalog'],
+  run: async ({ options, origins }, context) => {
+    const directory = resolve(options.dir);
+    const named = origins.catalog === '--catalog' ? options.catalog : undefined;
+    if (named !== undefined) refuseRemote(context, 'catalog verify --catalog');
+    const server = named === undefined ? await findServer(options.dir, context) : undefined;
+    if (server !== undefined) return followProgress(server.verifyCatalog({}), context);
+    const { compareCatalogs, offlineCatalog } = await loadOffline(directory);
+    if (named !== undefined && existsSync(join(directory, 'catalog')))
+      return followProgress(compareCatalogs(directory, named), context);
+    const { findSharedCatalog, verifyShared } = await import('../../store/startup/catalog/verify-shared.ts');
+    const url = named ?? (await findSharedCatalog(directory, options.catalog));
+    const progress = url === undefined ? offlineCatalog(directory).verifyCatalog({}) : verifyShared(directory, url);
+    return followProgress(progress, context);
   },
 });
 
@@ -37,7 +44,8 @@ const catalogRebuild = defineCommand({
   options: ['dir', 'json'],
   run: async ({ options }, context) => {
     refuseRemote(context, 'catalog rebuild');
-    const catalog = await openCatalog(options.dir, context);
+    const server = await findServer(options.dir, context);
+    const catalog = server ?? (await loadOffline(options.dir)).offlineCatalog(resolve(options.dir));
     return followProgress(catalog.rebuildCatalog({}), context);
   },
 });
@@ -133,18 +141,18 @@ The journals above will be outdated, even if their disks return.
 `;
 }
 
-/** Opens the catalog through the running server, or directly if no server is running. */
-async function openCatalog(directory: string, { connect, adminUrls }: CommandContext): Promise<CatalogService> {
+/** Resolves with undefined if no server is running. */
+async function findServer(directory: string, { connect, adminUrls }: CommandContext): Promise<CatalogService | undefined> {
   const service = connect(directory);
   if (adminUrls.length > 0) return service;
   try {
     await service.status({});
     return service;
   } catch (error) {
+    if (isCopysetError(error, 'catalog.damaged')) return service;
     if (!isCopysetError(error, 'not_serving')) throw error;
+    return undefined;
   }
-  const { offlineCatalog } = await loadOffline(directory);
-  return offlineCatalog(resolve(directory));
 }
 
 /** Prepares this process to work on a stopped store. */

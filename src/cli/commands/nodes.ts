@@ -51,7 +51,7 @@ function printDatabase(database: CatalogDatabase | undefined): string {
   if (database === undefined) return '';
   const columns: readonly Column<CatalogMember>[] = [
     { head: database.engine.toUpperCase(), cell: ({ name }) => name },
-    { head: 'STATE', cell: ({ state }) => state },
+    { head: 'STATE', cell: ({ state, damage }) => (damage === undefined ? state : `${state}, damaged`) },
     ...(database.engine === 'etcd' ? [{ head: 'ADDRESS', cell: ({ address }: CatalogMember) => address }] : []),
     {
       head: 'MACHINE OF',

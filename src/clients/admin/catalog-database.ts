@@ -8,6 +8,8 @@ export type CatalogMember = {
   readonly address: string;
   /** `foreign`: a server of another database answers at this address, such as a restored copy. */
   readonly state: 'up' | 'down' | 'foreign';
+  /** Set if it is not used because of its records. It is `outvoted` once a majority has agreed against it. */
+  readonly damage?: 'suspected' | 'outvoted';
   /** Whether it counts towards `needed` while it is up. */
   readonly counts: boolean;
   /** Whether it is the primary of PostgreSQL, which is needed however many standbys are up. */
@@ -56,7 +58,35 @@ export function describeMember({ engine }: Database, { name, address }: Member):
   return address === '' ? `standby ${name} of PostgreSQL` : `PostgreSQL at ${address}`;
 }
 
+/** Whether the nodes can use the member. */
+export function isWorking({ state, damage }: Pick<Member, 'state' | 'damage'>): boolean {
+  return state === 'up' && damage === undefined;
+}
+
+/** Says what happens to a member of etcd that a majority has outvoted. */
+export function memberRemedy({ isManaged }: { readonly isManaged: boolean }): string {
+  return isManaged
+    ? 'The site replaces it once a majority has agreed against it, and keeps its files. Check its disk.'
+    : 'Check its disk. Remove it from etcd, and add it again with an empty data directory; the steps are in ' +
+        'docs/operating/damaged-catalog.md.';
+}
+
 export function databaseIssues(database: Database): Issue[] {
+  return [...damagedMembers(database), ...availabilityIssues(database)];
+}
+
+function damagedMembers({ members, managed }: Database): Issue[] {
+  return members.flatMap(({ name, damage }) => {
+    if (damage === undefined) return [];
+    const text =
+      damage === 'outvoted'
+        ? `differs from the majority, and is not used. ${memberRemedy({ isManaged: managed !== undefined })}`
+        : 'has returned a damaged record, and is not used. Start all other members, so that a majority can decide.';
+    return issue('catalog.member_damaged', { member: name }, `Member ${name} of etcd ${text}`);
+  });
+}
+
+function availabilityIssues(database: Database): Issue[] {
   const { engine, members, redundancy } = database;
   if (database.managed !== undefined) {
     const failed = members.flatMap(({ name, state, counts }) => (counts && state !== 'up' ? name : []));

@@ -9,7 +9,7 @@ export type VerifyScope = { readonly journalsOnly?: boolean | undefined };
 
 /** Operations on the catalog. They also work while the server is stopped. */
 export type CatalogService = {
-  /** Reads and compares the whole catalog and all journals. Ends with `failed` if they are damaged. */
+  /** Reads and compares the whole catalog and its journals or members. Ends with `failed` if any is damaged. */
   verifyCatalog(input: VerifyScope, options?: CallOptions): AsyncIterable<JobProgress>;
   /** Rebuilds the catalog database from the journals. Rejects while a server is running. */
   rebuildCatalog(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;

@@ -85,6 +85,14 @@ export const issueCodes = {
   ),
   'catalog.large': warning('The etcd that Copyset runs is half full.', 'Run `copyset catalog migrate`.'),
   'catalog.member_down': problem("A server of the catalog's database does not answer.", 'Start it.'),
+  'catalog.damaged': problem(
+    'A record of the catalog is damaged, or the members of etcd differ and no majority agrees. No blocks are deleted.',
+    'Start all members, or restore the record. Then run `copyset catalog verify`.',
+  ),
+  'catalog.member_damaged': problem(
+    'A member of etcd has damaged records, and is not used.',
+    'Replace the member. A site that runs its own etcd does that by itself.',
+  ),
   'catalog.foreign_member': problem(
     "Another database, such as a restored copy, answers at an address of the catalog's database.",
     'Stop it, and let that server join the real database again.',

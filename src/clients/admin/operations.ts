@@ -418,7 +418,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { date: v.pipe(text, v.description("Today's date, as YYYY-MM-DD.")) },
     needsAdministrator: true,
   },
-  verifyCatalog: { ...list, summary: 'Verify the catalog and its journals', input: { journalsOnly: flag } },
+  verifyCatalog: { ...list, summary: 'Verify the catalog and its copies', input: { journalsOnly: flag } },
   rebuildCatalog: { ...job, summary: 'Rebuild the catalog from its journals; a running server refuses', input: {} },
 };
 

@@ -11,6 +11,7 @@
  * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
  * document.
  */
+import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
@@ -72,6 +73,7 @@ export async function createSnapshot(
   const call = { signal: options.signal };
   const access = await takeWriteAccess(repository, source, options);
   if (options.scope === 'store') await repository.keepReserve(call);
+  const confirm = await beginReads(source.kv, call);
   using run = new Run(repository, source, options);
   try {
     await run.begin(access);
@@ -89,6 +91,9 @@ export async function createSnapshot(
     await run.writer.settled();
   }
   const { snapshot, moment, unreadable } = await run.describe(access);
+  // A snapshot that lacks records would let pruning delete those that have them. The increments of a catalog's copy
+  // are too frequent to confirm, and drop only the records that the change log names.
+  if (options.scope === 'store' || snapshot.increments === 0) await confirm();
   const name = `snapshots/${snapshot.id}`;
   await requireFiles(repository, snapshot, call);
   await access.commit();

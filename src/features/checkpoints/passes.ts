@@ -3,6 +3,7 @@
  * `status`. It advances in slices of time, so that a bucket with many runs does not delay the others. Only the
  * coordinator of the bucket's home makes passes, and the other sites receive its deletes.
  */
+import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
@@ -53,11 +54,13 @@ function newPass(bucket: Stored<BucketRecord>, beginsMs: number, earlier: Pass['
 export class CheckpointPasses {
   readonly #options: LifecycleOptions;
   readonly #startedMs: number;
+  readonly #confirmation: RecentConfirmation;
   readonly #countDeleted: (count: number) => void;
   #passes = new Map<BucketId, Pass>();
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
+    this.#confirmation = new RecentConfirmation(options.context);
     this.#startedMs = options.context.clock.monotonicMs();
     const help = 'Checkpoints that checkpoint rules have deleted.';
     const counter = options.metrics?.counter('copyset_checkpoints_deleted_total', help).with({});
@@ -100,10 +103,11 @@ export class CheckpointPasses {
     const { kv, clock, stamps, random } = context;
     const { bucket } = pass;
     const onDeleted = (verdict: Verdict) => this.#reportDeleted(bucket.record, verdict);
+    const confirmation = this.#confirmation;
     const beganMs = clock.monotonicMs();
     try {
       for await (const folder of findRuns(kv, bucket.record, { after: pass.after, signal })) {
-        await visitRun({ kv, clock, stamps, random, bucket, onDeleted, signal }, pass, folder);
+        await visitRun({ kv, clock, stamps, random, bucket, onDeleted, confirmation, signal }, pass, folder);
         pass.after = folder;
         if (clock.monotonicMs() - beganMs >= sliceMs) return false;
       }

@@ -1,4 +1,5 @@
 /** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
+import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
@@ -12,6 +13,8 @@ import { readRun } from './read-run.ts';
 export type Pruning = Expiry & {
   readonly kv: Kv;
   readonly clock: Clock;
+  /** Undefined once the catalog has been confirmed for this run. */
+  readonly confirmation: RecentConfirmation | undefined;
   readonly onDeleted: (verdict: Verdict) => void;
 };
 
@@ -39,6 +42,11 @@ export async function pruneRun(pruning: Pruning, { folder, earlier, remember }: 
   if (!verdicts.some(({ isDue }) => isDue)) return { run, remaining: verdicts };
   const grace = new Grace(earlier, clock.monotonicMs());
   const ripe = judgeRun(run, (each, rule) => isDurable(each, rule) && grace.observe(each, rule));
+  if (pruning.confirmation !== undefined && ripe.some(({ isDue }) => isDue)) {
+    // A missing record could be that of the file whose tag or lock keeps a checkpoint.
+    await pruning.confirmation.ensure({ signal });
+    return await pruneRun({ ...pruning, confirmation: undefined }, { folder, earlier, remember });
+  }
   remember(grace.sightings);
   const deleted = new Set<string>();
   // The lowest step goes first, because a successor may itself be due.

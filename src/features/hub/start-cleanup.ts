@@ -1,5 +1,6 @@
 /** Starts the job that removes what interrupted uploads have left in hubs. One node of a site runs it. */
 
+import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { Host } from '../../api/admin/feature.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
@@ -14,11 +15,12 @@ export function startHubCleanup({ stack, storage, runner, jobs, metrics, log }: 
   const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
   for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
   const onSkipped = (error: Error) => log.warn('The cleanup of hubs has skipped a repository or a bucket.', { error });
+  const confirmation = new RecentConfirmation(storage.context);
   const round: Round = async ({ signal }) => {
     const { removeLeftovers } = await import('./changes/leftovers.ts');
     const nowMs = storage.context.stamps.passedMs();
     const work = (progress: JobControl) =>
-      removeLeftovers({ store, clock, random, signal, progress, nowMs, onSkipped });
+      removeLeftovers({ store, clock, random, signal, progress, nowMs, onSkipped, confirmation });
     try {
       await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
       runs.with({ result: 'ok' }).add(1);

@@ -6,6 +6,7 @@
  * - The other buckets drop the site from their replicas. A standby is dropped only if it was removed with `--force`.
  */
 
+import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
@@ -30,7 +31,9 @@ const maxCollectMs = 10_000;
  * which has just joined is not mistaken for a removed site.
  */
 export async function followGroup(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
-  const group = await parts.readGroup(options);
+  if (buckets.length === 0) return;
+  const read = () => parts.readGroup(options);
+  const group = (await read()) ?? (await readConfirmed(parts.context.kv, read, options));
   for (const bucket of buckets) {
     const { self, selfNumber } = bucket.sites;
     if (group?.self.name !== self || group.self.number !== selfNumber) await dropCopy(parts, bucket, options);

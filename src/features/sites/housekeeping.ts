@@ -1,4 +1,5 @@
 /** Deletes the records of replication that belong to former links and logs. */
+import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -31,10 +32,13 @@ export function hasLog(bucket: BucketRecord): bucket is ReplicatedBucket {
 /** Deletes the records of buckets that were deleted or are no longer replicated. */
 export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<void> {
   const buckets = new Map((await listBuckets(kv, options)).map((bucket) => [bucket.id, bucket]));
+  const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
   const deleteUnused = async (range: KeyRange, use: Use) => {
     const listed = buckets.get(use.id);
     const unused = listed !== undefined && use.isUser(listed) ? undefined : await expectUnused(kv, use, options);
-    if (unused !== undefined) await deleteRange(kv, range, unused, options);
+    if (unused === undefined) return;
+    const hasBucket = unused.length > 0;
+    if (hasBucket || (await isDeleted(use.id))) await deleteRange(kv, range, unused, options);
   };
   for (const [kind, isUser] of recordUsers) {
     for await (const { id, range } of groupsOf(kv, kind, options)) await deleteUnused(range, { id, isUser });

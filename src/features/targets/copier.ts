@@ -6,6 +6,7 @@
  * - If the target is full, writes pause, but deletes go on.
  * - Otherwise the failure belongs to the object. After a few attempts it is set aside, so that it delays no other one.
  */
+import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
@@ -88,7 +89,7 @@ export class Copier {
     await checkWritable(destination);
     this.#outage = undefined;
     signal.addEventListener('abort', () => this.wake(), { once: true });
-    const context = { ...this.#context, destination, signal };
+    const context = { ...this.#context, destination, signal, confirmation: new RecentConfirmation(this.#context) };
     const running = new InFlight();
     try {
       for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
@@ -130,7 +131,7 @@ export class Copier {
     const copy = await KeyCopy.open(context, key);
     let obstacle: Obstacle | undefined;
     try {
-      obstacle = await copy.run();
+      obstacle = await copy.run({ isLoggedDelete: Number.isFinite(due.revision) && due.bytes === 0 });
       this.#outages = 0;
       if (obstacle === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
     } catch (thrown) {

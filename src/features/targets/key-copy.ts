@@ -11,6 +11,7 @@
  * A doubt that an earlier attempt has left stays for a month. The key is compared again and again meanwhile, at growing
  * intervals, so a late request is undone.
  */
+import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { dayMs } from '../../base/units.ts';
 import type { Content } from '../../clients/transfer/copy-version.ts';
 import { findReplaceable } from '../../store/catalog/find-version.ts';
@@ -28,6 +29,7 @@ export type CopyContext = Reading &
     readonly bucket: BucketRecord;
     readonly ledger: Ledger;
     readonly destination: Destination;
+    readonly confirmation: RecentConfirmation;
   };
 
 const doubtLastsMs = 30 * dayMs;
@@ -70,8 +72,14 @@ export class KeyCopy {
   }
 
   /** Resolves with the reason if the object cannot be copied. The caller must then call `setAside`. */
-  async run(): Promise<Obstacle | undefined> {
-    const current = await this.#findCurrent(this.#key);
+  async run({ isLoggedDelete }: { readonly isLoggedDelete: boolean }): Promise<Obstacle | undefined> {
+    const { target, confirmation, signal } = this.#context;
+    let current = await this.#findCurrent(this.#key);
+    if (current === undefined && !isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
+      // Only the lack of a record says that the object was deleted.
+      await confirmation.ensure({ signal });
+      current = await this.#findCurrent(this.#key);
+    }
     if (current !== undefined) return await this.#copy(current);
     await this.#remove();
     return undefined;

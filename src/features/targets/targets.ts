@@ -3,6 +3,7 @@
  * coordinator runs them. The code that copies is loaded only if the store has a target.
  */
 
+import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import type { Report } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -169,12 +170,14 @@ export class Targets {
   /** A target exists before its other records, and its id is never used again. So they are read in the other order. */
   async #cleanUp(options: CallOptions): Promise<void> {
     const { kv, isCoordinator } = this.#parts;
+    const list = () => collectRecords(kv, targetCodec, allTargets, options);
+    const isRemoved = absenceCheck(kv, list, options);
     for (let { from } = allTargetStates; isCoordinator(); ) {
       const [first] = (await kv.range({ ...allTargetStates, from, limit: 1 }, options)).entries;
       if (first === undefined) return;
       const id = targetOfState(first.key);
-      const targets = await collectRecords(kv, targetCodec, allTargets, options);
-      if (!targets.some((target) => target.id === id)) await deleteRange(kv, statesOfTarget(id), [], options);
+      const isListed = (await list()).some((target) => target.id === id);
+      if (!isListed && (await isRemoved(id))) await deleteRange(kv, statesOfTarget(id), [], options);
       from = statesOfTarget(id).to;
     }
   }

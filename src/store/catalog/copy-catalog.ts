@@ -47,12 +47,13 @@ function compareKeys(left: Entry | undefined, right: Entry | undefined): number 
 }
 
 /**
- * Leases belong to one database. So do the revisions in the records of replication; without those records, the
- * replicas of this site's buckets scan once.
+ * Leases and damage belong to one database. So do the revisions in the records of replication; without those records,
+ * the replicas of this site's buckets scan once.
  */
 export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
   const prefix = String.fromCharCode(key[0] ?? 0);
-  return prefix !== keyPrefixes.lease && prefix !== keyPrefixes.linkReport && !equalBytes(key, logCursorKey);
+  const { lease, damage, linkReport } = keyPrefixes;
+  return prefix !== lease && prefix !== damage && prefix !== linkReport && !equalBytes(key, logCursorKey);
 }
 
 /** A restore also leaves out cursors and the records of repositories, whose revisions mean nothing in its catalog. */

@@ -1,5 +1,6 @@
 /** Starts and stops all background jobs of a store. */
 
+import { CatalogScrubber } from './catalog-scrubber.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
@@ -58,6 +59,7 @@ export type BackgroundOptions = {
 export type BackgroundJobs = {
   readonly volumeMonitor: VolumeMonitor;
   readonly collection: Collection;
+  readonly catalogScrubber: CatalogScrubber;
   readonly positions: VolumePositions;
   readonly adopt: (volume: AdoptedVolume, options: CallOptions) => Promise<OpenVolume>;
   /** Schedules a comparison of the partitions of these volumes. Call this after adding a volume that has blocks. */
@@ -164,6 +166,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   return {
     volumeMonitor,
     collection,
+    catalogScrubber: startCatalogScrubber(options, runner),
     positions,
     adopt: async (volume, call) => sharedDisks.place(await adoptVolume(adopting, volume, call), call),
     compareVolumes: async (volumes, call) => {
@@ -261,6 +264,13 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
   runner.every('log trimmer', { ...everywhere, pauseMs: LogTrimmer.pauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
     trimmer.round(signal),
   );
+}
+
+function startCatalogScrubber(options: BackgroundOptions, runner: JobRunner): CatalogScrubber {
+  const scrubber = new CatalogScrubber({ ...options, clock: options.storage.repair.clock });
+  const advancedAtMs = () => options.jobs.advancedAtMs('catalog-verify');
+  runner.every('catalog scrubber', { ...listing, pauseMs: scrubPauseMs, advancedAtMs }, (call) => scrubber.round(call));
+  return scrubber;
 }
 
 function startJournalScrubber(options: BackgroundOptions, runner: JobRunner): JournalScrubber {

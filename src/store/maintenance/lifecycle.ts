@@ -7,6 +7,7 @@
  * replicated, so each site aborts its own.
  */
 
+import { RecentConfirmation } from '../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
@@ -80,10 +81,12 @@ type Slice = Expiry & DueQuery & { readonly pass: Progress };
 export class LifecyclePasses {
   readonly #options: LifecycleOptions;
   readonly #startedMs: number;
+  readonly #confirmation: RecentConfirmation;
   readonly #count: (kind: DueVersion['kind'] | 'upload') => void;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
+    this.#confirmation = new RecentConfirmation(options.context);
     this.#startedMs = options.context.clock.monotonicMs();
     const counter = options.metrics?.counter(
       'copyset_lifecycle_expired_total',
@@ -196,6 +199,8 @@ export class LifecyclePasses {
       scan.isComplete = true;
     }
     const expire = async (due: DueVersion) => {
+      // A version also seems to be the current or the only one if the record of another is missing.
+      if (due.kind !== 'noncurrent') await this.#confirmation.ensure({ signal });
       const outcome = await expireVersion(kv, due, slice);
       if (outcome === 'protected') pass.protectedVersions += 1;
       if (outcome !== 'expired') return;

@@ -4,6 +4,7 @@
  * unlisted, and the open uploads of a mirror. It also records the namespaces of uploaded repositories in the bucket's
  * list.
  */
+import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
@@ -28,6 +29,7 @@ export const graceMs = 3 * 24 * 60 * 60 * 1000;
 type Parts = Omit<Cleaner, 'bucket'> & {
   readonly store: ObjectStore;
   readonly signal: AbortSignal;
+  readonly confirmation?: RecentConfirmation | undefined;
   /** The date by which leftovers age. By default, that of `clock`. */
   readonly nowMs?: number;
   /** Receives the error of each repository or bucket that could not be cleaned. */
@@ -42,7 +44,7 @@ type Parts = Omit<Cleaner, 'bucket'> & {
  * that a bucket's users can cause, as with a damaged document or a locked object, are only passed to `onSkipped`.
  */
 export async function removeLeftovers(parts: Parts): Promise<void> {
-  const { store, clock, random, signal, progress, nowMs, onSkipped } = parts;
+  const { store, clock, random, signal, progress, nowMs, onSkipped, confirmation } = parts;
   const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
   let failure: CopysetError | undefined;
   const skip = (path: string) => (cause: unknown) => {
@@ -58,7 +60,7 @@ export async function removeLeftovers(parts: Parts): Promise<void> {
     await abortOldUploads(bucket, beforeMs);
     if (replicaOf !== undefined) return;
     for await (const place of placesIn(bucket))
-      await cleanRepository({ bucket, clock, random }, place, beforeMs).catch(
+      await cleanRepository({ bucket, clock, random, confirmation }, place, beforeMs).catch(
         skip(`${name}/${repositoryPrefix(place)}`),
       );
   };
@@ -92,7 +94,7 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
   }
 }
 
-async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeMs: number): Promise<void> {
+async function cleanRepository(cleaner: Cleaner & Pick<Parts, 'confirmation'>, place: RepositoryPlace, beforeMs: number): Promise<void> {
   await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
   const repository = await cleaner.bucket.readRepository(place);
   if (repository === undefined) return;
@@ -103,8 +105,10 @@ async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeM
       if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);
   }
   if (isDeleted === true && movedFrom !== undefined && Date.parse(movedFrom.since) >= beforeMs) return;
+  if (isDeleted !== true && unlisted.length === 0) return;
+  // Without the record of its newest version, the document would list a finished commit as unfinished.
+  await cleaner.confirmation?.ensure(cleaner.bucket.options);
   if (isDeleted === true) return await finishRemovals(cleaner, place);
-  if (unlisted.length === 0) return;
   // A commit that is still running sees `isDiscarded`, and fails instead of becoming visible without its files.
   await changeRepository(cleaner, place, ({ document: { unlisted: entries = [] } }) => {
     const isDue = (each: (typeof entries)[number]) => each.isDiscarded !== true && Date.parse(each.since) < beforeMs;

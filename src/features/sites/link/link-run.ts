@@ -1,4 +1,6 @@
 /** Holds the state of a running link in the reader's site, and fences its commits. */
+import { confirmCatalog } from './messages.ts';
+import { askLong } from '../long-calls.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -107,6 +109,13 @@ export class LinkRun {
     const { parts, bucket } = this;
     const partner = { parts, bucket, site: parts.source };
     return patiently({ clock: parts.context.clock, ...call }, () => askAbout(partner, question, request, call));
+  }
+
+  /** Rejects if damage may hide records of the source's catalog. */
+  async confirmSource(): Promise<void> {
+    const { parts, bucket, call } = this;
+    const partner = { parts, bucket, site: parts.source };
+    await patiently({ clock: parts.context.clock, ...call }, () => askLong(partner, confirmCatalog, {}, call));
   }
 
   /**

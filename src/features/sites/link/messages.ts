@@ -195,6 +195,9 @@ export const lookUpVersions = question(
   { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))) },
 );
 
+/** This long call fails if damage may hide records of the source's catalog. It precedes setting versions aside. */
+export const confirmCatalog = question('confirm-catalog', bucketFields, {});
+
 const placeFields = {
   ...versionNameFields,
   bucket: required(4, idField<BucketId>()),

@@ -138,7 +138,7 @@ export function endScan(run: LinkRun): Promise<void> {
 /** Runs the phase `check` or the phase `remove`. */
 async function compareOwnVersions(run: LinkRun): Promise<void> {
   const { context, bucket } = run.parts;
-  for (;;) {
+  for (let isConfirmed = false; ; ) {
     const scan = present(run.link.scan, 'the state of the scan');
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
     const { entries } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
@@ -146,6 +146,11 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     const records = entries.map(({ value }) => versionCodec.decode(value));
     const versions = records.map(nameOf);
     const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
+    if (!isConfirmed && run.link.rejoin?.isRunning === true && states.includes('unknown')) {
+      await run.confirmSource();
+      isConfirmed = true;
+      continue;
+    }
     // The home has never had these versions, or has dropped their tombstones. They may be the only copies of writes.
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)

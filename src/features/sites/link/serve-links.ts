@@ -1,4 +1,6 @@
 /** The source's side of links: it answers the calls of messages.ts. Any node of the site can do so. */
+import { answeringLong } from '../long-calls.ts';
+import { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
@@ -32,6 +34,7 @@ import { findUnchanged } from '../roles/store-roles.ts';
 import {
   type BucketName,
   type BucketRequest,
+  confirmCatalog,
   countVersions,
   lookUpVersions,
   readHead,
@@ -68,7 +71,13 @@ export function serveLinks(source: Source): PeerMethod[] {
       await findUnchanged(kv, bucket, { signal });
       return result;
     });
+  const confirmation = new RecentConfirmation(source.context);
   return [
+    answeringLong(source.context.clock, confirmCatalog, async (request, peer, { signal }) => {
+      requireReader(await findAgreed(source, request, peer, { signal }), peer);
+      await confirmation.ensure({ signal });
+      return {};
+    }),
     serving(readHead, answerHead),
     serving(readLog, pollLog),
     serving(reportProgress, (progress, { bucket, peer, signal }) =>

@@ -1,5 +1,6 @@
 /** The background work for kept versions: it gives them up when their time is over, and reports mass deletions. */
 
+import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
@@ -51,8 +52,10 @@ export class KeptVersionsMonitor {
     if (tallies.length === 0) return false;
     // The buckets are read after the tallies, so a missing bucket was deleted.
     const buckets = await listBuckets(kv, options);
+    const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
     for (const tally of tallies) {
       const bucket = buckets.find(({ id }) => id === tally.bucketId);
+      if (bucket === undefined && !(await isDeleted(tally.bucketId))) continue;
       await this.#expire(tally, bucket === undefined, options);
       if (bucket !== undefined) await this.#judge(tally, bucket, options);
       await this.#dropIfUnused(tally.bucketId, bucket === undefined, options);

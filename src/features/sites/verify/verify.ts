@@ -126,6 +126,7 @@ async function compare(home: Partner, tally: Tally, { repair, signal, onProgress
     onProgress?.(tally.versions);
   });
   for await (const names of inBatches(suspects, suspectsAtOnce)) {
+    if (repair) await comparison.run.confirmSource();
     const pairs = await comparison.confirm(names);
     const describe = (pair: Pair) => differenceOf(pair, home.bucket);
     for (const difference of repair ? await repairAll(comparison, pairs) : pairs.map(describe)) tally.add(difference);

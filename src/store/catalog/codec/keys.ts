@@ -31,6 +31,7 @@ export const keyPrefixes = {
   volumePosition: 'W',
   dataKey: 'Y',
   staged: 'Z',
+  damage: 'b',
   catalogCopy: 'c',
   usedKeys: 'm',
   date: 'n',

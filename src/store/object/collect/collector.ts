@@ -11,6 +11,7 @@
  * and takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
  */
 
+import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
@@ -82,6 +83,7 @@ export type ReferencedBytes = {
 const finishedUploadsMs = 24 * 60 * 60 * 1000;
 /** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
 const earlyPartsMs = 24 * 60 * 60 * 1000;
+const maxOrphansPerPass = 100_000;
 
 export class Collector {
   readonly #options: CollectorOptions;
@@ -143,6 +145,7 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
+    const confirmMarks = await beginReads(kv, call);
     const marking = new Marking(parts, liveSet, call);
     this.#usage = await this.#waitFor(marking, marking.run());
     const markedMs = clock.monotonicMs();
@@ -150,7 +153,7 @@ export class Collector {
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
-    const sweep = new Sweep(parts, { liveSet, isDue, writtenBeforeMs, confirmCatalog }, call);
+    const sweep = new Sweep(parts, { liveSet, isDue, writtenBeforeMs, confirmCatalog, confirmMarks }, call);
     const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
@@ -159,7 +162,7 @@ export class Collector {
       const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
       this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
-    if (hasOldRepairs) await this.#dropStaleRepairs(liveSet, upTo, call);
+    if (hasOldRepairs) await this.#dropStaleRepairs(liveSet, upTo, confirmMarks, call);
     this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
   }
@@ -188,9 +191,11 @@ export class Collector {
   }
 
   /** Removes unreferenced blocks from the repair queue. Their write failed, or their object was deleted. */
-  async #dropStaleRepairs(liveSet: LiveSet, upTo: Revision, call: CallOptions): Promise<void> {
+  async #dropStaleRepairs(liveSet: LiveSet, upTo: Revision, confirmMarks: () => Promise<void>, call: CallOptions): Promise<void> {
     for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
-      if (!liveSet.has(repair.record)) await dequeueRepair(this.#options.kv, repair, call);
+      if (liveSet.has(repair.record)) continue;
+await confirmMarks();
+await dequeueRepair(this.#options.kv, repair, call);
     }
   }
 
@@ -209,6 +214,8 @@ export class Collector {
   /** Deletes the parts that an upload left behind when it ended. */
   async #removeOrphanParts(isSpaceNeeded: boolean, call: CallOptions): Promise<void> {
     const { kv, clock } = this.#options;
+    const confirm = await beginReads(kv, call);
+    const orphans: UploadId[] = [];
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
     for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
@@ -216,20 +223,23 @@ export class Collector {
       const isRecent = clock.wallMs() - record.modifiedAtMs < earlyPartsMs && !isMisdated(record.modifiedAtMs, clock);
       if (record.isEarly === true && isRecent && !isSpaceNeeded) continue;
       checked = record.uploadId;
-      if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) === undefined)
-        await removeParts(kv, record.uploadId, call);
+      if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) !== undefined) continue;
+      if (orphans.push(record.uploadId) === maxOrphansPerPass) break;
     }
+    if (orphans.length > 0) await confirm();
+    for (const id of orphans) await removeParts(kv, id, call);
   }
 }
 
 /** Deletes the uploads of deleted buckets. Such uploads remain only if the deletion of the bucket was interrupted. */
 async function removeOrphanUploads(kv: Kv, call: CallOptions): Promise<void> {
   const known = new Set<BucketId>();
+  const isDeleted = absenceCheck(kv, () => listBuckets(kv, call), call);
   for await (const { record } of scanRecords(kv, uploadCodec, allUploads, call)) {
     if (known.has(record.bucketId)) continue;
     // The buckets are read after the upload, so a missing bucket must have been deleted; it cannot be a new bucket.
     for (const { id } of await listBuckets(kv, call)) known.add(id);
-    if (!known.has(record.bucketId)) await removeUploadsOf(kv, record.bucketId, call);
+    if (!known.has(record.bucketId) && (await isDeleted(record.bucketId))) await removeUploadsOf(kv, record.bucketId, call);
     known.add(record.bucketId);
   }
 }

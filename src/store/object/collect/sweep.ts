@@ -52,6 +52,8 @@ type SweepRules = {
    */
   readonly writtenBeforeMs: number;
   readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
+  /** Rejects if damage to the catalog may have hidden a reference from the mark phase. Only its first call is slow. */
+  readonly confirmMarks: () => Promise<void>;
 };
 
 /** One run of the sweep phase. */
@@ -137,6 +139,7 @@ export class Sweep {
     const isReferenced = ({ block }: TrashEntry) => liveSet.has(block);
     const isExpired = (entry: TrashEntry) => !isReferenced(entry) && isDue(entry);
     if (!seen.some((entry) => isReferenced(entry) || isExpired(entry))) return;
+    await this.#rules.confirmMarks();
     const copiesOf = ({ block }: TrashEntry) => listed.get(idOf(block))?.stored ?? [];
     const holders = new Set(seen.filter(isExpired).flatMap((entry) => copiesOf(entry).map(({ volume }) => volume)));
     // Only a volume that hangs is left out from here on, because it would cost every page the whole timeout.
@@ -167,6 +170,7 @@ export class Sweep {
     const [{ kv, clock }, call] = [this.#parts, this.#call];
     const candidates = this.#candidates.splice(0);
     if (this.#refused !== undefined) return;
+    if (candidates.length > 0) await this.#rules.confirmMarks();
     try {
       this.counts.trashed += await trashBlocks(kv, candidates, clock.wallMs(), call);
     } catch (error) {

@@ -9,6 +9,7 @@
  * 4. The retiring keys that nothing needs any more are removed from the record.
  */
 
+import { beginReads } from '../../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
@@ -52,6 +53,7 @@ export async function rewrapAll(context: ObjectContext, options: RewrapOptions):
   if (begun === undefined) return;
   await (await options.raiseBarrier(call)).passed(call);
 
+  const confirm = await beginReads(kv, call);
   const needed = new Set<string | undefined>();
   const isOutdated = outdatedCheck(context, currentId, call);
   const visit = async ({ key, encryption }: Pick<VersionRecord, 'key' | 'encryption'>, update: () => Promise<void>) => {
@@ -69,6 +71,8 @@ export async function rewrapAll(context: ObjectContext, options: RewrapOptions):
   const visitVersion = (version: Stored<VersionRecord>) =>
     visit(version.record, () => rewrapVersion(context, version, call).then(options.onRewrapped));
   await eachBounded(encryptedVersions(context, call), bounds, visitVersion, call);
+  // The operator destroys the older keys next, so the scan must not have missed a version.
+  await confirm();
 
   await changeUsedKeys(
     kv,

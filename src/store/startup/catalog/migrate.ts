@@ -12,6 +12,7 @@
  *    source in SQLite.
  * 4. The flag is removed from the target.
  */
+import { beginReads } from '../../catalog/confirm-reads.ts';
 import { hostname } from 'node:os';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
@@ -146,9 +147,11 @@ export async function compareWith(url: string, store: Omit<Migration, 'from' | '
 /** Copies in rounds until a round finds no differences, which proves that the two catalogs are equal. */
 export async function copyUntilEqual(from: Kv, to: Kv, job: JobControl): Promise<void> {
   const options = { signal: job.signal, onProgress: (entries: number) => job.advance(entries) };
+  const confirmSource = await beginReads(from, job);
   for (let rounds = 0; (await copyCatalog(from, to, options)) > 0; rounds++) {
     if (rounds === 3) throw new CopysetError('conflict', 'the catalog changes while it is copied: stop all servers');
   }
+  await confirmSource();
 }
 
 function openLocal({ store, folder }: Pick<Migration, 'store' | 'folder'>): Promise<ExclusiveCatalog> {

@@ -50,8 +50,12 @@ export type OpenCatalogOptions = CallOptions & {
   readonly waitsForJournals: boolean;
 };
 
-export type OpenCatalog = CatalogService & {
+export type OpenCatalog = Pick<CatalogService, 'rebuildCatalog'> & {
   readonly kv: Kv;
+  /** Only with journals: verifies their files and that of the database. */
+  readonly verifyCatalog?: CatalogService['verifyCatalog'];
+  /** Only without journals: describes the damage that `kv` has met since the last call, if any. */
+  takeDamage?(): string | undefined;
   /** False if the catalog is in PostgreSQL or etcd. */
   readonly hasJournals: boolean;
   /** True if the database limits its size, even if `status` cannot tell how full it is. */

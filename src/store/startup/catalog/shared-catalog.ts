@@ -1,10 +1,11 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
 
+import type { Wrapper } from '../../../base/wrapper.ts';
 import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type ProcessId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
@@ -93,10 +94,10 @@ type NodeCatalog = Pick<OpenCatalog, 'kv' | 'failed'> & { readonly database: Sha
 export function withoutJournals({ kv, failed, database, log }: NodeCatalog): OpenCatalog {
   const space = new CatalogSpace(async (call) => database.space?.(call), log);
   const refuse = () => {
-    throw new CopysetError('unsupported', 'the catalog is in a database: verify and restore it with its own tools');
+    throw new CopysetError('unsupported', 'the catalog is in a database: restore it with its own tools');
   };
   return {
-    kv,
+    ...watchingForDamage(kv),
     hasJournals: false,
     hasQuota: database.space !== undefined,
     status: async () => {
@@ -111,11 +112,38 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
     journals: () => [],
     scrubJournals: async () => [],
     moveJournals: async () => undefined,
-    verifyCatalog: refuse,
     rebuildCatalog: refuse,
     failed,
     close: async () => undefined,
   };
+}
+
+/** Any call can meet damage, such as that of a client's request, and `status` must then show it. */
+function watchingForDamage(inner: Kv): Pick<OpenCatalog, 'kv' | 'takeDamage'> {
+  let damage: string | undefined;
+  const note = (error: unknown): never => {
+    if (isCopysetError(error, 'catalog.damaged')) damage = error.message;
+    throw error;
+  };
+  const kv: Wrapper<Kv> = {
+    limits: inner.limits,
+    get: (key, options) => inner.get(key, options).catch(note),
+    range: (query, options) => inner.range(query, options).catch(note),
+    commit: (commit, options) => inner.commit(commit, options).catch(note),
+    changes: (after, limit, options) => inner.changes(after, limit, options).catch(note),
+    confirmReads: (since, options) => inner.confirmReads(since, options).catch(note),
+    // These calls read no records, or have the damage in their result.
+    trim: inner.trim.bind(inner),
+    status: inner.status.bind(inner),
+    verify: inner.verify.bind(inner),
+    close: inner.close.bind(inner),
+  };
+  const takeDamage = () => {
+    const taken = damage;
+    damage = undefined;
+    return taken;
+  };
+  return { kv, takeDamage };
 }
 
 /** Watches how full a catalog with a quota is, and warns long before writes are refused. */

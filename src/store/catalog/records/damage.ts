@@ -1,0 +1,8 @@
+/** What is wrong with a shared catalog. The record exists from a finding until a verification finds nothing. */
+import { listField, textField } from '../codec/fields.ts';
+import { keyOf } from '../codec/keys.ts';
+import { defineRecord, required } from '../codec/record.ts';
+
+export const damageCodec = defineRecord('damage', 1, { problems: required(1, listField(textField)) });
+
+export const damageKey = Uint8Array.from(keyOf('damage'));
