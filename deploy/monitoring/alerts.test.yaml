@@ -259,6 +259,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetOldCatalog"}', value: 1 }
 
+  - name: the catalog and one of its members are damaged
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_damaged{job="copyset", instance="a"}', values: "0 1x5" }
+      - { series: 'copyset_catalog_damaged{job="copyset", instance="b"}', values: "0x6" }
+      - { series: 'copyset_catalog_member_damaged{job="copyset", member="db1"}', values: "0 1x5" }
+      - { series: 'copyset_catalog_member_damaged{job="copyset", member="db2"}', values: "0x6" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="CopysetCatalogDamaged"}', value: 1 }
+          - { labels: '{alertname="CopysetCatalogMemberDamaged"}', value: 1 }
+
   - name: a background job fails for changing reasons
     interval: 1m
     input_series:

@@ -298,6 +298,21 @@ groups:
           summary: "{{ $labels.instance }} lacks a master key or cannot use the key service"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetencryptionkeyunavailable
 
+      - alert: CopysetCatalogDamaged
+        expr: max by (job) (copyset_catalog_damaged) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The catalog is damaged. Some objects may be unreadable, and no blocks are deleted.
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogdamaged
+
+      - alert: CopysetCatalogMemberDamaged
+        expr: max by (job, member) (copyset_catalog_member_damaged) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Member {{ $labels.member }} of etcd is damaged, and is not used
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogmemberdamaged
+
       - alert: CopysetOldCatalog
         expr: max by (job) (copyset_catalog_old) > 0
         labels: { severity: critical }

@@ -1,7 +1,5 @@
 /** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
 
-import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
-import { withCatalogDamage } from './catalog-damage.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
@@ -26,10 +24,12 @@ import { countUnderReplicated, isShort, repairAll } from '../../store/maintenanc
 import { scrub } from '../../store/maintenance/scrubber.ts';
 import { findIncomplete } from '../../store/replica/stored-slots.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
+import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
+import { withCatalogDamage } from './catalog-damage.ts';
 import { locateMembers } from './catalog-machines.ts';
 import { withCatalog } from './catalog-survival.ts';
 import { StoredSpace } from './class-space.ts';
@@ -108,8 +108,13 @@ export function createAdminService(parts: ServiceParts) {
     ...accessKeyService(parts),
     ...roleService(parts),
     ...parts.console,
-    verifyCatalog: (input, options) => parts.catalog.verifyCatalog?.(input, options) ??
-      follow({ kind: 'catalog-verify', unit: 'records' }, async (job) => requireIntact(await parts.catalogScrubber.scrub(job), parts.directory.catalog), options),
+    verifyCatalog: (input, options) =>
+      parts.catalog.verifyCatalog?.(input, options) ??
+      follow(
+        { kind: 'catalog-verify', unit: 'records' },
+        async (job) => requireIntact(await parts.catalogScrubber.scrub(job), parts.directory.catalog),
+        options,
+      ),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
   } satisfies Partial<AdminService>;
 }

@@ -4,9 +4,13 @@
  * sentences say so.
  */
 
-import { isWorking } from '../../clients/admin/catalog-database.ts';
 import { counted } from '../../base/counted.ts';
-import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
+import {
+  type CatalogDatabase,
+  type CatalogMember,
+  describeMember,
+  isWorking,
+} from '../../clients/admin/catalog-database.ts';
 import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
 import { describeSurvival } from './survival.ts';
 

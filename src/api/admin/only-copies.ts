@@ -1,9 +1,9 @@
-import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';
 import { allVersions, type Content, versionCodec } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';

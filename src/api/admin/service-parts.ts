@@ -3,12 +3,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
-import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import type { ConsoleService } from '../../clients/admin/console-service.ts';
-import type { CatalogStatus, ServingState, StoreStatus } from '../../clients/admin/contract.ts';
+import type { ServingState, StoreStatus } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { GroupStatus } from '../../clients/admin/group-service.ts';
-import type { Issue } from '../../clients/admin/issues.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
@@ -21,6 +19,7 @@ import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
 import type { SiteVoters } from '../../store/managed-etcd/members/site-voters.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
+import type { OpenCatalog } from '../../store/startup/catalog/open-catalog.ts';
 import type { StoreDirectory } from '../../store/startup/directory/store-directory.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { Feature } from './feature.ts';
@@ -31,7 +30,7 @@ export type ServiceParts = {
   readonly storage: Storage;
   /** The object store with the guards that the S3 API has. */
   readonly store: ObjectStore;
-  readonly directory: Pick<StoreDirectory, 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
+  readonly directory: Pick<StoreDirectory, 'catalog' | 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
   /** Cache tiers on other servers. */
   readonly tiers: readonly CacheTier[];
   readonly account: () => Account;
@@ -45,7 +44,7 @@ export type ServiceParts = {
   readonly date: StoreDate;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
-  readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyIssue(): Issue | undefined };
+  readonly catalog: Pick<OpenCatalog, 'verifyCatalog' | 'rebuildCatalog' | 'status' | 'readOnlyIssue'>;
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;

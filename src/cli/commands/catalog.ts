@@ -142,7 +142,10 @@ The journals above will be outdated, even if their disks return.
 }
 
 /** Resolves with undefined if no server is running. */
-async function findServer(directory: string, { connect, adminUrls }: CommandContext): Promise<CatalogService | undefined> {
+async function findServer(
+  directory: string,
+  { connect, adminUrls }: CommandContext,
+): Promise<CatalogService | undefined> {
   const service = connect(directory);
   if (adminUrls.length > 0) return service;
   try {

@@ -11,7 +11,7 @@
  * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
  * document.
  */
-import { beginReads } from '../../store/catalog/confirm-reads.ts';
+
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
@@ -22,6 +22,7 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { isRestored } from '../../store/catalog/copy-catalog.ts';
 import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';

@@ -3,12 +3,13 @@
  * `status`. It advances in slices of time, so that a bucket with many runs does not delay the others. Only the
  * coordinator of the bucket's home makes passes, and the other sites receive its deletes.
  */
-import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
+import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { type BucketRecord, bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
 import { type Stored, scanRecords } from '../../store/catalog/stored.ts';

@@ -1,7 +1,8 @@
 /** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
-import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+
 import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
 import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { Kv, Revision } from '../../store/kv/kv.ts';

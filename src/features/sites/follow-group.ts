@@ -6,13 +6,13 @@
  * - The other buckets drop the site from their replicas. A standby is dropped only if it was removed with `--force`.
  */
 
-import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { nameBuckets } from '../../clients/admin/replication-status.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
+import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, isWriter, type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';

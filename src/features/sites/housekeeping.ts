@@ -1,10 +1,11 @@
 /** Deletes the records of replication that belong to former links and logs. */
-import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { idKey, type RecordKind, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { allLogHeads, logCursorKey } from '../../store/catalog/records/bucket-log.ts';
 import { stagedBlockCodec, stagedBlocksFrom } from '../../store/catalog/records/link.ts';

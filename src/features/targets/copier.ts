@@ -6,12 +6,13 @@
  * - If the target is full, writes pause, but deletes go on.
  * - Otherwise the failure belongs to the object. After a few attempts it is set aside, so that it delays no other one.
  */
-import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+
 import { LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { isSourceChanged } from '../../clients/transfer/source.ts';
+import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
 import type { Destination } from './destination.ts';

@@ -11,9 +11,10 @@
  * A doubt that an earlier attempt has left stays for a month. The key is compared again and again meanwhile, at growing
  * intervals, so a late request is undone.
  */
-import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+
 import { dayMs } from '../../base/units.ts';
 import type { Content } from '../../clients/transfer/copy-version.ts';
+import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { findReplaceable } from '../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/records/target.ts';

@@ -3,13 +3,13 @@
  * coordinator runs them. The code that copies is loaded only if the store has a target.
  */
 
-import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import type { Report } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner, Round } from '../../base/jobs/runner.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../clients/admin/target-service.ts';
+import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import {
   allTargetStates,
   allTargets,

@@ -189,7 +189,10 @@ function defineNodes(gauge: StatusGauge): void {
   ofMembers('copyset_catalog_member_up', "1 if the server of the catalog's database works.", 'up');
   ofMembers('copyset_catalog_member_foreign', '1 if another database answers at the address of the server.', 'foreign');
   gauge('copyset_catalog_member_damaged', '1 if the member is not used because of its records.', ({ database }) =>
-    (database?.members ?? []).map(({ name, damage }) => ({ value: Number(damage !== undefined), labels: { member: name } })),
+    (database?.members ?? []).map(({ name, damage }) => ({
+      value: Number(damage !== undefined),
+      labels: { member: name },
+    })),
   );
   gauge('copyset_catalog_voters', 'Voting members of the etcd that Copyset runs.', ({ database }) =>
     database?.managed === undefined ? [] : [{ value: database.managed.voters }],

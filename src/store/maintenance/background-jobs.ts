@@ -1,6 +1,5 @@
 /** Starts and stops all background jobs of a store. */
 
-import { CatalogScrubber } from './catalog-scrubber.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
@@ -20,6 +19,7 @@ import type { StoreDirectory } from '../startup/directory/store-directory.ts';
 import type { Notices } from '../startup/notices.ts';
 import { enqueueBadCopy, type Storage } from '../startup/storage.ts';
 import { type AdoptedVolume, adoptVolume, removeVolume, reopenVolumes } from './adopt.ts';
+import { CatalogScrubber } from './catalog-scrubber.ts';
 import { Collection } from './collection.ts';
 import { cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';

@@ -13,7 +13,7 @@ import type { Clock } from '../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { Metrics } from '../../base/observe/metrics.ts';
+import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { damageCodec, damageKey } from '../catalog/records/damage.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { Verification } from '../kv/verification.ts';

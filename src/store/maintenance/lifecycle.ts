@@ -7,7 +7,6 @@
  * replicated, so each site aborts its own.
  */
 
-import { RecentConfirmation } from '../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
@@ -17,6 +16,7 @@ import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
+import { RecentConfirmation } from '../catalog/confirm-reads.ts';
 import { type Expiry, expireUpload, expireVersion, isPermanent, removalsAtOnce } from '../catalog/lifecycle/expire.ts';
 import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
 import { isActive } from '../catalog/lifecycle/rules.ts';

@@ -6,6 +6,7 @@ import { restoreObjects } from '../../../src/features/backup/restore-objects.ts'
 import { chooseKept } from '../../../src/features/backup/retention.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
+import { hideRecord } from '../../support/hidden-record.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
@@ -64,6 +65,14 @@ describe('a backup', () => {
     await collector.collect();
     expect([snapshot.unreadable, states.length]).toEqual([0, 4]);
     expect((await backups.restore(snapshot)).state).toEqual(states.at(-1));
+  });
+
+  test.each(['store', 'catalog'] as const)('of the %s fails instead of lacking a hidden record', async (scope) => {
+    const backups = await Backups.start();
+    await backups.put('key');
+    await hideRecord(backups.storage.kv, 'object');
+    await expect(createSnapshot(backups.repository, backups.source, { scope })).rejects.toThrow('checksum');
+    expect((await backups.repository.snapshots({})).snapshots).toEqual([]);
   });
 
   test('names the objects that the store cannot read, and has all others', async () => {

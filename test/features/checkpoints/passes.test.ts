@@ -11,6 +11,7 @@ import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { remedyByHand } from '../../support/advice.ts';
+import { hideRecord } from '../../support/hidden-record.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { checkpointPassesOf, filesOf, putFiles, putRule } from './support.ts';
 
@@ -29,6 +30,7 @@ async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<Ob
   const passes = checkpointPassesOf(context);
   return {
     store,
+    kv,
     context,
     time,
     passes,
@@ -253,4 +255,14 @@ test('waiting causes no warning, an idle pass writes nothing, and the summary go
   await store.changeBucket('runs', { checkpointRules: { remove: '*/step-{step}/' } });
   await passAfter();
   expect((await context.kv.range({ ...allCheckpointPasses, limit: 1 })).entries).toEqual([]);
+});
+
+test('a checkpoint stays if the record with its tag is hidden', async () => {
+  const { store, kv, save, keys, passAfter } = await start();
+  await save(1, 2);
+  await store.changeObject('runs', 'run/step-1/z', { tags: { 'copyset-keep': '' } });
+  const repair = await hideRecord(kv, 'object', 'run/step-1/z');
+  await passAfter();
+  await repair();
+  expect(await keys()).toEqual(whole(1, 2));
 });

@@ -1,4 +1,5 @@
 /** What a target copies, what it leaves alone, and how it recovers. Most of the time is waiting, so tests overlap. */
+
 import { randomBytes } from 'node:crypto';
 import { access, mkdir, readdir, rename, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { openS3Url } from '../../../src/clients/s3/location.ts';
 import { allTargetStates } from '../../../src/store/catalog/records/target.ts';
+import { hideRecord } from '../../support/hidden-record.ts';
 import { SmallDisk, whyNoMounts } from '../../support/mounts.ts';
 import type { Asked } from '../../support/unruly-proxy.ts';
 import { bucket, isAnnouncement, MemorySource } from './memory-source.ts';
@@ -348,4 +350,18 @@ describe('a target', () => {
     await source.caughtUp();
     expect((await readDirectory(url)).large).toHaveLength(MiB);
   });
+});
+
+test('a scan does not delete the copy of an object whose record is hidden', async () => {
+  await using source = await MemorySource.start();
+  const place = await elsewhere.directory();
+  await source.put('key', '1');
+  await source.add({ url: place.url, deletes: true });
+  await source.caughtUp();
+  await source.crash();
+  await hideRecord(source.storage.kv, 'object');
+  await source.loseLog();
+  source.elect();
+  await source.caughtUp(1);
+  expect(await place.read()).toEqual({ key: '1' });
 });

@@ -41,6 +41,7 @@ const siteMetrics = [
   'copyset_checkpoint_troubled_runs',
   'copyset_catalog_copy_age_seconds',
   'copyset_catalog_member_up',
+  'copyset_catalog_member_damaged',
   'copyset_catalog_member_foreign',
   'copyset_catalog_quota_bytes',
   'copyset_catalog_used_bytes',

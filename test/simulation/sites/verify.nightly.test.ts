@@ -294,3 +294,15 @@ test('an unreachable site and a stopped link are not equal, and hide no earlier 
     await sites.stopped();
     await expectFailure('later changes wait for it');
   }));
+
+test('a repair does not set aside a version whose record is hidden by damage in the home', () =>
+  tellRoles(twoSites, async (sites) => {
+    await putAll(sites, ['key']);
+    const version = await tamper(sites, 'a', 'key');
+    await version.erase();
+    sites.site('a').disks.file.problems = ['a record fails its checksum'];
+    expect(await verify(sites, 'a', { repair: true })).toMatchObject([{ error: expect.stringContaining('checksum') }]);
+    expect(sites.keys('b')).toEqual(['key']);
+    sites.site('a').disks.file.problems = [];
+    await version.put();
+  }));

@@ -4,7 +4,7 @@
  * unlisted, and the open uploads of a mirror. It also records the namespaces of uploaded repositories in the bucket's
  * list.
  */
-import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
+
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
@@ -15,6 +15,7 @@ import {
   type RepositoryPlace,
   repositoryPrefix,
 } from '../../../clients/hub/format/layout.ts';
+import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
 import type { BucketInfo, ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { HubBucket } from '../hub-bucket.ts';
@@ -94,7 +95,11 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
   }
 }
 
-async function cleanRepository(cleaner: Cleaner & Pick<Parts, 'confirmation'>, place: RepositoryPlace, beforeMs: number): Promise<void> {
+async function cleanRepository(
+  cleaner: Cleaner & Pick<Parts, 'confirmation'>,
+  place: RepositoryPlace,
+  beforeMs: number,
+): Promise<void> {
   await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
   const repository = await cleaner.bucket.readRepository(place);
   if (repository === undefined) return;

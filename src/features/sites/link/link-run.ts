@@ -1,6 +1,5 @@
 /** Holds the state of a running link in the reader's site, and fences its commits. */
-import { confirmCatalog } from './messages.ts';
-import { askLong } from '../long-calls.ts';
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -13,6 +12,7 @@ import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicat
 import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
 import type { Candidates } from '../bases/candidates.ts';
+import { askLong } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { Question } from '../peers.ts';
 import { askAbout } from '../roles/agree.ts';
@@ -20,6 +20,7 @@ import { findUnchanged } from '../roles/store-roles.ts';
 import { patiently } from './download.ts';
 import { assertLinkChange } from './invariants.ts';
 import type { BucketRequest } from './messages.ts';
+import { confirmCatalog } from './messages.ts';
 import type { LinkEnds } from './problems.ts';
 
 /**

@@ -1,6 +1,5 @@
 /** The source's side of links: it answers the calls of messages.ts. Any node of the site can do so. */
-import { answeringLong } from '../long-calls.ts';
-import { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
@@ -8,6 +7,7 @@ import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
+import { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { tombstoneCodec, tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
@@ -25,6 +25,7 @@ import type { Kv } from '../../../store/kv/kv.ts';
 import type { CatchUp } from '../catch-up.ts';
 import { ticketOf } from '../core/roles.ts';
 import { readBatches } from '../log/read-log.ts';
+import { answeringLong } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type Peer, type PeerMethod, type Question } from '../peers.ts';
 import { findAgreed } from '../roles/agree.ts';

@@ -1,12 +1,12 @@
 /** The background work for kept versions: it gives them up when their time is over, and reports mass deletions. */
 
-import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
+import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { allTallies, keptIn, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
 import { versionCodec, versionsIn } from '../../../store/catalog/records/version.ts';

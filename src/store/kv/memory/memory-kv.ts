@@ -92,14 +92,18 @@ export class MemoryKv implements StagingKv {
     return this.#file.status;
   }
 
-  /** Records in memory have no checksums, so there is nothing to find. */
+  get file(): MemoryKvFile {
+    return this.#file;
+  }
+
   async verify(options: VerifyOptions = {}): Promise<Verification> {
     const { revision } = await this.status(options);
-    return { revision, records: 0, problems: [], members: [] };
+    return { revision, records: 0, problems: this.#file.problems, members: [] };
   }
 
   async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
-    await this.verify(options);
+    const [problem] = (await this.verify(options)).problems;
+    if (problem !== undefined) throw new CopysetError('catalog.damaged', problem);
   }
 
   close(): Promise<void> {
@@ -200,6 +204,8 @@ const volatileStates = 64;
  * what is left. As with SQLite's synchronous=NORMAL, a power cut may revert accepted batches.
  */
 export class MemoryKvFile {
+  /** What a verification finds. Records in memory have no checksums, so only tests set this. */
+  problems: readonly string[] = [];
   /** Accepted states, oldest first; the last one is current. */
   #states: MemoryState[] = [emptyState];
   /** The change log. Revisions have no gaps, so the change of revision r is at index r - trimmedTo - 1. */

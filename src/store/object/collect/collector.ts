@@ -11,13 +11,13 @@
  * and takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
  */
 
-import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
+import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
@@ -191,11 +191,16 @@ export class Collector {
   }
 
   /** Removes unreferenced blocks from the repair queue. Their write failed, or their object was deleted. */
-  async #dropStaleRepairs(liveSet: LiveSet, upTo: Revision, confirmMarks: () => Promise<void>, call: CallOptions): Promise<void> {
+  async #dropStaleRepairs(
+    liveSet: LiveSet,
+    upTo: Revision,
+    confirmMarks: () => Promise<void>,
+    call: CallOptions,
+  ): Promise<void> {
     for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
       if (liveSet.has(repair.record)) continue;
-await confirmMarks();
-await dequeueRepair(this.#options.kv, repair, call);
+      await confirmMarks();
+      await dequeueRepair(this.#options.kv, repair, call);
     }
   }
 
@@ -239,7 +244,8 @@ async function removeOrphanUploads(kv: Kv, call: CallOptions): Promise<void> {
     if (known.has(record.bucketId)) continue;
     // The buckets are read after the upload, so a missing bucket must have been deleted; it cannot be a new bucket.
     for (const { id } of await listBuckets(kv, call)) known.add(id);
-    if (!known.has(record.bucketId) && (await isDeleted(record.bucketId))) await removeUploadsOf(kv, record.bucketId, call);
+    if (!known.has(record.bucketId) && (await isDeleted(record.bucketId)))
+      await removeUploadsOf(kv, record.bucketId, call);
     known.add(record.bucketId);
   }
 }

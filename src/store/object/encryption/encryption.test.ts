@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
+import { hideRecord } from '../../../../test/support/hidden-record.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { chunkBytes } from '../../../base/encryption/chunks.ts';
@@ -123,6 +124,16 @@ test('a node with an unrelated master key neither reads nor writes, until the ob
   await store.delete('bucket', 'a');
   await other?.rewrap();
   await other?.put('b');
+});
+
+test('a rewrap does not retire the key of a hidden version', async () => {
+  const { context, store, kv } = await startMemoryStorage({ volumes: 3 });
+  const before = newMasterKeys(context.random);
+  await store.createBucket('bucket');
+  await nodeWith(context, before).put('key');
+  await hideRecord(kv, 'object');
+  await expect(nodeWith(context, rotated(before, context.random)).rewrap()).rejects.toThrow('checksum');
+  expect(await readUsedKeys(kv)).toEqual([currentKey(before).id]);
 });
 
 test('after a rewrap, an old master key is listed exactly as long as something needs it', async () => {

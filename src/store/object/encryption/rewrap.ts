@@ -9,13 +9,13 @@
  * 4. The retiring keys that nothing needs any more are removed from the record.
  */
 
-import { beginReads } from '../../catalog/confirm-reads.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { beginReads } from '../../catalog/confirm-reads.ts';
 import { planRewrite } from '../../catalog/plan-versions.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
 import { allKept } from '../../catalog/records/kept.ts';

@@ -12,7 +12,7 @@
  *    source in SQLite.
  * 4. The flag is removed from the target.
  */
-import { beginReads } from '../../catalog/confirm-reads.ts';
+
 import { hostname } from 'node:os';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
@@ -21,6 +21,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { beginReads } from '../../catalog/confirm-reads.ts';
 import { copyCatalog } from '../../catalog/copy-catalog.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';

@@ -1,6 +1,5 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
 
-import type { Wrapper } from '../../../base/wrapper.ts';
 import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -10,6 +9,7 @@ import { newId, type ProcessId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { shellWord } from '../../../base/shell-word.ts';
+import type { Wrapper } from '../../../base/wrapper.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';

@@ -22,7 +22,10 @@ import { requireIntact, surveyCatalog } from './verify-catalog.ts';
  * Returns the URL of the directory's catalog, or undefined if that is SQLite with journals. `configured` is preferred,
  * because the recorded URL lacks the password and the certificates.
  */
-export async function findSharedCatalog(directory: string, configured: string | undefined): Promise<string | undefined> {
+export async function findSharedCatalog(
+  directory: string,
+  configured: string | undefined,
+): Promise<string | undefined> {
   if (!existsSync(directory)) return configured;
   const isDevSite = countDevNodes(directory) > 0;
   if (isDevSite && existsSync(join(directory, 'postgres'))) return 'postgres';
