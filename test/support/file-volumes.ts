@@ -7,6 +7,7 @@ import type { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import type { FileRange } from '../../src/store/object/store.ts';
 import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
+import { KnownDamage } from '../../src/store/volume/known-damage.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
 
 const storeId = '00000000000000aa' as StoreId;
@@ -15,7 +16,13 @@ const storeId = '00000000000000aa' as StoreId;
 export async function newFileVolume(path: string, volumeId: VolumeId, memory?: ReadBufferPool): Promise<Volume> {
   const disk = openOsDisk(path);
   await createFileVolume({ disk, storeId, volumeId, clock: systemClock, random: systemRandom });
-  return openFileVolume({ disk, storeId, clock: systemClock, ...(memory === undefined ? {} : { memory }) });
+  const volume = await openFileVolume({
+    disk,
+    storeId,
+    clock: systemClock,
+    ...(memory === undefined ? {} : { memory }),
+  });
+  return new KnownDamage().watch(volume);
 }
 
 /** Reads the range like the kernel would. */

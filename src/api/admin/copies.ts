@@ -178,7 +178,11 @@ async function stateOf(
   if (registered?.volume === undefined || registered.isOffline) return 'unreachable';
   const { volume } = registered;
   const ask = async (call: CallOptions): Promise<CopyState> => {
-    if (!query.read) return (await volume.stat(address, call)) === undefined ? 'missing' : 'present';
+    if (!query.read) {
+      const stat = await volume.stat(address, call);
+      if (stat === undefined) return 'missing';
+      return stat.isDamaged ? 'damaged' : 'present';
+    }
     const payload = await readWholeBlock(volume, address, call);
     return expected === undefined || Buffer.concat(expected.payload).equals(payload) ? 'good' : 'damaged';
   };

@@ -73,7 +73,7 @@ export function storeProblems({
       issue(
         'data.searching',
         { volume: id },
-        `Volume ${id} was restored from an old copy. Searching for its missing blocks.`,
+        `Volume ${id} may have lost files, or was restored from an old copy. Searching for its missing blocks.`,
       ),
     ),
     ...[spaceProblem(catalog.space)].filter((problem) => problem !== undefined),

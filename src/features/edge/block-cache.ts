@@ -234,7 +234,8 @@ export class BlockCache {
       if (bytes !== undefined) mark(range);
       return bytes;
     } catch (error) {
-      throwIfBug(error); // The caller goes on with `read`, which discards the block.
+      throwIfBug(error);
+      if (isCopysetError(error, 'block.damaged')) void this.#discard(name, error);
       return undefined;
     }
   }

@@ -51,6 +51,7 @@ export function roamingVolume({ id, current, isWorthWaiting, clock, leaseMs }: R
     },
     put: (block, options = {}) => onOwner(options, (volume) => volume.put(block, options)),
     read: (address, range, options = {}) => onOwner(options, (volume) => volume.read(address, range, options)),
+    reportDamage: (address, finding) => current()?.reportDamage?.(address, finding),
     stat: (address, options = {}) => onOwner(options, (volume) => volume.stat(address, options)),
     deleteToken: (options = {}) => onOwner(options, (volume) => volume.deleteToken(options)),
     delete: (address, options) => onOwner(options, (volume) => volume.delete(address, options)),

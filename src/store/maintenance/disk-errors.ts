@@ -36,9 +36,12 @@ export class DiskErrors {
   /** Wraps a volume so that its errors are counted. A volume in a storage engine is returned as it is. */
   watch(volume: Volume): Volume {
     if (volume.isInEngine === true) return volume;
-    const reportDamage = (address: BlockAddress) => void this.#countIf(volume, address, async () => true);
+    const count = (address: BlockAddress) => void this.#countIf(volume, address, async () => true);
     return wrapVolume(volume, {
-      reportDamage,
+      reportDamage: (address, finding) => {
+        volume.reportDamage?.(address, finding);
+        if (finding?.isFromPeer !== true && finding?.isWrong !== true) count(address);
+      },
       put: (block, options) => {
         if (options?.replace === true) void this.#verifyReplaced(volume, block.address);
         return volume.put(block, options).catch((error: unknown) => {
@@ -48,7 +51,7 @@ export class DiskErrors {
       },
       read: (address, range, options) =>
         volume.read(address, range, options).catch((error: unknown) => {
-          if (isDiskError(error)) reportDamage(address);
+          if (isDiskError(error)) count(address);
           throw error;
         }),
     });
@@ -58,8 +61,10 @@ export class DiskErrors {
   async #verifyReplaced(volume: Volume, address: BlockAddress): Promise<void> {
     if (this.#verifying >= maxVerifying) return;
     this.#verifying += 1;
+    // The read must not report the damage, because by then the report may apply to the replacement.
+    const source = { id: volume.id, read: volume.read.bind(volume) };
     try {
-      await this.#countIf(volume, address, () => readBlockChunks(volume, address).then(() => false, isDiskError));
+      await this.#countIf(volume, address, () => readBlockChunks(source, address).then(() => false, isDiskError));
     } finally {
       this.#verifying -= 1;
     }

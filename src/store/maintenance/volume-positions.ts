@@ -1,9 +1,11 @@
 /**
- * Detects volumes that were restored from an old copy, and therefore lack blocks that the catalog relies on.
+ * Detects volumes that were restored from an old copy or have lost files, and so lack blocks that the catalog relies
+ * on.
  *
  * 1. The catalog regularly records how far each volume has been written (catalog/records/volume-position.ts).
  * 2. If a volume is opened with a lower position, its own partitions are compared (replica/compare-partitions.ts), and
  *    the missing copies go to the repair queue. The same is done for a volume that returns after it was given up.
+ *    A volume that has lost a segment counts as restored. It notices that itself, or its fingerprint shows it.
  * 3. On the other volumes, only the blocks written since the last recorded position are checked, one by one, and only
  *    the partitions that have moved since then are compared.
  * 4. In a site, another node may have stored a block before the volume was restored, and commit it after the check. So
@@ -23,7 +25,7 @@ import { holdersOfPartition } from '../layout/layout.ts';
 import { Comparison, type ComparisonScope } from '../replica/compare-partitions.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { Storage } from '../startup/storage.ts';
-import type { Volume } from '../volume/volume.ts';
+import type { Volume, VolumeContents } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
 import {
   addsCopies,
@@ -84,6 +86,10 @@ export class VolumePositions {
   readonly #openedAt = new Map<VolumeId, RecentCheck>();
   /** The revision at which positions were last recorded. Until there is a later commit, there is nothing to record. */
   #recordedAt: Revision = 0;
+  /** The fingerprints that were recorded then. Deleting a copy changes one without a commit. */
+  #recordedFingerprints = '';
+  /** For each open volume, the number of its losses for which a comparison was scheduled. */
+  readonly #handledLosses = new WeakMap<VolumeContents, number>();
   /** Whether the journals were compared with their recorded revisions. That happens only at startup. */
   #areJournalsChecked = false;
 
@@ -102,13 +108,16 @@ export class VolumePositions {
       const volumePosition = (await readRecord(kv, volumePositionCodec, volumePositionKey(volume.id), options))?.record;
       if (volumePosition === undefined) continue;
       if (volume.position === undefined) {
-        if (volumePosition.isBehind === true) this.#schedule(volume.id, { missing: 1, isOnlyMarked: true });
+        if (hasOtherBlocks(volume, volumePosition)) await this.#markBehind(volume, volumePosition, true, options);
+        else if (volumePosition.isBehind === true) this.#schedule(volume.id, { missing: 1, isOnlyMarked: true });
         continue;
       }
       const moving = layouts && partitionsMovingTo(layouts, new Set([volume.id]));
       if (moving !== undefined) this.#openedAt.set(volume.id, { after: status.revision, moving, missing: 0 });
       if (!this.#areJournalsChecked) this.#checkJournal(volumePosition);
-      if (isBehind(volumePosition, volume.position, status)) await this.#markBehind(volume, volumePosition, options);
+      const hasLostBlocks = hasOtherBlocks(volume, volumePosition);
+      if (hasLostBlocks || isBehind(volumePosition, volume.position, status))
+        await this.#markBehind(volume, volumePosition, hasLostBlocks, options);
       else upToDate.push(volumePosition);
     }
     this.#areJournalsChecked = true;
@@ -142,12 +151,28 @@ export class VolumePositions {
   /** A lower bound for the copies that are missing on volumes that were not compared yet. */
   get missing(): number {
     const ofVolume = new Map([...this.#recent, ...this.#uncompared].map(([id, { missing }]) => [id, missing]));
-    return ofVolume.values().reduce((sum, missing) => sum + missing, 0);
+    return ofVolume.values().reduce((sum, missing) => sum + missing, this.#withNewLosses().length);
   }
 
-  /** Volumes that were restored from an old copy and whose missing blocks are not in the repair queue yet. */
+  /** Volumes that were restored from an old copy or have lost files, until their missing blocks are queued. */
   get restored(): readonly VolumeId[] {
-    return [...this.#uncompared].filter(([, { isRestored }]) => isRestored).map(([id]) => id);
+    const scheduled = [...this.#uncompared].filter(([, { isRestored }]) => isRestored).map(([id]) => id);
+    return [...new Set([...scheduled, ...this.#withNewLosses().map(({ id }) => id)])];
+  }
+
+  #withNewLosses(): Volume[] {
+    return this.#options.storage.registry
+      .local()
+      .filter(({ contents }) => contents !== undefined && contents.losses > (this.#handledLosses.get(contents) ?? 0));
+  }
+
+  /** Schedules the comparison of a volume that has lost blocks while it was open. */
+  async #handleLoss(volume: Volume, options: CallOptions): Promise<void> {
+    const { kv } = this.#options.storage.repair;
+    const stored = await readRecord(kv, volumePositionCodec, volumePositionKey(volume.id), options);
+    const volumePosition = stored?.record ?? positionOf(volume, await kv.status(options));
+    if (volume.contents !== undefined) this.#handledLosses.set(volume.contents, volume.contents.losses);
+    await this.#markBehind(volume, volumePosition, true, options);
   }
 
   /** Compares unchecked volumes, then records the volume positions. */
@@ -155,6 +180,7 @@ export class VolumePositions {
     const holding = new Set(this.#options.storage.registry.holding().map(({ entry }) => entry.id));
     for (const pending of [this.#recent, this.#uncompared])
       for (const id of pending.keys()) if (!holding.has(id)) pending.delete(id);
+    for (const volume of this.#withNewLosses()) await this.#handleLoss(volume, { signal });
     await this.#checkRecent({ signal });
     await this.#compare({ signal });
     await this.record({ signal });
@@ -172,24 +198,32 @@ export class VolumePositions {
     }
   }
 
-  /** Records the volume positions. Does nothing if there was no commit since they were last recorded. */
+  /** Records the volume positions. Does nothing if nothing has changed since they were last recorded. */
   async record(options: CallOptions = {}): Promise<void> {
     const { storage, catalog } = this.#options;
     // The positions are read last, so that they include everything up to this revision, and all moves that have ended.
     const status = await storage.repair.kv.status(options);
-    if (status.revision === this.#recordedAt) return;
+    const fingerprints = storage.registry
+      .local()
+      .map(({ contents }) => contents?.summary().fingerprint)
+      .join();
+    if (status.revision === this.#recordedAt && fingerprints === this.#recordedFingerprints) return;
     const layouts = await storage.layouts.refreshAll(options);
     const journals = new Map(catalog.journals().map(({ id, syncedRevision }) => [id, syncedRevision]));
     const isChecked = (id: VolumeId) => !this.#recent.has(id) && !this.#uncompared.has(id) && !this.#openedAt.has(id);
+    const { restored } = this;
     const positions = storage.registry
       .local()
-      .filter(({ id, position }) => position !== undefined && isChecked(id))
+      .filter(
+        ({ id, position, contents }) => (position ?? contents) !== undefined && isChecked(id) && !restored.includes(id),
+      )
       .map((volume) => ({
         ...positionOf(volume, status),
         journalRevision: journals.get(volume.id),
         moving: partitionsMovingTo(layouts, new Set([volume.id])),
       }));
     await this.#write(positions, options);
+    this.#recordedFingerprints = fingerprints;
   }
 
   async #write(positions: readonly VolumePosition[], options: CallOptions): Promise<void> {
@@ -211,20 +245,28 @@ export class VolumePositions {
   }
 
   /** Records at once that the volume is behind, because later writes would advance its position and hide the gap. */
-  async #markBehind(volume: Volume, volumePosition: VolumePosition, options: CallOptions): Promise<void> {
+  async #markBehind(
+    volume: Volume,
+    volumePosition: VolumePosition,
+    hasLostBlocks: boolean,
+    options: CallOptions,
+  ): Promise<void> {
     const { storage, log } = this.#options;
     const missing = Math.max(1, volumePosition.blocks - volume.blocks);
-    const isRestored = (volume.position ?? 0) < volumePosition.position;
+    const isOld = volume.position !== undefined && volume.position < volumePosition.position;
+    const isRestored = isOld || hasLostBlocks;
     this.#schedule(volume.id, { missing, isRestored, behindSince: volumePosition.revision });
-    await this.#write([{ ...volumePosition, isBehind: true }], options);
+    await this.#write([{ ...volumePosition, isBehind: true, ...(isRestored && { hasLostBlocks: true }) }], options);
     const path = storage.registry.get(volume.id)?.entry.path;
-    if (isRestored)
-      log.warn('Volume was restored from an old copy. Its missing blocks will be found and repaired.', {
+    if (isOld)
+      log.warn('Volume was restored from an old copy, or has lost files. Its missing blocks will be repaired.', {
         volume: volume.id,
         path,
         position: volume.position,
         expectedPosition: volumePosition.position,
       });
+    else if (hasLostBlocks)
+      log.warn('Volume may have lost files. Its missing blocks will be repaired.', { volume: volume.id, path });
     else log.info('Volume is compared with the others, because that was interrupted.', { volume: volume.id, path });
   }
 
@@ -348,8 +390,14 @@ function isBehind(volumePosition: VolumePosition, position: number, { incarnatio
   );
 }
 
-function positionOf({ id, position = 0, blocks }: Volume, { revision, incarnation }: KvStatus): VolumePosition {
-  return { volume: id, position, revision, incarnation, blocks };
+function hasOtherBlocks({ contents }: Volume, { position, fingerprint, hasLostBlocks }: VolumePosition): boolean {
+  if (hasLostBlocks === true) return true;
+  return contents !== undefined && fingerprint !== undefined && contents.fingerprintAt(position) !== fingerprint;
+}
+
+function positionOf({ id, position, blocks, contents }: Volume, { revision, incarnation }: KvStatus): VolumePosition {
+  const { sequence = 0, fingerprint } = contents?.summary() ?? {};
+  return { volume: id, position: position ?? sequence, revision, incarnation, blocks, fingerprint };
 }
 
 function scopeOf(members: Group['members']): ComparisonScope {

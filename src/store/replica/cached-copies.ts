@@ -12,7 +12,7 @@ import { toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import type { Copyset } from '../layout/layout.ts';
-import type { OpenFileRange } from '../volume/page-cache.ts';
+import { isSameCopy, type OpenFileRange } from '../volume/page-cache.ts';
 import { type BlockSource, loadBlockRange, type RecentChecksums, type ResidentReader } from '../volume/read-block.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
 import type { CodingState } from './coded/coding-state.ts';
@@ -31,7 +31,7 @@ export type VerifiedPlacesOptions = {
 
 /**
  * Remembers which chunks were verified recently, so that they can be sent without being verified again. A verification
- * expires, because the kernel could evict a chunk from memory and read it from disk again. A verification also applies
+ * expires, because another program could read an evicted chunk from the disk again. A verification also applies
  * to only one "place", which is the location of a copy on a volume. A copy that was moved or rewritten must therefore
  * be verified again.
  */
@@ -96,21 +96,10 @@ export function placeMarker(
 ): (range: ByteRange) => void {
   const before = verified.isEnabled ? volume.pageCache?.placeOf(address) : undefined;
   return (range) => {
-    if (before !== undefined && volume.pageCache?.placeOf(address) === before)
-      verified.mark(volume.id + before, chunkRange(range));
+    if (before === undefined) return;
+    const after = volume.pageCache?.placeOf(address);
+    if (after !== undefined && isSameCopy(before, after)) verified.mark(volume.id + after, chunkRange(range));
   };
-}
-
-/** Reports a bad copy and forgets its verifications, because the read that found it may have cached the bad bytes. */
-export function reportBadCopy(
-  { registry, verified, onBadCopy }: ReadContext,
-  id: VolumeId,
-  address: BlockAddress,
-  error: CopysetError,
-): void {
-  const place = registry.volume(id)?.pageCache?.placeOf(address);
-  if (place !== undefined) verified.forget(id + place);
-  onBadCopy(id, address, error);
 }
 
 /**
@@ -187,7 +176,7 @@ function firstIntact<T>(
       return result;
     } catch (thrown) {
       const error = toCopysetError(thrown);
-      if (error.code === 'block.damaged') reportBadCopy(context, id, address, error);
+      if (error.code === 'block.damaged') context.onBadCopy(id, address, error);
       else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
     }
   }

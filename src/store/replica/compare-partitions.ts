@@ -160,8 +160,9 @@ function volumesToRepair(
   // Only the catalog can tell whether a block with too few fragments is lost or garbage.
   if (!areEnough(stored)) return [];
   const slots = wanted(layout, address.name);
+  const intact = stored.filter(({ isDamaged }) => !isDamaged);
   const isEmpty = (slot: WantedSlot) =>
-    !stored.some((each) => each.address.fragment === slot.address.fragment && slot.holders.includes(each.volume));
+    !intact.some((each) => each.address.fragment === slot.address.fragment && slot.holders.includes(each.volume));
   if (movesCopies(layout, partitionOf(address.name)))
     return slots.every(isEmpty) ? lackingVolumes(slots, stored).filter(isListed) : [];
   // A slot that is being rebuilt does not count in `status` anyway, and all its blocks would flood the queue.

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -138,6 +139,15 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     await expect(readAll(await storage.store.get('bucket', 'key'))).rejects.toThrow();
     pageCache.readNow = readNow;
     volume().read = readLater;
+    expect(await fileRange()).toBeUndefined();
+  });
+
+  test('not after it was evicted and loaded again without being verified, as for another node', async ({ skip }) => {
+    await read();
+    const [[path], address] = [await segmentPaths(join(root, volume().id)), await blockOf()];
+    execFileSync('dd', [`if=${path}`, 'iflag=nocache', 'count=0', 'status=none']);
+    skip(volume().pageCache?.readNow(address, 0, Buffer.alloc(100_000)) === true, 'the file system evicts nothing');
+    await volume().read(address);
     expect(await fileRange()).toBeUndefined();
   });
 

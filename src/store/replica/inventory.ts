@@ -9,7 +9,7 @@ import type { Clock } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
-import type { StoredAt } from './core/listed-block.ts';
+import { type StoredAt, storedAt } from './core/listed-block.ts';
 import { type TolerantOptions, tryVolume, type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type InventoryItem = {
@@ -232,7 +232,7 @@ export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
     const stored: StoredAt[] = [];
     let [newestWriteMs, totalBytes] = [0, 0];
     for (; copy !== undefined && compareBlocks(copy.stat.address, address) === 0; copy = copies[++at]) {
-      stored.push({ volume: copy.volume, address: copy.stat.address });
+      stored.push(storedAt(copy.volume, copy.stat));
       newestWriteMs = Math.max(newestWriteMs, copy.stat.writtenAtMs);
       totalBytes += copy.stat.storedBytes;
     }

@@ -117,7 +117,7 @@ class SlotFiller {
       if (slot.earlier.length === 0) return 'filled';
       const kept = await this.#ask(id, (volume, call) => volume.stat(address, { ...call, keep: true }));
       if (kept instanceof CopysetError) return 'failed';
-      if (kept !== undefined) return 'filled';
+      if (kept !== undefined && !kept.isDamaged) return 'filled';
     }
     let state: SlotState = 'lost';
     for (const source of stored.filter((each) => each.address.fragment === address.fragment)) {

@@ -12,7 +12,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import { readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
-import { loadCopy, placeMarker, type ReadContext, reportBadCopy } from './cached-copies.ts';
+import { loadCopy, placeMarker, type ReadContext } from './cached-copies.ts';
 import { remoteHedgeMs } from './core/busy-links.ts';
 import {
   type Candidate,
@@ -251,8 +251,10 @@ async function readVerified(
     ? readBlockChunks(volume, address, { signal })
     : readBlockRange(volume, address, range, { signal, checksums, payloadBytes: range.of }));
   // A wrong fragment can have any size, whatever its checksums say.
-  if (address.fragment > 0 && bytes.byteLength !== range.to - range.from)
+  if (address.fragment > 0 && bytes.byteLength !== range.to - range.from) {
+    volume.reportDamage?.(address);
     throw new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id} has the wrong size`);
+  }
   mark(range);
   return bytes;
 }
@@ -271,7 +273,7 @@ function report(context: ReadContext, registered: RegisteredVolume, { address, e
   if (error.code === 'request.aborted') return;
   const { id } = registered.entry;
   if (error.code === 'block.damaged' || (error.code === 'block.missing' && owedOn.includes(id)))
-    reportBadCopy(context, id, address, error);
+    context.onBadCopy(id, address, error);
   else if (error.code !== 'block.missing') {
     registered.isUnreliable = true;
     context.onFailure(id, error);

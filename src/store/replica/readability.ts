@@ -102,8 +102,11 @@ async function fragmentsOn(
   return areEnough(inSlots) ? inSlots : (await findFragments(read, block, { signal, volumes })).found;
 }
 
+/** A copy that is known to be damaged does not count. */
 export async function hasCopy(volume: Volume, address: BlockAddress, options: CallOptions): Promise<boolean> {
-  return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
+  if (volume.pageCache?.placeOf(address) !== undefined) return true;
+  const stat = await volume.stat(address, options);
+  return stat !== undefined && !stat.isDamaged;
 }
 
 /**
@@ -137,7 +140,7 @@ async function hasNeededFragments(
   const isAmong = (list: readonly RegisteredVolume[], { id }: Volume) => list.some(({ entry }) => entry.id === id);
   const holding = registry.holding();
   const staying = registry.answering().filter((volume) => isAmong(holding, volume) && !isAmong(leaving, volume));
-  const left = await fragmentsOn(state, staying, block, { signal });
+  const left = (await fragmentsOn(state, staying, block, { signal })).filter(({ isDamaged }) => !isDamaged);
   if (areEnough(left)) return false;
   const volumes = registry.answering().filter((volume) => isAmong(leaving, volume));
   const { found, silent } = await findFragments(read, block, { signal, volumes });
@@ -151,12 +154,13 @@ async function lookUp(
   registered: RegisteredVolume | undefined,
   address: BlockAddress,
   options: CallOptions,
-): Promise<'present' | 'absent' | 'unknown'> {
+): Promise<'present' | 'damaged' | 'absent' | 'unknown'> {
   const volume = registered?.volume;
   if (volume === undefined || registered?.isOffline === true) return 'unknown';
   try {
     const stat = await withVolumeTimeout(clock, options, (call) => volume.stat(address, call));
-    return stat === undefined ? 'absent' : 'present';
+    if (stat === undefined) return 'absent';
+    return stat.isDamaged ? 'damaged' : 'present';
   } catch {
     throwIfAborted(options.signal);
     return 'unknown';

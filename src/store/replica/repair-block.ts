@@ -1,8 +1,8 @@
 /**
  * Restores M good copies of a block, for the repair queue, moves, scrubs and drains. Only verified data is copied. An
  * existing copy normally counts as good only after verification. A move only adds missing copies, so it trusts every
- * copy that a volume has. Every copy that counts is fenced as a put would fence it, so that no delete that was decided
- * earlier can remove it afterwards.
+ * copy that is not known to be damaged. Every copy that counts is fenced as a put would fence it, so that no delete
+ * that was decided earlier can remove it afterwards.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
@@ -117,7 +117,11 @@ async function checkCopy(
     // A volume that missed a write, or was outside the copyset, may have an old copy whose delete is on its way.
     const found = await volume.stat(address, { ...call, keep: true });
     if (found === undefined) return { id, state: 'missing' };
-    return { id, state: 'good', ...(verify && { bytes: await readWholeBlock(volume, address, call) }) };
+    return {
+      id,
+      state: 'good',
+      ...((verify || found.isDamaged) && { bytes: await readWholeBlock(volume, address, call) }),
+    };
   };
   try {
     return await withVolumeTimeout(context.read.clock, { signal }, ask);

@@ -220,7 +220,7 @@ export class ReplicatedBlocks implements BlockStore {
       places.map(async ({ volume: id, address }) => id && registry.volume(id)?.stat(address, call).catch(throwIfBug)),
     );
     throwIfAborted(signal);
-    if (copies.includes(undefined)) return undefined;
+    if (copies.some((copy) => !copy || copy.isDamaged)) return undefined;
     const slots = layout.coded && places.map(({ volume }) => volume);
     return {
       ref,

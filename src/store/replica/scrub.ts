@@ -193,7 +193,8 @@ async function removeExtras(context: ScrubContext, block: ListedBlock, options: 
     for (const slot of wanted(layout, address.name)) {
       const volume = slot.volume && registry.volume(slot.volume);
       const keep = async (call: CallOptions) => volume?.stat(slot.address, { ...call, keep: true });
-      if ((await withVolumeTimeout(clock, options, keep)) === undefined) return;
+      const kept = await withVolumeTimeout(clock, options, keep);
+      if (kept === undefined || kept.isDamaged) return;
     }
     for (const remove of deletes.flat()) await withVolumeTimeout(clock, options, remove);
   } catch (error) {

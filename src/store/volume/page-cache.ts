@@ -9,9 +9,14 @@ export type OpenFileRange = { readonly span: FileSpan; release(): void };
 
 /**
  * Identifies a stored copy and the state of its file. The value changes when the copy is moved or rewritten, and when
- * the file is written to. It is meaningful only for one volume in one process.
+ * the file is written to or read from the device. It is meaningful only for one volume in one process.
  */
 export type BlockPlace = string;
+
+/** Whether two places differ at most by reads from the device. A place ends with its file's `changeMarker`. */
+export function isSameCopy(one: BlockPlace, other: BlockPlace): boolean {
+  return one === other || one.split('+')[0] === other.split('+')[0];
+}
 
 /** Reads that only a volume in local files can offer. Only `load` waits. Callers can always fall back to `read`. */
 export type PageCache = {

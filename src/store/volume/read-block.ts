@@ -24,6 +24,7 @@ import {
   sealStored,
   storedBytesOf,
   storedHeaderBytes,
+  wrongBytes,
 } from './stored-form.ts';
 import type { Volume } from './volume.ts';
 
@@ -32,7 +33,7 @@ export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCac
 
 /** Reports the damage to the volume, and returns the error for the reader. */
 function damaged(volume: ExpectedRange['volume'], address: BlockAddress, why: string): CopysetError {
-  volume.reportDamage?.(address);
+  volume.reportDamage?.(address, { isWrong: why === wrongBytes });
   return new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${why}`);
 }
 

@@ -213,6 +213,9 @@ export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
   return isFragment(address) ? { ...header, blockBytes: Number(view.readBigUInt64LE(blockBytesAt)) } : header;
 }
 
+/** The result of `findDamage` for a copy whose checksums are valid although its bytes are wrong. */
+export const wrongBytes = 'its bytes do not hash to its name';
+
 type Expected = { readonly address: BlockAddress; readonly volumeId: VolumeId };
 
 /**
@@ -227,7 +230,7 @@ export function findDamage(stored: Uint8Array, expected: Expected): string | und
   const payloadDigest = isFragment(expected.address)
     ? Buffer.from(digestOf(name), 'hex')
     : nameDigest(knownNameHash(name), [payload]);
-  if (digestOf(name) !== hex(payloadDigest)) return 'its bytes do not hash to its name';
+  if (digestOf(name) !== hex(payloadDigest)) return wrongBytes;
   const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
   return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))
     ? undefined

@@ -15,7 +15,8 @@
  *   refused because of a running put or a put of another block. The next garbage collection then deletes the block.
  * - Keeping: `stat` with `keep` is a put without data. It fences deletes in the same way and waits for earlier deletes
  *   of the block. It reports a copy only if a put would have answered `present`: the copy is durable, and no delete
- *   with an older token can remove it. It rejects when a put would, except with `disk.full`.
+ *   with an older token can remove it. It rejects when a put would, except with `disk.full`. The exception is a copy
+ *   with `isDamaged`, which a put would write again.
  * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
  *   that are put or deleted meanwhile may or may not be included.
  * - Ownership: the pieces of a block must not change until `put` settles, and never after an abort, because the write
@@ -44,6 +45,30 @@ export type BlockStat = {
   readonly storedBytes: number;
   /** Time of the put by the volume's clock. */
   readonly writtenAtMs: number;
+  /** The copy is known to be damaged (known-damage.ts). It is no replica, but some of its chunks may be intact. */
+  readonly isDamaged?: true;
+};
+
+export type DamageFinding = {
+  /** The bytes match their checksums but not the block's name, so the read of a range would notice nothing. */
+  readonly isWrong?: boolean;
+  /** Another node has found the damage, so the network or that node's memory may be the cause. */
+  readonly isFromPeer?: boolean;
+};
+
+/** The fingerprint of the blocks that a volume had after the write with this sequence number. */
+export type ContentSummary = { readonly sequence: number; readonly fingerprint: number };
+
+/** Reveals blocks that have vanished from a volume's segments or packs. Nothing here waits for the device. */
+export type VolumeContents = {
+  /** How often the volume has noticed such a loss since it was opened. */
+  readonly losses: number;
+  summary(): ContentSummary;
+  /**
+   * Computes an earlier fingerprint again, by reading the whole index. Call this before the first write. The result
+   * differs if blocks were lost, and also if compaction has removed a block that was deleted later.
+   */
+  fingerprintAt(sequence: number): number;
 };
 
 export type VolumeUsage = {
@@ -86,6 +111,8 @@ export type Volume = {
    * before means that the volume was restored from an old copy. Undefined if the driver does not support positions.
    */
   readonly position?: number | undefined;
+  /** Only a volume with segments or packs that this process has opened has this. */
+  readonly contents?: VolumeContents | undefined;
   /** Gives access to blocks in the page cache. Only the file driver provides this. */
   readonly pageCache?: PageCache | undefined;
   /** The file with the last mark of the catalog. Only a volume that a server has opened itself has this. */
@@ -103,8 +130,8 @@ export type Volume = {
   readonly locate?:
     | ((address: BlockAddress, range?: StoredRange, options?: CallOptions) => Promise<EngineLocation | undefined>)
     | undefined;
-  /** Tells the volume that a copy has failed verification. Only a volume whose errors are counted has this method. */
-  readonly reportDamage?: ((address: BlockAddress) => void) | undefined;
+  /** Tells the volume that a copy has failed verification. See known-damage.ts, which adds this to the drivers. */
+  readonly reportDamage?: ((address: BlockAddress, finding?: DamageFinding) => void) | undefined;
   /** Why the driver's last compaction or merge has failed, as long as one is still needed. */
   readonly compactionFailure?: (() => CopysetError | undefined) | undefined;
   /** Returns undefined if the block is missing. */

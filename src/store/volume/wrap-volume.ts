@@ -11,6 +11,7 @@ export function wrapVolume(volume: Volume, changes: Partial<Omit<Volume, 'blocks
     get position() {
       return volume.position;
     },
+    contents: volume.contents,
     pageCache: volume.pageCache,
     markFile: volume.markFile,
     put: (block, options) => volume.put(block, options),

@@ -23,6 +23,10 @@ const fields = {
   journalRevision: optional(7, uintField),
   /** The partitions that were moving and had the volume in their copyset. Without it, all are compared. */
   moving: optional(8, listField(uintField)),
+  /** The fingerprint of the volume's blocks at `position` (volume/segment/contents.ts). */
+  fingerprint: optional(9, uintField),
+  /** With `isBehind`: the volume lacks blocks. Later writes can reuse their sequence numbers, and so hide that. */
+  hasLostBlocks: optional(10, flagField),
 };
 
 export type VolumePosition = RecordOf<typeof fields>;

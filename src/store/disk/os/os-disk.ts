@@ -196,12 +196,17 @@ const probeBytes = 64 * 1024;
 /** A read of this size is loaded first, because that limits the kernel's read-ahead. */
 const minLoadedBytes = 2 * 2 ** 20;
 
+/** The source of `OsFile.#generation`. All files share it, so that a file that is opened again gets a new value. */
+let generations = 0;
+
 class OsFile implements DiskFile {
   readonly #handle: FileHandle;
   readonly #path: string;
   readonly #direct: boolean;
   /** The number of running calls that use the raw descriptor. The `FileHandle` does not know about these calls. */
   #descriptorUsers = 0;
+  /** This changes whenever a read goes to the device. The kernel's read-ahead may then load any part of the file. */
+  #generation = ++generations;
   #onUnused: (() => void) | undefined;
   #closing: Promise<void> | undefined;
   #queue: Promise<DeviceQueue | undefined> | undefined;
@@ -213,6 +218,7 @@ class OsFile implements DiskFile {
   }
 
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
+    this.#noteRead(position, into.byteLength);
     if (into.byteLength < minLoadedBytes || this.cachedRange(position, into.byteLength) !== undefined)
       return this.#call('read', () => this.#readFully(into, position), options);
     const loadAndRead = async () => {
@@ -246,7 +252,13 @@ class OsFile implements DiskFile {
   }
 
   load(position: number, bytes: number, options?: CallOptions): Promise<boolean> {
+    this.#noteRead(position, bytes);
     return this.#call('read', () => this.#keptOpen(() => this.#load(position, bytes)), options);
+  }
+
+  #noteRead(position: number, bytes: number): void {
+    if (bytes === 0 || this.#closing !== undefined) return;
+    if (!libc?.isResident({ fd: this.#handle.fd, position, bytes })) this.#generation = ++generations;
   }
 
   async #load(position: number, bytes: number): Promise<boolean> {
@@ -283,7 +295,8 @@ class OsFile implements DiskFile {
   }
 
   changeMarker(): string | undefined {
-    return this.#closing === undefined ? libc?.changeOf(this.#handle.fd) : undefined;
+    const change = this.#closing === undefined ? libc?.changeOf(this.#handle.fd) : undefined;
+    return change && `${change}+${this.#generation}`;
   }
 
   /** Waits for running operations before closing, so that an aborted operation cannot hit a reused descriptor. */

@@ -12,7 +12,7 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import type { VolumeId } from '../../../base/ids.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
-import { type ReadContext, reportBadCopy } from '../cached-copies.ts';
+import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';
 import type { Layouts } from '../layouts.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
@@ -56,6 +56,7 @@ export async function checkCodedBlock(
       const fragment = encoded[address.fragment - 1] as SealedBlock;
       const isBad = state !== 'right' && state !== 'unreachable';
       const isWritten = isBad && (await put(read, volume, fragment, { signal, replace: state !== 'missing' }));
+      if (!isWritten && state === 'wrong') read.registry.volume(volume)?.reportDamage?.(address, { isWrong: true });
       if (isWritten && state === 'wrong') read.coding.counts.wrongFragments += 1;
       return { volume, state, isWritten, bytes: isWritten ? fragment.payloadBytes : 0 };
     }),
@@ -128,10 +129,11 @@ export async function rebuildFragments(
   const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
   const encoded = await encodeBlock(codeOf(block.classId), block, await search.recover(), { signal });
   for (const { volume, address, fragment, error } of search.answers) {
-    if (error?.code === 'block.damaged') reportBadCopy(read, volume, address, error);
+    if (error?.code === 'block.damaged') read.onBadCopy(volume, address, error);
     if (fragment === undefined || isRight(fragment, encoded)) continue;
+    read.registry.volume(volume)?.reportDamage?.(address, { isWrong: true });
     const message = `fragment ${fragment.index} of block ${block.name} on volume ${volume} does not match the block`;
-    reportBadCopy(read, volume, address, new CopysetError('block.damaged', message));
+    read.onBadCopy(volume, address, new CopysetError('block.damaged', message));
   }
   return encoded;
 }

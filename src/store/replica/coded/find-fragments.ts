@@ -7,7 +7,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import { decodeHeader, storedHeaderBytes } from '../../volume/stored-form.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';
-import { areEnough, type StoredAt } from '../core/listed-block.ts';
+import { areEnough, type StoredAt, storedAt } from '../core/listed-block.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { type CodedBlock, codeOf, fragmentBytes } from './fragments.ts';
 
@@ -33,7 +33,7 @@ export async function findFragments(
     disks.map((volume) => withVolumeTimeout(clock, { signal }, (call) => volume.list(query, call)).catch(throwIfBug)),
   );
   throwIfAborted(signal);
-  const listed = disks.flatMap(({ id }, at) => lists[at]?.map(({ address }) => ({ volume: id, address })) ?? []);
+  const listed = disks.flatMap(({ id }, at) => lists[at]?.map((stat) => storedAt(id, stat)) ?? []);
   return {
     found: listed.filter(({ address }) => address.name === name && address.classId === classId),
     silent: disks.filter((_, at) => lists[at] === undefined).map(({ id }) => id),

@@ -12,7 +12,7 @@ import { MiB } from '../../../base/units.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { decodeHeader, payloadOf } from '../../volume/stored-form.ts';
 import type { BlockLocation } from '../block-store.ts';
-import { type ReadContext, reportBadCopy } from '../cached-copies.ts';
+import type { ReadContext } from '../cached-copies.ts';
 import { wanted } from '../core/wanted.ts';
 import type { Layouts } from '../layouts.ts';
 import { rebuildFragments } from './check-block.ts';
@@ -51,7 +51,7 @@ export async function readCoded(
     (error: unknown) => {
       // The wrong fragment is not known yet, but a report about any fragment gets the block its full check.
       const slot = result === 'mismatch' ? wanted(cached, block.name).findLast(({ volume }) => volume) : undefined;
-      if (slot?.volume !== undefined) reportBadCopy(read, slot.volume, slot.address, toCopysetError(error));
+      if (slot?.volume !== undefined) read.onBadCopy(slot.volume, slot.address, toCopysetError(error));
       throw error;
     },
   );

@@ -5,11 +5,19 @@ import { slotsNeeded } from './spare.ts';
 import type { WantedSlot } from './wanted.ts';
 
 /** A whole copy or a fragment on one volume. */
-export type StoredAt = { readonly volume: VolumeId; readonly address: BlockAddress };
+export type StoredAt = { readonly volume: VolumeId; readonly address: BlockAddress; readonly isDamaged?: true };
 
-/** Whether the slot's volume has the slot's address. Another fragment of the same block does not count. */
+export function storedAt(volume: VolumeId, { address, isDamaged }: Omit<StoredAt, 'volume'>): StoredAt {
+  return isDamaged ? { volume, address, isDamaged } : { volume, address };
+}
+
+/** Whether the slot's volume has the slot's address. Neither a damaged copy nor another fragment counts. */
 export function isFilled(slot: WantedSlot, stored: readonly StoredAt[]): boolean {
-  return stored.some(({ volume, address }) => volume === slot.volume && address.fragment === slot.address.fragment);
+  return stored.some((each) => !each.isDamaged && isIn(slot, each));
+}
+
+function isIn(slot: WantedSlot, { volume, address }: StoredAt): boolean {
+  return volume === slot.volume && address.fragment === slot.address.fragment;
 }
 
 /** The volumes that lack the address of their slot. Holes are left out. */
@@ -19,7 +27,7 @@ export function lackingVolumes(slots: readonly WantedSlot[], stored: readonly St
 
 /** The copies or fragments that no slot wants where they are. */
 export function extrasOf(slots: readonly WantedSlot[], stored: readonly StoredAt[]): StoredAt[] {
-  return stored.filter((each) => !slots.some((slot) => isFilled(slot, [each])));
+  return stored.filter((each) => !slots.some((slot) => isIn(slot, each)));
 }
 
 /** Whether these are enough to read the block, if they are intact. A fragment on two volumes counts once. */

@@ -15,6 +15,7 @@ import type { Random } from '../../../base/random.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { lockPath } from '../../volume/file/paths.ts';
+import { KnownDamage } from '../../volume/known-damage.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
 import type { BadCopy } from '../notices.ts';
@@ -102,6 +103,7 @@ export async function openVolume(
 ): Promise<Volume | undefined> {
   const { clock, random, log, memory, run, claims, onDamage, drivers } = context;
   const volume = known.id;
+  const damage = new KnownDamage();
   let metered: Volume | undefined;
   try {
     const opened = await driverOf(known.path, drivers).open(known.path, {
@@ -115,12 +117,13 @@ export async function openVolume(
       ...(memory && { memory }),
       ...(isShared && { leaseTtlMs: sharedLeaseMs }),
       onDamage: (address) => {
+        damage.report(address);
         metered?.reportDamage?.(address);
         onDamage?.({ volume, address, error: foundInCompaction() });
       },
       onProblem: (error) => log.warn('Background work of a volume failed.', { volume, error }),
     });
-    metered = meter(opened);
+    metered = meter(damage.watch(opened));
     return metered;
   } catch (error) {
     if (isCopysetError(error, 'format.unknown_version', 'bug')) throw error;
@@ -132,7 +135,7 @@ export async function openVolume(
 }
 
 function foundInCompaction(): CopysetError {
-  return new CopysetError('block.damaged', 'a corrupt copy was found during compaction');
+  return new CopysetError('block.damaged', 'a corrupt copy was found during a scan or compaction');
 }
 
 export type Discovery = {

@@ -36,6 +36,8 @@ export function withVolumeFaults(volume: Volume, faults: Faults): Volume {
     get position() {
       return volume.position;
     },
+    contents: volume.contents,
+    reportDamage: volume.reportDamage?.bind(volume),
     put: (block, options) =>
       draw(putting)('put', () => volume.put(block, { replace: options?.replace === true }), options),
     read,

@@ -59,6 +59,8 @@ export type ActiveSegment = {
   /** The allocated size of the file. The bytes after `end` are meaningless. */
   preparedBytes: number;
   nameIsDurable: boolean;
+  /** The file's `changeMarker` after the last group. */
+  change?: string | undefined;
 };
 
 export type AppendLogParts = {
@@ -83,6 +85,8 @@ export type AppendLogParts = {
  */
 const plentyBytes = 16 * 1024 ** 3;
 const spaceMaxAgeMs = 1000;
+/** A sidecar up to this size is cheap enough to be written every few seconds. */
+const smallSidecarBytes = 2 ** 20;
 
 export class AppendLog {
   readonly #parts: AppendLogParts;
@@ -161,6 +165,18 @@ export class AppendLog {
   /** Call this if a segment was deleted by another program. Its content is lost. */
   segmentLost(segment: number): Promise<void> {
     return this.#runExclusive(() => this.#lose(segment));
+  }
+
+  /** Call this if another program has truncated a segment. Nothing more is appended to it. */
+  segmentCut(segment: number, bytes: number): Promise<void> {
+    return this.#runExclusive(() => this.#lose(segment, bytes));
+  }
+
+  /**
+   * Updates a small sidecar early. After a crash, a damaged block is kept only if it is known to have been complete.
+   */
+  listRecentFrames(): void {
+    if ((this.#active?.records.bytes.byteLength ?? 0) <= smallSidecarBytes) this.#writeSidecarIfDue(1);
   }
 
   async close(): Promise<void> {
@@ -273,6 +289,8 @@ export class AppendLog {
   async #append(jobs: readonly Job[]): Promise<void> {
     const { clock, identity, ledger, writer } = this.#parts;
     const { alignBytes } = writer;
+    if (this.#active !== undefined && this.#active.file.changeMarker?.() !== this.#active.change)
+      await this.#checkLength(this.#active);
     const active = this.#segmentFor(groupBytes(jobs, alignBytes)) ?? (await this.#newSegment());
     const { segment, seed, end: position } = active;
     const at = { segment, position, sequence: this.#nextSequence, writtenAtMs: Math.floor(clock.wallMs()) };
@@ -289,6 +307,13 @@ export class AppendLog {
     for (const [index, frame] of frames.entries()) this.#account(jobs[index] as Job, frame, active);
     ledger.segmentPadded(segment, active.end);
     this.#space.wrote(active.end - position);
+    active.change = active.file.changeMarker?.();
+  }
+
+  /** Appending to a file that another program has truncated would restore its size, and thereby hide the loss. */
+  async #checkLength({ file, segment, end }: ActiveSegment): Promise<void> {
+    const bytes = await file.size();
+    if (bytes < end) await this.#lose(segment, bytes);
   }
 
   #account({ content }: Job, frame: Frame, { records }: ActiveSegment): void {
@@ -358,9 +383,9 @@ export class AppendLog {
   }
 
   /** Starts writing the sidecar if it is due. The next group does not wait for it, because the device would be idle. */
-  #writeSidecarIfDue(): void {
+  #writeSidecarIfDue(afterBytes = this.#parts.limits.checkpointBytes): void {
     const active = this.#active;
-    if (active === undefined || active.end - active.listedEnd < this.#parts.limits.checkpointBytes) return;
+    if (active === undefined || active.end - active.listedEnd < afterBytes) return;
     this.#sidecarWrite ??= this.#writeSidecar(active).finally(() => {
       this.#sidecarWrite = undefined;
     });
@@ -379,13 +404,16 @@ export class AppendLog {
     active.listedEnd = end;
   }
 
-  async #lose(segment: number): Promise<void> {
-    await this.#sidecarWrite;
-    if (this.#parts.ledger.segment(segment) === undefined) return;
-    this.#parts.ledger.segmentLost(segment);
-    if (this.#active?.segment !== segment) return;
-    await Promise.allSettled([this.#active.file.close()]); // The file has already been unlinked.
-    this.#active = undefined;
+  /** Gives up a whole segment, or everything after its first `keptBytes`. */
+  async #lose(segment: number, keptBytes?: number): Promise<void> {
+    const { ledger } = this.#parts;
+    const active = this.#active?.segment === segment ? this.#active : undefined;
+    if (active !== undefined) this.#active = undefined;
+    await Promise.allSettled([this.#sidecarWrite, active?.file.close()]);
+    if (ledger.segment(segment) === undefined) return;
+    ledger.segmentSealed(segment);
+    if (keptBytes === undefined) ledger.segmentLost(segment);
+    else ledger.segmentCut(segment, keptBytes);
   }
 }
 

@@ -17,12 +17,22 @@ import type { BlockPlace, OpenFileRange, PageCache } from '../page-cache.ts';
 import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
 import type { SealedBlock, StoredRange } from '../stored-form.ts';
-import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import type {
+  BlockStat,
+  DeleteOptions,
+  ListQuery,
+  PutOptions,
+  StatOptions,
+  Volume,
+  VolumeContents,
+  VolumeUsage,
+} from '../volume.ts';
 import type { AppendLog } from './append-log.ts';
 import type { Compactor } from './compactor.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
 import type { SpareSegments } from './segment-files.ts';
+import type { SegmentWatch } from './segment-watch.ts';
 
 export type FileVolumeParts = {
   /** The disk for reads and checks. The log and the compactor use the same device with their own concurrency limits. */
@@ -34,6 +44,7 @@ export type FileVolumeParts = {
   readonly spares: SpareSegments;
   readonly log: AppendLog;
   readonly compactor: Compactor;
+  readonly watch: SegmentWatch;
   readonly memory: ReadBufferPool;
   readonly lock: DiskLock;
   readonly reserveBytes: number;
@@ -57,6 +68,10 @@ export class FileVolume implements Volume, PageCache {
 
   get blocks(): number {
     return this.#parts.ledger.blocks;
+  }
+
+  get contents(): VolumeContents {
+    return this.#parts.ledger.contents;
   }
 
   compactionFailure(): CopysetError | undefined {
@@ -228,6 +243,7 @@ export class FileVolume implements Volume, PageCache {
     if (guard.retired !== undefined) throw guard.retired;
     compactor.retryIfDue();
     compactor.noticeIdleness();
+    this.#parts.watch.startIfDue();
   }
 
   /** Compacts until the garbage is within the limits. */
@@ -244,6 +260,7 @@ export class FileVolume implements Volume, PageCache {
   async #close(): Promise<void> {
     const { compactor, log, segments, lock } = this.#parts;
     await compactor.close();
+    await this.#parts.watch.close();
     await log.close();
     await segments.close();
     await lock.release();
@@ -308,11 +325,8 @@ export class FileVolume implements Volume, PageCache {
 
   /** Marks the segment of a frame as lost, unless a compaction moved the frame meanwhile. */
   async #lose(frame: Frame, { signal }: CallOptions): Promise<void> {
-    const { ledger, log, segments, guard } = this.#parts;
-    if (!ledger.isNeeded(frame)) return;
-    await raceAbort(log.segmentLost(frame.segment), signal);
-    segments.drop(frame.segment);
-    guard.forget(frame.segment);
+    const { ledger, watch } = this.#parts;
+    if (ledger.isNeeded(frame)) await raceAbort(watch.lose(frame.segment), signal);
   }
 }
 

@@ -28,6 +28,7 @@ import { VolumeGuard, volumeGone } from './guard.ts';
 import { OpenSegments } from './open-segments.ts';
 import { identityPath, lockPath, newIdentityPath, segmentPath, segmentsPath } from './paths.ts';
 import { type SpareLimits, SpareSegments } from './segment-files.ts';
+import { SegmentWatch } from './segment-watch.ts';
 import { loadSegments } from './start.ts';
 
 export type CreateFileVolume = NewIdentity & { readonly disk: Disk };
@@ -161,9 +162,10 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
   const compactor = new Compactor({ ...shared, disk: compactionDisk, segments, log, onDamage, onProblem });
   compactor.wake();
+  const watch = new SegmentWatch({ ...shared, disk: compactionDisk, segments, log });
   const { reserveBytes } = limits;
   const { memory = new ReadBufferPool({ maxFreeBytes: 0 }) } = options;
-  return new FileVolume({ ...shared, disk, segments, log, compactor, memory, lock, reserveBytes });
+  return new FileVolume({ ...shared, disk, segments, log, compactor, watch, memory, lock, reserveBytes });
 }
 
 /**

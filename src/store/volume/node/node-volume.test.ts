@@ -13,6 +13,7 @@ import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { encodeJson } from '../../rpc/rpc.ts';
 import { withVolumeFaults } from '../faults/faulty-volume.ts';
 import { createFileVolume, openFileVolume } from '../file/open-file-volume.ts';
+import { KnownDamage } from '../known-damage.ts';
 import { MemoryVolume } from '../memory/memory-volume.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { sealBlock, toStoredForm } from '../stored-form.ts';
@@ -68,6 +69,17 @@ describe('the volume of another node', () => {
     expect(volume.blocks).toBe(1);
     await volume.close();
     await owned.check();
+  });
+
+  test('tells the owner about damage, and learns from it which copies are damaged', async () => {
+    const { memory } = observed();
+    const volume = nodeVolume(id, (await start([new KnownDamage().watch(memory)])).connection);
+    const block = blockOf(100);
+    await volume.put(block);
+    memory.corrupt(block.address, (stored) => stored.fill(0));
+    await expect(readWholeBlock(volume, block.address)).rejects.toMatchObject({ code: 'block.damaged' });
+    await expect.poll(() => volume.list({ limit: 1 })).toMatchObject([{ isDamaged: true }]);
+    expect(await volume.put(block)).toBe('stored');
   });
 
   test('is gone if the owner does not have it open, and passes on the errors of the owner', async () => {

@@ -7,18 +7,28 @@ import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
-import { type Clock, systemClock } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { type Log, silentLog } from '../../../base/observe/log.ts';
 import type { RpcCallOptions, RpcConnection } from '../../rpc/rpc.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { DirectReader } from '../direct-reader.ts';
 import { type SealedBlock, type StoredRange, toStoredForm } from '../stored-form.ts';
-import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import type {
+  BlockStat,
+  DamageFinding,
+  DeleteOptions,
+  ListQuery,
+  PutOptions,
+  StatOptions,
+  Volume,
+  VolumeUsage,
+} from '../volume.ts';
 import { DirectReads } from './direct-reads.ts';
 import {
   checkOperation,
+  damageOperation,
   decodeStat,
   deleteOperation,
   encodeRead,
@@ -56,10 +66,13 @@ export function nodeVolume(id: VolumeId, connection: RpcConnection, options: Nod
   return new NodeVolume(id, connection, options);
 }
 
+const reportTimeoutMs = 5_000;
+
 class NodeVolume implements Volume {
   readonly id: VolumeId;
   readonly isInEngine: boolean | undefined;
   readonly #connection: RpcConnection;
+  readonly #clock: Clock;
   readonly #inFlight = new InFlight();
   readonly #direct: DirectReads | undefined;
   #blocks: number;
@@ -70,6 +83,7 @@ class NodeVolume implements Volume {
     this.id = id;
     this.isInEngine = isInEngine;
     this.#connection = connection;
+    this.#clock = clock;
     this.#direct = reader && new DirectReads({ id, reader, clock, log });
     this.#blocks = blocks;
   }
@@ -98,6 +112,16 @@ class NodeVolume implements Volume {
       const request = [encodeRead({ volume: this.id, address, range })];
       return await this.#connection.call(readOperation, request, { ...call, isBlockTransfer: true });
     });
+  }
+
+  /** A report that gets lost is not repeated, because the repair of the block finds the damage again. */
+  reportDamage(address: BlockAddress, { isWrong = false }: DamageFinding = {}): void {
+    const request = { volume: this.id, address: addressKey(address), isWrong };
+    const send = async () => {
+      using limit = deadline(this.#clock, reportTimeoutMs, 'the report of a damaged copy');
+      await this.#run(limit, (call) => damageOperation.call(this.#connection, request, call));
+    };
+    send().catch(throwIfBug);
   }
 
   stat(address: BlockAddress, options: StatOptions = {}): Promise<BlockStat | undefined> {

@@ -30,7 +30,7 @@ export const maxListedPerCall = 4096;
 type OnVolume = { readonly volume: VolumeId };
 /** Addresses are sent as `addressKey`. */
 type OnBlock = OnVolume & { readonly address: string };
-type WireStat = readonly [address: string, storedBytes: number, writtenAtMs: number];
+type WireStat = readonly [address: string, storedBytes: number, writtenAtMs: number, isDamaged?: true];
 type WireQuery = {
   readonly after?: string | undefined;
   readonly partition?: number | undefined;
@@ -42,18 +42,20 @@ export const locateOperation = jsonOperation<
   OnBlock & { readonly range: StoredRange | undefined },
   EngineLocation | undefined
 >('volume.locate');
+export const damageOperation = jsonOperation<OnBlock & { readonly isWrong: boolean }, undefined>('volume.reportDamage');
 export const tokenOperation = jsonOperation<OnVolume, DeleteToken>('volume.deleteToken');
 export const deleteOperation = jsonOperation<OnBlock & { readonly token: DeleteToken }, boolean>('volume.delete');
 export const listOperation = jsonOperation<OnVolume & WireQuery, readonly WireStat[]>('volume.list');
 export const usageOperation = jsonOperation<OnVolume, VolumeUsage>('volume.usage');
 export const checkOperation = jsonOperation<OnVolume, { readonly blocks: number }>('volume.check');
 
-export function encodeStat({ address, storedBytes, writtenAtMs }: BlockStat): WireStat {
-  return [addressKey(address), storedBytes, writtenAtMs];
+export function encodeStat({ address, storedBytes, writtenAtMs, isDamaged }: BlockStat): WireStat {
+  const stat = [addressKey(address), storedBytes, writtenAtMs] as const;
+  return isDamaged ? [...stat, true] : stat;
 }
 
-export function decodeStat([address, storedBytes, writtenAtMs]: WireStat): BlockStat {
-  return { address: parseAddress(address), storedBytes, writtenAtMs };
+export function decodeStat([address, storedBytes, writtenAtMs, isDamaged]: WireStat): BlockStat {
+  return { address: parseAddress(address), storedBytes, writtenAtMs, ...(isDamaged && { isDamaged }) };
 }
 
 /** The inverse of `addressKey`. Throws `request.invalid`. */

@@ -10,6 +10,7 @@ import { decodeHeader, findChunkDamage, sealStored } from '../stored-form.ts';
 import type { Volume } from '../volume.ts';
 import {
   checkOperation,
+  damageOperation,
   decodeRead,
   deleteOperation,
   encodeStat,
@@ -69,6 +70,12 @@ export function volumeHandlers(
       withVolume(request, async (volume) => {
         const stat = await volume.stat(parseAddress(request.address), { signal, keep: request.keep });
         return stat && encodeStat(stat);
+      }),
+    ),
+    ...damageOperation.handle((request) =>
+      withVolume(request, async (volume) => {
+        volume.reportDamage?.(parseAddress(request.address), { isWrong: request.isWrong === true, isFromPeer: true });
+        return undefined;
       }),
     ),
     ...tokenOperation.handle((request, { signal }) => withVolume(request, (volume) => volume.deleteToken({ signal }))),

@@ -133,7 +133,8 @@ export class Merger {
   async #source(pack: SegmentAccount, options: CallOptions): Promise<Source | undefined> {
     const { packs, ledger, packMissing } = this.#parts;
     try {
-      const records = await packs.records(pack, options);
+      const records = await packs.records(pack, options).catch(unlessUnreadable);
+      if (records === undefined) return { pack, records: Buffer.alloc(0), needed: ledger.neededIn(pack.segment) };
       return { pack, records, needed: [...recordsIn(records)].filter((frame) => ledger.isNeeded(frame)) };
     } catch (error) {
       if (!isCopysetError(error, 'not_found')) throw error;
@@ -186,6 +187,10 @@ export class Merger {
       throw new CopysetError('block.damaged', `block ${address.name} is corrupt and was not copied`);
     });
   }
+}
+
+function unlessUnreadable(error: unknown): undefined {
+  if (!isCopysetError(error, 'disk.io')) throw error;
 }
 
 /** Groups frames that are close together in a pack, so that each group can be fetched with one read. */

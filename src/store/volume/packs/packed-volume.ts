@@ -16,15 +16,24 @@ import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { EngineCalls } from '../remote-calls.ts';
-import { frameHeaderBytes, type IndexRecord, recordBytes, sequenceAt } from '../segment/format.ts';
+import { frameHeaderBytes, type IndexRecord } from '../segment/format.ts';
 import { Ledger } from '../segment/ledger.ts';
 import type { StoredRange } from '../stored-form.ts';
 import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';
-import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import type {
+  BlockStat,
+  DeleteOptions,
+  ListQuery,
+  PutOptions,
+  StatOptions,
+  Volume,
+  VolumeContents,
+  VolumeUsage,
+} from '../volume.ts';
 import { Merger } from './merger.ts';
 import type { PackFiles } from './pack-files.ts';
 import { PackWriter } from './pack-writer.ts';
-import { type LoadedPack, Packs } from './packs.ts';
+import { Packs } from './packs.ts';
 
 export type OpenPackedVolume = {
   readonly files: PackFiles;
@@ -70,6 +79,8 @@ export async function openPackedVolume(open: OpenPackedVolume, options: CallOpti
   const packs = new Packs(open);
   const loaded = await packs.load(options);
   const ledger = new Ledger(loaded);
+  for (const frame of loaded.flatMap(({ damaged }) => damaged))
+    if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
   /** Handles a pack whose file is gone. Its blocks count as missing from then on, so that repair restores them. */
   const packMissing = async (segment: number, call: CallOptions) => {
     await open.assertThere(call);
@@ -77,16 +88,8 @@ export async function openPackedVolume(open: OpenPackedVolume, options: CallOpti
   };
   const merger = new Merger({ ...open, packs, ledger, packMissing, onDamage, onProblem });
   const writer = new PackWriter(packs, ledger, () => merger.wake());
-  const nextSequence = 1 + highestSequence(loaded);
+  const nextSequence = 1 + ledger.contents.summary().sequence;
   return new PackedVolume({ ...open, packs, ledger, packMissing, merger, writer, nextSequence });
-}
-
-function highestSequence(packs: readonly LoadedPack[]): number {
-  let highest = 0;
-  for (const { records } of packs) {
-    for (let at = 0; at < records.byteLength; at += recordBytes) highest = Math.max(highest, sequenceAt(records, at));
-  }
-  return highest;
 }
 
 export class PackedVolume implements Volume {
@@ -118,6 +121,10 @@ export class PackedVolume implements Volume {
 
   get blocks(): number {
     return this.#parts.ledger.blocks;
+  }
+
+  get contents(): VolumeContents {
+    return this.#parts.ledger.contents;
   }
 
   compactionFailure(): CopysetError | undefined {
@@ -239,11 +246,12 @@ export class PackedVolume implements Volume {
   }
 
   async #append(frame: UnnumberedFrame, stored: readonly Uint8Array[]): Promise<void> {
-    const { writer, merger, clock } = this.#parts;
+    const { writer, merger, clock, ledger } = this.#parts;
     merger.recordCall();
     const times = { sequence: this.#nextSequence++, writtenAtMs: Math.floor(clock.wallMs()) };
     try {
-      await writer.append({ ...frame, address: encodeAddress(frame.address), ...times }, stored);
+      const write = writer.append({ ...frame, address: encodeAddress(frame.address), ...times }, stored);
+      await ledger.contents.during(times.sequence, write);
     } catch (error) {
       if (isCopysetError(error, 'not_found')) await this.#parts.assertThere({});
       throw error;

@@ -6,7 +6,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { asBuffer, hex8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { isCopysetError } from '../../../base/errors.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import {
@@ -24,6 +24,7 @@ import {
   sidecarHeaderBytes,
 } from '../segment/format.ts';
 import type { SegmentAccount } from '../segment/ledger.ts';
+import { scanSegment } from '../segment/scan.ts';
 import type { PackFiles } from './pack-files.ts';
 
 /** A frame without its position. */
@@ -34,7 +35,11 @@ export type NewFrame = Omit<Frame, 'segment' | 'position'>;
  */
 export type StoredForms = () => Iterable<readonly Uint8Array[]> | AsyncIterable<readonly Uint8Array[]>;
 
-export type LoadedPack = { readonly account: Omit<SegmentAccount, 'liveBytes'>; readonly records: Buffer };
+type LoadedPack = {
+  readonly account: Omit<SegmentAccount, 'liveBytes'>;
+  readonly records: Buffer;
+  readonly damaged: readonly Frame[];
+};
 
 export type PacksParts = {
   readonly files: PackFiles;
@@ -68,10 +73,25 @@ export class Packs {
     const load = async ({ name: { segment, frames }, bytes }: (typeof packs)[number]) => {
       const sidecarBytes = sidecarBytesIn({ segment, frames });
       const account = { segment, bytes: bytes - sidecarBytes, sidecarBytes, sealed: true };
-      return { account, records: await this.records(account, options) };
+      const records = await this.records(account, options);
+      return records === undefined ? this.#scan(segment, bytes, options) : { account, records, damaged: [] };
     };
     const loaded = await mapBounded(packs, readsAtOnce, (pack) => load(pack).catch(unlessRemoved));
     return loaded.filter((pack) => pack !== undefined);
+  }
+
+  /** Finds the frames of a pack whose index is damaged. A file without any frame is neither used nor deleted. */
+  async #scan(segment: number, bytes: number, options: CallOptions): Promise<LoadedPack | undefined> {
+    const { incarnation, volumeId } = this.#parts.identity;
+    const read = async (into: Uint8Array, from: number) => {
+      into.set(await this.read(segment, { from, to: from + into.byteLength }, options));
+      return into.byteLength;
+    };
+    const known = { records: Buffer.alloc(0), end: segmentHeaderBytes };
+    const target = { segment, seed: segmentSeed(incarnation, segment), volumeId, segmentBytes: bytes, known };
+    const { records, damaged, end } = await scanSegment({ read }, target);
+    if (end === segmentHeaderBytes) return undefined;
+    return { account: { segment, bytes, sidecarBytes: 0, sealed: true }, records: records.bytes, damaged };
   }
 
   /** Writes a pack and returns its frames when it is durable. */
@@ -99,18 +119,15 @@ export class Packs {
     return files.read(this.#nameOf(segment), { from, to }, { ...options, memory });
   }
 
-  /** The records of all frames in the pack. */
+  /** The records of all frames in the pack, or undefined if its index is damaged. */
   async records(
     { segment, bytes, sidecarBytes }: Pick<SegmentAccount, 'segment' | 'bytes' | 'sidecarBytes'>,
     options: CallOptions = {},
-  ): Promise<Buffer> {
+  ): Promise<Buffer | undefined> {
+    if (bytes < 0 || sidecarBytes === 0) return undefined;
     const found = await this.read(segment, { from: bytes, to: bytes + sidecarBytes }, options);
     const sidecar = decodeSidecar(found, segment, this.#parts.identity);
-    if (sidecar?.segmentBytes === bytes) return asBuffer(sidecar.records);
-    throw new CopysetError(
-      'format.damaged',
-      `the index of pack ${this.#nameOf(segment)} is damaged; move the file away, then its blocks are restored`,
-    );
+    return sidecar?.segmentBytes === bytes ? asBuffer(sidecar.records) : undefined;
   }
 
   /** Deletes a pack. A missing pack is not an error. */

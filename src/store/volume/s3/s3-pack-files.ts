@@ -56,8 +56,13 @@ export class S3PackFiles implements PackFiles {
     const last = found.reduce((max, { path }) => Math.max(max, recordToken(path) ?? 0), 0);
     if (last >= token)
       throw new CopysetError('volume.locked', `${placeText(this.#place)} is served by another process`);
-    const listed = last === 0 ? new Set() : await this.#readRecord(last, options);
-    const [valid, others] = partition(found, ({ path }) => listed.has(path) || path.startsWith(`${hex8(last)}/`));
+    // An owner writes its record before its first pack, so a newer folder shows that a record was lost.
+    const hasRecord = last > 0 && found.every(({ path }) => (folderToken(path) ?? 0) <= last);
+    const listed = (hasRecord ? await this.#readRecord(last, options) : undefined) ?? guessRecord(found);
+    const [valid, others] = partition(
+      found,
+      ({ path }) => listed.has(path) || (hasRecord && folderToken(path) === last),
+    );
     await this.#withReserve(() => this.#writeRecord(valid, options));
     for (const { name, path } of valid) this.#paths.set(name, path);
     await this.#discard(others, options);
@@ -118,15 +123,21 @@ export class S3PackFiles implements PackFiles {
     );
   }
 
-  async #readRecord(token: number, options: CallOptions): Promise<ReadonlySet<string>> {
+  /** Returns undefined if the record is damaged, or has the content of another owner's record. */
+  async #readRecord(token: number, options: CallOptions): Promise<ReadonlySet<string> | undefined> {
     const path = pathIn(this.#place, packsFolder + recordName(token));
     const bytes = await this.#place.client.getBytes(path, { ...options, maxBytes: maxRecordBytes });
-    const { packs } = decodeLine(bytes, kind, `${path.key}, the list of packs,`);
-    return new Set(String(packs).split(' '));
+    try {
+      const record = decodeLine(bytes, kind, `${path.key}, the list of packs,`);
+      return record.token === token ? new Set(String(record.packs).split(' ')) : undefined;
+    } catch (error) {
+      if (!isCopysetError(error, 'format.damaged')) throw error;
+      return undefined;
+    }
   }
 
   async #writeRecord(packs: readonly StoredPack[], options: CallOptions): Promise<void> {
-    const record = encodeLine(kind, { packs: packs.map(({ path }) => path).join(' ') });
+    const record = encodeLine(kind, { token: this.#owner.token, packs: packs.map(({ path }) => path).join(' ') });
     const path = pathIn(this.#place, packsFolder + recordName(this.#owner.token));
     await this.#place.client.put(path, record, options);
   }
@@ -184,6 +195,19 @@ function recordName(token: number): string {
 function recordToken(path: string): number | undefined {
   const [, token] = /^([0-9a-f]{8})\.json$/.exec(path) ?? [];
   return token === undefined ? undefined : Number.parseInt(token, 16);
+}
+
+function folderToken(path: string): number | undefined {
+  return /^[0-9a-f]{8}\//.test(path) ? Number.parseInt(path, 16) : undefined;
+}
+
+/**
+ * Without a record, all packs count. If two have the same number, the earlier owner's was written too late. The packs
+ * must be sorted by path.
+ */
+function guessRecord(found: readonly StoredPack[]): ReadonlySet<string> {
+  const packs = found.filter(({ path }) => folderToken(path) !== undefined);
+  return new Set(new Map(packs.map(({ name, path }) => [Number.parseInt(name, 16), path])).values());
 }
 
 function partition<T>(items: readonly T[], test: (item: T) => boolean): [T[], T[]] {

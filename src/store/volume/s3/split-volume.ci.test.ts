@@ -120,6 +120,31 @@ test('blocks that are written at the same time need few objects, and survive a r
   expect(listed).toEqual([...blocks.slice(1), large].map(({ address }) => address.name).sort());
 });
 
+describe('after damage at the endpoint', () => {
+  const isRecord = (key: string) => key.endsWith('.json');
+  const isData = (key: string) => /-\d+$/.test(key);
+
+  test.each([
+    ['the list of packs is deleted', isRecord, undefined, 3],
+    ['the list of packs is truncated', isRecord, -10, 3],
+    ['the index of a pack is truncated', isData, -10, 3],
+    ['a pack is emptied', isData, 0, 2],
+    ['a pack is deleted', isData, undefined, 2],
+  ])('the volume opens, and its fingerprint shows any loss, if %s', async (_, isVictim, end, left) => {
+    const volume = await open();
+    for (const block of blocks.slice(0, 3)) await volume.put(block);
+    const { sequence = 0, fingerprint } = volume.contents?.summary() ?? {};
+    await volume.close();
+    await (await open()).close();
+    const path = { bucket: 'bucket', key: (await keysIn('packs/')).findLast(isVictim) as string };
+    if (end === undefined) await place.client.delete(path);
+    else await place.client.put(path, (await place.client.getBytes(path, { maxBytes: 10_000 })).subarray(0, end));
+    const again = await open();
+    await expectAll(again, blocks.slice(0, left));
+    expect(again.contents?.fingerprintAt(sequence) === fingerprint).toBe(left === 3);
+  });
+});
+
 test('many small objects are merged into one, also after several restarts', async () => {
   for (let from = 0; from < 60; from += 20) {
     const volume = await open();

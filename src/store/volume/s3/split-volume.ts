@@ -13,7 +13,16 @@ import type { VolumeIdentity } from '../identity.ts';
 import type { PackedVolume } from '../packs/packed-volume.ts';
 import type { StoredRange } from '../stored-form.ts';
 import { type SealedBlock, storedBytesOf } from '../stored-form.ts';
-import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import type {
+  BlockStat,
+  DeleteOptions,
+  ListQuery,
+  PutOptions,
+  StatOptions,
+  Volume,
+  VolumeContents,
+  VolumeUsage,
+} from '../volume.ts';
 import type { ObjectVolume } from './object-volume.ts';
 import type { TargetCapabilities } from './probe.ts';
 
@@ -50,6 +59,10 @@ export class SplitVolume implements Volume {
 
   get blocks(): number {
     return this.#packs.blocks + this.#objects.blocks;
+  }
+
+  get contents(): VolumeContents {
+    return this.#packs.contents;
   }
 
   compactionFailure(): CopysetError | undefined {

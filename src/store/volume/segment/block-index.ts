@@ -23,17 +23,28 @@ type Leaf = { bytes: Buffer; end: number };
 /** The leaves of a partition, in address order. There is at least one, and only a single leaf can be empty. */
 type Partition = Leaf[];
 
+/** What the records said about the past when the index was built. All numbers are sequence numbers. */
+type History = {
+  lastSequence: number;
+  readonly stalePuts: number[];
+  /** For each of `stalePuts`, the next frame of its address. */
+  readonly supersededBy: number[];
+};
+
 const smallestCapacity = 16;
 const noRecords = Buffer.alloc(0);
 
 export class BlockIndex {
+  readonly history: History = { lastSequence: 0, stalePuts: [], supersededBy: [] };
   readonly #partitions: readonly Partition[];
   readonly #leafBytes: number;
 
   /** Builds the index from the records of all segments, which may come in any order. */
   constructor(lists: readonly Buffer[] = [], recordsPerLeaf = 1024) {
     this.#leafBytes = recordsPerLeaf * recordBytes;
-    this.#partitions = groupByPartition(lists).map((records) => cutIntoLeaves(foldRecords(records), this.#leafBytes));
+    this.#partitions = groupByPartition(lists).map((records) =>
+      cutIntoLeaves(foldRecords(records, this.history), this.#leafBytes),
+    );
   }
 
   get(address: Uint8Array): IndexRecord | undefined {
@@ -186,7 +197,7 @@ function forEachRecord(lists: readonly Buffer[], visit: (bytes: Buffer, at: numb
  * Returns the newest record of each address in ascending order, each with the number of older puts of that address. All
  * `records` must belong to one partition. Tombstones without older puts are omitted.
  */
-function foldRecords(records: Buffer): Buffer {
+function foldRecords(records: Buffer, history: History): Buffer {
   if (records.byteLength === 0) return records;
   const order = sortedOrder(records);
   const folded = Buffer.allocUnsafeSlow(records.byteLength);
@@ -196,9 +207,13 @@ function foldRecords(records: Buffer): Buffer {
     const at = index * recordBytes;
     const isPut = isPutAt(records, at);
     if (hasSuccessor(records, order, position)) {
-      stale += isPut ? 1 : 0;
+      if (!isPut) return;
+      stale += 1;
+      history.stalePuts.push(sequenceAt(records, at));
+      history.supersededBy.push(sequenceAt(records, (order[position + 1] as number) * recordBytes));
       return;
     }
+    history.lastSequence = Math.max(history.lastSequence, sequenceAt(records, at));
     if (isPut || stale > 0) {
       records.copy(folded, end, at, at + recordBytes);
       writeStale(folded, end, Math.min(stale, maxStale));

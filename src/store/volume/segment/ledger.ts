@@ -8,6 +8,7 @@
 import { assert } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { BlockIndex } from './block-index.ts';
+import { Contents } from './contents.ts';
 import {
   type Frame,
   frameBytesOf,
@@ -33,6 +34,7 @@ export type SegmentAccount = {
 type Account = { -readonly [Key in keyof SegmentAccount]: SegmentAccount[Key] };
 
 export class Ledger {
+  readonly contents: Contents;
   readonly #index: BlockIndex;
   readonly #accounts = new Map<number, Account>();
   #blocks = 0;
@@ -45,6 +47,7 @@ export class Ledger {
   constructor(segments: readonly { readonly account: Omit<SegmentAccount, 'liveBytes'>; readonly records: Buffer }[]) {
     for (const { account } of segments) this.#open({ ...account, liveBytes: 0 });
     this.#index = new BlockIndex(segments.map(({ records }) => records));
+    this.contents = new Contents(this.#index);
     this.#index.forEach((bytes, at) => {
       const kind = isPutAt(bytes, at) ? 'put' : 'tombstone';
       this.#count({ kind, segment: segmentAt(bytes, at), storedBytes: storedBytesAt(bytes, at) }, 1);
@@ -137,6 +140,8 @@ export class Ledger {
     this.#grow(frame);
     const before = this.#index.get(frame.address);
     if (before !== undefined) this.#count(before, -1);
+    const superseded = before?.kind === 'put' ? before.sequence : undefined;
+    this.contents.written(frame.sequence, { isPut: frame.kind === 'put', superseded });
     const stale = (before?.stale ?? 0) + (before?.kind === 'put' ? 1 : 0);
     if (frame.kind === 'put' || stale > 0) this.#remember({ ...frame, stale: Math.min(stale, maxStale) });
   }
@@ -163,8 +168,16 @@ export class Ledger {
 
   /** Call this when a segment disappeared with its content. */
   segmentLost(segment: number): void {
-    for (const { address } of this.neededIn(segment)) this.dropped(address);
+    this.segmentCut(segment, 0);
     this.#close(segment);
+  }
+
+  /** Call this when a segment has lost everything after its first `bytes`. */
+  segmentCut(segment: number, bytes: number): void {
+    const lost = this.neededIn(segment).filter((frame) => frame.position + frameBytesOf(frame) > bytes);
+    for (const { address } of lost) this.dropped(address);
+    if (lost.some(({ kind }) => kind === 'put')) this.contents.losses += 1;
+    this.segmentPadded(segment, Math.max(segmentHeaderBytes, bytes));
   }
 
   /** Removes an address without a tombstone. */
@@ -173,6 +186,7 @@ export class Ledger {
     if (record === undefined) return;
     this.#count(record, -1);
     this.#index.delete(address);
+    if (record.kind === 'put') this.contents.dropped(record.sequence);
   }
 
   #decrementStale(address: Uint8Array): void {
