@@ -20,8 +20,8 @@ const isClone = existsSync(`${root}package-lock.json`);
 
 const packagedNode = `${root}node_modules/node/bin/node`;
 
-/** File system calls block a thread each, so a hung disk must not be able to occupy all of them. */
-const poolThreads = '64';
+/** File system calls block a thread each, even if they hang. See src/store/disk/os/thread-shares.ts. */
+const poolThreads = '128';
 
 /**
  * Makes glibc return freed memory to the system earlier; by default it keeps up to 32 MiB per allocation. Sizes are in

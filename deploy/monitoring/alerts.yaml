@@ -405,6 +405,14 @@ groups:
           summary: "The errors of volume {{ $labels.volume }} keep growing"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetdiskfailing
 
+      - alert: CopysetSystemDisk
+        expr: copyset_system_disk_low > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The system disk of {{ $labels.instance }} is nearly full or cannot be written"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsystemdisk
+
       - alert: CopysetSlow
         expr: max by (job, volume, node) (copyset_volume_slow or copyset_node_slow) > 0
         for: 15m

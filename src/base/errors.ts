@@ -141,7 +141,26 @@ export function toCopysetError(error: unknown): CopysetError {
   if (error instanceof Error && (error.name === 'AbortError' || error.name === 'TimeoutError')) {
     return new CopysetError('request.aborted', error.message, { cause: error });
   }
+  const code = error instanceof Error ? localDiskCode(error) : undefined;
+  if (code !== undefined) {
+    const hint = 'check that the system disk has free space and inodes, and is writable; `copyset doctor` does that';
+    return new CopysetError(code, `a local file cannot be used: ${(error as Error).message}`, {
+      cause: error,
+      details: { hint },
+    });
+  }
   return new CopysetError('bug', error instanceof Error ? error.message : String(error), { cause: error });
+}
+
+/** These are result codes of SQLite. The low byte of an extended code, such as `sharedMemorySize`, is its class. */
+const sqliteResults = { readOnly: 8, io: 10, full: 13, cannotOpen: 14, sharedMemorySize: 4874 };
+
+/** Any code that writes a file can meet a full or read-only disk, which is never a bug. */
+function localDiskCode(error: Error): ErrorCode | undefined {
+  const { code, errcode = 0 } = error as { code?: unknown; errcode?: number };
+  const { readOnly, io, full, cannotOpen, sharedMemorySize } = sqliteResults;
+  if (code === 'ENOSPC' || code === 'EDQUOT' || errcode === full || errcode === sharedMemorySize) return 'disk.full';
+  return code === 'EROFS' || [readOnly, io, cannotOpen].includes(errcode & 0xff) ? 'disk.io' : undefined;
 }
 
 /** An error as it is sent to another process. */

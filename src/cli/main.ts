@@ -9,4 +9,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   process.exit(reportError(problem, processTerminal, false));
 });
 
+/** The process must outlive a full log disk and a closed terminal. Node tries again with each later line. */
+process.stderr.on('error', () => undefined);
+
 process.exitCode = await runProgram(process.argv.slice(2), processTerminal);

@@ -44,7 +44,8 @@ export function toCommandError(thrown: unknown, action?: string): CopysetError {
   const { code, syscall, path = '' } = thrown as NodeJS.ErrnoException;
   const message = `${action ?? `cannot ${syscall} ${path}`.trimEnd()}: ${reasonOf(thrown)}`;
   const isFull = code === 'ENOSPC' || code === 'EDQUOT';
-  return new CopysetError(isFull ? 'disk.full' : 'request.invalid', message, { cause: thrown });
+  const details = isFull ? { hint: 'free space or inodes on that disk of this machine' } : {};
+  return new CopysetError(isFull ? 'disk.full' : 'request.invalid', message, { cause: thrown, details });
 }
 
 /** Why a system call failed, such as `permission denied`. */

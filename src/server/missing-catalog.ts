@@ -1,11 +1,15 @@
 /** Lets a node with managed etcd say on its admin socket why it has no catalog, and what to do. */
 import { startLocalAdmin } from '../api/admin/http/server.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { deadline, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { silentLog } from '../base/observe/log.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
-import { operationNames } from '../clients/admin/operations.ts';
+import { type OperationName, operationNames, operations } from '../clients/admin/operations.ts';
+import { describeSystemDisk } from '../clients/admin/system-disk.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
+import { answerOf } from '../store/managed-etcd/members/parts.ts';
 import { describeMove } from '../store/managed-etcd/open-store.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 
@@ -20,7 +24,12 @@ export async function explainWhileWaiting<T>(
   };
   const service = Object.fromEntries(operationNames.map((name) => [name, refuse])) as unknown as AdminService;
   // The log has the reason for the delay already.
-  const admin = await startLocalAdmin({ service, directory: node.directory, log: silentLog, audit });
+  const admin = await startLocalAdmin({
+    service: explainFullDisks(node, service),
+    directory: node.directory,
+    log: silentLog,
+    audit,
+  });
   try {
     return await open();
   } finally {
@@ -36,7 +45,42 @@ export function explainInStatus(node: ManagedNode | undefined, service: AdminSer
       if (!isCopysetError(cause, 'kv.unreachable', 'timeout')) throw cause;
       throw new CopysetError(cause.code, cause.message, { cause, details: { hint: adviceOf(node) } });
     });
-  return { ...service, status };
+  return explainFullDisks(node, { ...service, status });
+}
+
+/** Names the cause if an operation lacks the catalog while the system disk of a voter is full. */
+function explainFullDisks(node: ManagedNode, service: AdminService): AdminService {
+  const explained =
+    (name: OperationName): AdminService['status'] =>
+    async (input, call) => {
+      try {
+        return await service[name as 'status'](input, call);
+      } catch (cause) {
+        if (!isCopysetError(cause, 'kv.unreachable', 'kv.unknown_outcome', 'timeout', 'not_serving')) throw cause;
+        const full = (node.file.halted ?? node.file.movedTo) === undefined ? await findFullDisks(node, call) : [];
+        if (full[0] === undefined) throw cause;
+        const message = [...full.map(({ problem }) => problem), `etcd needs that disk: ${cause.message}`].join('. ');
+        throw new CopysetError(cause.code, message, { cause, details: { ...cause.details, hint: full[0].remedy } });
+      }
+    };
+  const names = operationNames.filter((name) => operations[name].reply !== 'stream');
+  return { ...service, ...Object.fromEntries(names.map((name) => [name, explained(name)])) };
+}
+
+const reportTimeoutMs = 1_000;
+
+async function findFullDisks(node: ManagedNode, call: CallOptions | undefined) {
+  // The code for managed etcd is loaded on demand, because its libraries delay the start.
+  const { memberReportCall } = await import('../store/managed-etcd/members/connection.ts');
+  const { record, voters } = node.file;
+  using limit = deadline(systemClock, reportTimeoutMs, 'asking the nodes about their disks', call);
+  const asking = record.nodes
+    .filter(({ client }) => voters.includes(client))
+    .map(async ({ name, address }) => {
+      const report = await answerOf(node.ask(address, memberReportCall, undefined, limit));
+      return report?.fullDisk === undefined ? [] : [describeSystemDisk(report.fullDisk, name)];
+    });
+  return (await Promise.all(asking)).flat();
 }
 
 function refusal(node: ManagedNode, { startProblem: delay, isCatalogLocked }: Monitoring['readiness']): CopysetError {

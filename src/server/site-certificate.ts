@@ -2,9 +2,12 @@
  * With `tls: site`, a node signs the certificate of its S3 API and console. It writes a file, which the listeners
  * watch like any other certificate. Unlike those for etcd, it expires, because some clients refuse long lifetimes.
  */
+
+import { existsSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { basename, dirname } from 'node:path';
 import { type Clock, systemClock } from '../base/clock.ts';
+import { isCopysetError } from '../base/errors.ts';
 import { dayMs } from '../base/units.ts';
 import { isWildcard, machineAddresses } from '../store/cluster/node-address.ts';
 import { parseAddress } from '../store/managed-etcd/addresses.ts';
@@ -23,7 +26,6 @@ type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'runner'> & { readonly sel
 export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clock = systemClock): Promise<void> {
   const folder = dirname(tls.path);
   await makeDirectory(folder);
-  await replacePrivateFile(folder, 'authority.pem', await authorityPem(node.siteKey));
   let signed = { names: '', atMs: 0 };
   const round = async () => {
     const own = [parseAddress(node.self.address).host, hostname(), ...machineAddresses()];
@@ -33,10 +35,14 @@ export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clo
     if (names.join() === signed.names && Math.abs(atMs - signed.atMs) < dayMs) return;
     const validity = { notBefore: new Date(atMs - dayMs), notAfter: new Date(atMs + validMs) };
     const { certificate, key } = await serverCertificate(node.siteKey, names, validity);
+    await replacePrivateFile(folder, 'authority.pem', await authorityPem(node.siteKey));
     await replacePrivateFile(folder, basename(tls.path), `${certificate}${key}`);
     signed = { names: names.join(), atMs };
   };
-  await round();
+  await round().catch((error: unknown) => {
+    // A node with a full disk starts with its previous certificate. The job reports the failure, and tries again.
+    if (!isCopysetError(error, 'disk.full') || !existsSync(tls.path)) throw error;
+  });
   node.stack.use(
     node.runner.every('renewal of the certificate', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round),
   );

@@ -51,6 +51,7 @@ import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
 import { beginRun, endRun } from '../store/startup/directory/run.ts';
+import { systemDiskGauge } from '../store/startup/directory/system-disk.ts';
 import { openLocalStore } from '../store/startup/local-store.ts';
 import { Notices } from '../store/startup/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/startup/prepare-store.ts';
@@ -279,6 +280,7 @@ function storageParts(
     remove,
     compareVolumes,
     failingJobs: monitoring.failingJobs,
+    systemDisk: monitoring.systemDisk,
     garbageObstacle: () => background.collection.obstacle,
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
@@ -351,6 +353,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
     auditWrites,
     logTo: options.logTo ?? process.stderr,
     outerRunner: options.outerRunner,
+    systemDisk: options.managed?.member.systemDisk ?? systemDiskGauge(options.directory),
     clock: systemClock,
   });
   stack.defer(() => monitoring.close());

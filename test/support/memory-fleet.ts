@@ -86,7 +86,7 @@ export class MemoryFleet {
     const disk = new MemoryDisk();
     const memory = new ReadBufferPool({ maxFreeBytes: 0 });
     const verified = new VerifiedPlaces({ clock, lifetimeMs: 0 });
-    const cache = await BlockCache.open({ disk, memory, verified, log, budgetBytes });
+    const cache = await BlockCache.open({ disk, clock, memory, verified, log, budgetBytes });
     const fleet = new Fleet({ name, clock, log, connect: ({ address }) => this.#connect(name, address) });
     const upstream = new Upstream({ token: { id: '', name: 'gpu', secret: '', addresses: [] }, clock, log });
     const fromSite = new RunningFetches((block) => this.#send(block, cache));

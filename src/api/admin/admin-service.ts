@@ -8,6 +8,7 @@ import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, withIssues } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
+import { withSystemDisks } from '../../clients/admin/system-disk.ts';
 import { busiestTeams } from '../../clients/admin/teams.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
@@ -44,7 +45,7 @@ import { jobIssues } from './failing-jobs.ts';
 import { joinReports } from './feature.ts';
 import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
-import { gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
+import { allSystemDiskIssues, gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
@@ -70,7 +71,11 @@ export function createAdminService(parts: ServiceParts) {
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
   const space = new StoredSpace(storage.repair);
-  parts.cluster?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
+  parts.cluster?.answerReports(async () => ({
+    ...ownReport(parts),
+    keys: await keyReport(parts),
+    systemDisk: await parts.systemDisk?.(),
+  }));
   return {
     status: async (_, options = {}) => {
       const reading = withOldCatalog(parts, () => storeStatus(parts, { losses, space }, options), options);
@@ -187,7 +192,8 @@ async function storeStatus(
   const ofServices = [...services.issues, ...(await rootKeyProblems(parts, options))];
   const ofSite = siteIssues(parts, status, byNode);
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
-  return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
+  const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));
+  return explainUnopened(withIssues(status, explained), await findUnopened(parts, reports, options));
 }
 
 type HealthSources = {

@@ -3,6 +3,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import type { JobProgress } from '../../clients/admin/contract.ts';
+import type { Issue } from '../../clients/admin/issues.ts';
+import { systemDiskIssues } from '../../clients/admin/system-disk.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { maxListedJobs } from './failing-jobs.ts';
@@ -47,6 +49,17 @@ export async function gatherReports(
 /** Adds the report of this node to those of the others. */
 export function withOwnReport(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
   return new Map(parts.cluster && [...others, [parts.cluster.name, ownReport(parts)]]);
+}
+
+export async function allSystemDiskIssues(
+  parts: ServiceParts,
+  others: ReadonlyMap<string, NodeReport>,
+  options: CallOptions,
+): Promise<Issue[]> {
+  return [
+    ...systemDiskIssues(await parts.systemDisk?.(options), parts.cluster?.name),
+    ...[...others].flatMap(([node, { systemDisk }]) => systemDiskIssues(systemDisk, node)),
+  ];
 }
 
 /** The jobs of all nodes. In a site, their repairs appear as one job with the id `repair`. */

@@ -21,6 +21,7 @@ import type { SiteVoters } from '../../store/managed-etcd/members/site-voters.ts
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { OpenCatalog } from '../../store/startup/catalog/open-catalog.ts';
 import type { StoreDirectory } from '../../store/startup/directory/store-directory.ts';
+import type { SystemDiskGauge } from '../../store/startup/directory/system-disk.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { Feature } from './feature.ts';
 
@@ -48,6 +49,8 @@ export type ServiceParts = {
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;
+  /** A store in memory has none. */
+  readonly systemDisk?: SystemDiskGauge | undefined;
   /** What each team has asked of this node in the last minute. */
   readonly teamUsage: () => readonly TeamUsage[];
   /** Opens the volume in a directory. Creates the volume, unless the directory already has a volume of this store. */

@@ -116,7 +116,7 @@ function stateOf({ entry, isFull }: RegisteredVolume, health: VolumeHealth): Vol
 
 /** A reason has no commands, because it is shown in tables, where nothing adds the flags that name the store. */
 function reasonOf(
-  { entry }: RegisteredVolume,
+  { entry, checkError }: RegisteredVolume,
   state: VolumeCondition,
   outage: Outage | undefined,
   nowMs: number,
@@ -124,7 +124,8 @@ function reasonOf(
   if (state === 'full') return 'Less than one block is free. Reads and deletes go on. Delete objects or add a volume.';
   if (state === 'drained') return 'Nothing on it is needed, so it can be removed with `volume forget`.';
   if (outage === undefined) return entry.reason;
-  const since = `${state === 'gone' ? 'Offline' : 'Not answering'} since ${timeOf(outage.sinceMs)}.`;
+  const cause = checkError?.code === 'disk.io' ? `: ${checkError.message}. Check the disk or storage engine` : '';
+  const since = `${state === 'gone' ? 'Offline' : 'Not answering'} since ${timeOf(outage.sinceMs)}${cause}.`;
   if (outage.hasLastCopies) return `${since} The store waits for it, because it may have the last copy of some data.`;
   // The volume is past its deadline, but its loss cannot be recorded while the catalog is read-only.
   if (outage.lostAtMs <= nowMs) return `${since} Re-replication starts when writes are accepted again.`;

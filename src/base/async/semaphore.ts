@@ -52,10 +52,9 @@ export class Semaphore {
 
   /**
    * Waits for a permit. Rejects with `busy` if the queue is full, and with `request.too_large` if `amount` exceeds the
-   * capacity. With `isUrgent`, the caller goes to the front of the queue.
+   * capacity.
    */
-  async acquire(amount = 1, options: CallOptions & { readonly isUrgent?: boolean } = {}): Promise<Permit> {
-    const { signal, isUrgent = false } = options;
+  async acquire(amount = 1, { signal }: CallOptions = {}): Promise<Permit> {
     throwIfAborted(signal);
     if (amount > this.#capacity) {
       throw new CopysetError(
@@ -70,7 +69,7 @@ export class Semaphore {
         `${this.#name}: all ${this.#capacity} units are in use, and ${this.#waiters.length} callers are waiting`,
       );
     }
-    return this.#enqueue(amount, signal, isUrgent);
+    return this.#enqueue(amount, signal);
   }
 
   /** Acquires `amount` units, runs `work`, and releases the units. */
@@ -79,7 +78,7 @@ export class Semaphore {
     return await work();
   }
 
-  #enqueue(amount: number, signal: AbortSignal | undefined, isUrgent: boolean): Promise<Permit> {
+  #enqueue(amount: number, signal: AbortSignal | undefined): Promise<Permit> {
     const { promise, resolve, reject } = Promise.withResolvers<Permit>();
     const onAbort = () => {
       this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
@@ -93,8 +92,7 @@ export class Semaphore {
         resolve(this.#take(amount));
       },
     };
-    if (isUrgent) this.#waiters.unshift(waiter);
-    else this.#waiters.push(waiter);
+    this.#waiters.push(waiter);
     signal?.addEventListener('abort', onAbort, { once: true });
     return promise;
   }

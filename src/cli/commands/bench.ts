@@ -118,7 +118,6 @@ async function findStatus(
 function catchInterrupts({ output }: CommandContext): Disposable & { readonly signal: AbortSignal } {
   const names = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   const stop = new AbortController();
-  const ignore = () => undefined;
   let cancelTimer: (() => void) | undefined;
   const release = () => {
     for (const name of names) process.off(name, interrupt);
@@ -131,14 +130,11 @@ function catchInterrupts({ output }: CommandContext): Disposable & { readonly si
     output.note('Waiting for the running writes, and then cleaning up. Another Ctrl-C leaves the objects behind.');
   };
   for (const name of names) process.on(name, interrupt);
-  // After a hang-up, writes to the terminal fail. That must not end the process.
-  process.stderr.on('error', ignore);
   return {
     signal: stop.signal,
     [Symbol.dispose]: () => {
       cancelTimer?.();
       release();
-      process.stderr.off('error', ignore);
     },
   };
 }

@@ -5,13 +5,15 @@
 import { randomUUID } from 'node:crypto';
 import { open, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { systemClock } from '../../base/clock.ts';
+import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
 import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from '../../base/mounts.ts';
+import { describeSystemDisk } from '../../clients/admin/system-disk.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';
+import { systemDiskGauge } from '../../store/startup/directory/system-disk.ts';
 import { identify } from '../../store/startup/volumes/volumes.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { isNode } from './site.ts';
@@ -31,6 +33,7 @@ const syncs = 8;
 /** No hard disk can sync faster than this, because it rotates at most 250 times a second. */
 const fastestRotationMs = 1;
 const slowSyncMs = 200;
+const syncsTimeoutMs = 20_000;
 /** File systems that lose everything when the machine restarts. */
 const volatile = ['tmpfs', 'ramfs', 'overlay'];
 const unsafeOptions = ['nobarrier', 'barrier=0', 'data=writeback'];
@@ -51,7 +54,7 @@ export async function checkDisks(options: Options): Promise<readonly Diagnosis[]
   // Check the owner only of volumes outside the data directory, because the server creates those inside it.
   const separate = locations.filter(({ path }) => !path.startsWith(`${directory}/`));
   const owners = await Promise.all(separate.map((location) => checkFileOwner(location, user)));
-  const single = await Promise.all([home, ...locations].map(checkLocation));
+  const single = await Promise.all([checkHome(home), ...locations.map(checkLocation)]);
   const found = [
     ...missing.map(missingVolume),
     ...sharedDisks(locations, typeof volumes === 'number' ? 'warning' : 'problem'),
@@ -65,6 +68,8 @@ export async function checkDisks(options: Options): Promise<readonly Diagnosis[]
 
 /** A node without disks keeps nothing that must last, so its data directory may be in memory or in a container. */
 async function checkWithoutDisks(home: Location): Promise<Diagnosis> {
+  const full = await checkSystemDisk(home);
+  if (full !== undefined) return full;
   const found = await checkSync(home);
   return found?.state === 'problem' ? found : { check: 'disks', state: 'ok', message: 'This node has no disks.' };
 }
@@ -104,6 +109,20 @@ function sharedDisks(locations: readonly Location[], state: Diagnosis['state']):
     const fix = 'Use one volume per disk. If a disk should be mounted at one of these paths, mount it.';
     return [{ check: 'disks', state, message, fix }];
   });
+}
+
+async function checkHome(home: Location): Promise<readonly Diagnosis[]> {
+  const space = await checkSystemDisk(home);
+  const found = [checkMount(home), space, space?.state === 'problem' ? undefined : await checkSync(home)];
+  return found.filter((each) => each !== undefined);
+}
+
+async function checkSystemDisk({ path, directory }: Location): Promise<Diagnosis | undefined> {
+  const disk = await systemDiskGauge(directory)();
+  if (disk === undefined || disk.state === 'ok') return undefined;
+  const { problem, remedy } = describeSystemDisk({ ...disk, path });
+  const state = disk.state === 'low' ? 'warning' : 'problem';
+  return { check: 'disks', state, message: `${problem}.`, fix: `${remedy}.` };
 }
 
 async function checkLocation(location: Location): Promise<readonly Diagnosis[]> {
@@ -167,7 +186,12 @@ async function checkFileOwner({ path, directory }: Location, user: User | undefi
 }
 
 async function checkSync({ path, directory, disks }: Location): Promise<Diagnosis | undefined> {
-  const ms = await syncTime(directory).catch((error: NodeJS.ErrnoException) => error);
+  const timing = syncTime(directory);
+  if (!(await settlesWithin(timing, syncsTimeoutMs, { clock: systemClock }))) {
+    const fix = 'Check the disk for errors (dmesg, smartctl). If its file system is frozen, thaw it with fsfreeze -u.';
+    return { check: 'disks', state: 'problem', message: `Writes to ${path} hang or take seconds.`, fix };
+  }
+  const ms = await timing.catch((error: NodeJS.ErrnoException) => error);
   if (typeof ms !== 'number') {
     const fix = 'Check the owner and the mount. Run this command as the user of the server.';
     return { check: 'disks', state: 'problem', message: `${path} cannot be written: ${ms.message}`, fix };

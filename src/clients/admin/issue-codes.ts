@@ -33,7 +33,7 @@ export const issueCodes = {
   'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.'),
 
   'volume.offline': problem(
-    'A volume is missing or does not answer.',
+    'A volume is missing, does not answer, or takes no writes.',
     'Reconnect it. If its node has new disks, run `copyset node replace`.',
   ),
   'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
@@ -63,6 +63,11 @@ export const issueCodes = {
   'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
   'node.clock': problem("A node's clock is far from those of the others, so it is not ready.", 'Correct its clock.'),
   'node.cloned': problem('A node has a copy of the volumes of another node.', 'Stop the clone, and empty its disks.'),
+  'node.system_disk_low': warning('The disk of a data directory is nearly full.', 'Free space or inodes on it.'),
+  'node.system_disk_full': problem(
+    'The disk of a data directory is full or read-only.',
+    'Free space on it, or mount it writable.',
+  ),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
 
   'clock.ahead': warning(

@@ -1,8 +1,12 @@
 import { expect, test } from 'vitest';
+import { SimTime } from '../../../test/support/sim-clock.ts';
 import { type BlockName, nameBlock } from '../../base/block-name.ts';
-import { systemClock as clock } from '../../base/clock.ts';
+import { systemClock } from '../../base/clock.ts';
+import { FaultSchedule } from '../../base/fault-schedule.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { Disk } from '../../store/disk/disk.ts';
+import { withDiskFaults } from '../../store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../store/disk/memory/memory-disk.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { BlockCache, spaceFor } from './block-cache.ts';
@@ -13,13 +17,13 @@ const nameOf = (number: number): BlockName => nameBlock([contentOf(number)], 'sh
 const put = (cache: BlockCache, number: number) => cache.put(nameOf(number), contentOf(number));
 const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has(nameOf(number)));
 
-function open(disk: MemoryDisk, blocks: number): Promise<BlockCache> {
+function open(disk: Disk, blocks: number, clock = systemClock): Promise<BlockCache> {
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const parts = {
     memory: new ReadBufferPool({ maxFreeBytes: 0 }),
     verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
   };
-  return BlockCache.open({ ...parts, disk, log, budgetBytes: blocks * spaceFor(bytes) });
+  return BlockCache.open({ ...parts, disk, clock, log, budgetBytes: blocks * spaceFor(bytes) });
 }
 
 test('evicts the block that was used least recently, also after a restart, and never a pinned one', async () => {
@@ -58,4 +62,16 @@ test('a block that arrives twice at once is counted once', async () => {
   const cache = await open(new MemoryDisk(), 4);
   expect(await Promise.all([put(cache, 1), put(cache, 1)])).toEqual([true, true]);
   expect(cache.usedBytes).toBe(spaceFor(bytes));
+});
+
+test('a disk whose writes hang is reported, and gets no blocks until it goes on', async () => {
+  const time = new SimTime();
+  const faults = { schedule: new FaultSchedule({ seed: 1 }), clock: time.clock() };
+  const cache = await open(withDiskFaults(new MemoryDisk(), faults), 5, faults.clock);
+  faults.schedule.force('write', 'hang');
+  expect(await time.run(put(cache, 1), 60_000, 'the put')).toBe(false);
+  expect([await put(cache, 2), cache.failure?.code]).toEqual([false, 'disk.io']);
+  faults.schedule.release();
+  await expect.poll(() => put(cache, 3)).toBe(true);
+  expect([held(cache), cache.failure]).toEqual([[1, 3], undefined]);
 });

@@ -10,7 +10,8 @@ import type { BlockAddress } from '../../base/block-address.ts';
 import { type BlockName, parseBlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
-import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -32,6 +33,7 @@ import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
   readonly disk: Disk;
+  readonly clock: Clock;
   readonly budgetBytes: number;
   readonly memory: ReadBufferPool;
   readonly verified: VerifiedPlaces;
@@ -45,6 +47,8 @@ type Blocks = Pick<EvictionOrder<CachedBlock>, 'get' | 'set' | 'delete'>;
 const volumeId = '0000000000000000' as VolumeId;
 const classId = 1;
 const orderPath = 'order';
+/** A reader waits this long for its block to be stored, and then gets it from memory. */
+const storeTimeoutMs = 15_000;
 const maxOpenFiles = 256;
 const diskBlockBytes = 4096;
 const folders = Array.from({ length: 256 }, (_, at) => at.toString(16).padStart(2, '0'));
@@ -75,6 +79,8 @@ export class BlockCache {
   readonly #storing = new Map<BlockName, Promise<boolean>>();
   #pinned: ReadonlySet<BlockName> = new Set();
   #isOrderSaved = true;
+  /** Whether a write is overdue, and no write has ended since. */
+  #isHung = false;
 
   private constructor(options: BlockCacheOptions) {
     this.#options = options;
@@ -143,10 +149,19 @@ export class BlockCache {
     }
   }
 
-  /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails. */
-  put(name: BlockName, bytes: Uint8Array, kind = { isCopy: false }): Promise<boolean> {
-    const store = () => this.#store(name, bytes, kind).finally(() => this.#storing.delete(name));
-    return getOrCreate(this.#storing, name, store);
+  /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails or hangs. */
+  async put(name: BlockName, bytes: Uint8Array, kind = { isCopy: false }): Promise<boolean> {
+    if (this.#isHung) return this.has(name);
+    const onEnd = () => {
+      this.#storing.delete(name);
+      this.#isHung = false;
+    };
+    const storing = getOrCreate(this.#storing, name, () => this.#store(name, bytes, kind).finally(onEnd));
+    await settlesWithin(storing, storeTimeoutMs, { clock: this.#options.clock });
+    if (this.#storing.get(name) !== storing) return storing;
+    this.#isHung = true;
+    this.failure = new CopysetError('disk.io', `writes to ${this.#options.disk.root} make no progress`);
+    return false;
   }
 
   async #store(name: BlockName, bytes: Uint8Array, { isCopy }: Pick<CachedBlock, 'isCopy'>): Promise<boolean> {

@@ -65,7 +65,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const { kv, readMemory: memory } = context;
   if (options.member === undefined) await refuseFormerMember(options);
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
-  const cache = await BlockCache.open({ disk: options.blocksDisk, budgetBytes, memory, verified, log });
+  const cache = await BlockCache.open({ disk: options.blocksDisk, clock, budgetBytes, memory, verified, log });
   stack.defer(() => cache.close());
   const upstream = stack.adopt(new Upstream(options), (each) => each.close());
   const membership = options.member && (await Membership.open({ ...options, ...options.member, cache }));

@@ -10,7 +10,9 @@ import { createLog, type Log, type LogFields, type LogLevel } from '../../base/o
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
+import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
+import type { SystemDiskGauge } from '../../store/startup/directory/system-disk.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
@@ -35,6 +37,7 @@ export type MonitoringOptions = {
   readonly isEdge?: boolean;
   /** Runs the jobs that outlive the restarts of the store, such as those for managed etcd. */
   readonly outerRunner?: JobRunner | undefined;
+  readonly systemDisk?: SystemDiskGauge;
 };
 
 export type Monitoring = {
@@ -46,6 +49,7 @@ export type Monitoring = {
   readonly traffic: TrafficHistory;
   readonly teams: TeamMeter;
   readonly runner: JobRunner;
+  readonly systemDisk: SystemDiskGauge | undefined;
   readonly failingJobs: () => readonly FailingJob[];
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
@@ -60,7 +64,7 @@ export type Monitoring = {
 const maxLogBytes = 2 ** 20;
 
 export async function startMonitoring(options: MonitoringOptions): Promise<Monitoring> {
-  const { listen, logLevel, logTo, auditWrites, clock } = options;
+  const { listen, logLevel, logTo, auditWrites, clock, systemDisk } = options;
   const metrics = new MetricRegistry();
   const dropped = metrics.counter(
     'copyset_log_lines_dropped_total',
@@ -83,10 +87,11 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   const countSts = stsMetrics(metrics);
   const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
+  const readSystemDisk = systemDisk && systemDiskMetrics(metrics, systemDisk);
   const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
   let shown: readonly [AdminService, ServiceParts] | undefined;
   const scrape = async () => {
-    await readProcess();
+    await Promise.all([readProcess(), readSystemDisk?.()]);
     if (shown !== undefined) await status?.refresh(...shown);
     return metrics.print();
   };
@@ -101,6 +106,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     teams,
     runner,
     failingJobs,
+    systemDisk,
     record: (request) => {
       count(request);
       traffic.add(request);
@@ -119,6 +125,22 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
       shown = [service, parts];
     },
     close: () => runner.stop().then(() => server.close()),
+  };
+}
+
+/** Returns the function that measures the disk. It needs no catalog, which a full disk can stop. */
+function systemDiskMetrics(metrics: Metrics, gauge: SystemDiskGauge): () => Promise<void> {
+  let disk: SystemDiskStatus | undefined;
+  metrics.observed('copyset_system_disk_free_bytes', 'Free space on the disk of the data directory.', () =>
+    disk === undefined ? [] : [{ value: disk.freeBytes }],
+  );
+  metrics.observed(
+    'copyset_system_disk_low',
+    '1 while the disk of the data directory is nearly full or unwritable.',
+    () => (disk === undefined ? [] : [{ value: Number(disk.state !== 'ok') }]),
+  );
+  return async () => {
+    disk = await gauge();
   };
 }
 

@@ -5,6 +5,7 @@ import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { Finding, JobProgress } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
+import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
@@ -53,6 +54,7 @@ export type NodeReport = {
   readonly unreadable?: readonly string[] | undefined;
   /** Slow disks and nodes, and the errors of the node's own disks. */
   readonly observed?: Observations | undefined;
+  readonly systemDisk?: SystemDiskStatus | undefined;
   /** The volumes in storage engines that the node is opening. */
   readonly opening?: readonly VolumeId[];
   readonly unlisted?: readonly UnlistedVolume[];

@@ -33,7 +33,7 @@ describe('the concurrency limit', () => {
     await expect(hung).rejects.toMatchObject({ code: 'request.aborted' });
   }
 
-  test('lets an urgent call pass the queue, but not the limit', async () => {
+  test('lets an urgent call pass the queue', async () => {
     const limited = limitDisk(new MemoryDisk(), { maxInFlight: 1, maxWaiters: 9 });
     const order: string[] = [];
     const calls = { running: limited, waiting: limited, urgent: limited.urgent };

@@ -39,17 +39,25 @@ export type DiskLimits = {
  * a limit one hung device would block every disk.
  */
 export function limitDisk(disk: Disk, limits: DiskLimits): LimitedDisk {
-  const permits = new Semaphore(disk.root, limits.maxInFlight, Number.POSITIVE_INFINITY);
-  const through = (isUrgent: boolean) => limitCalls(disk, new CallLimiter(disk.root, permits, { ...limits, isUrgent }));
-  return { ...through(false), urgent: through(true) };
+  const urgent = interceptCalls(disk, new CallLimiter(disk.root, { ...limits, maxInFlight: 1 }));
+  return { ...interceptCalls(disk, new CallLimiter(disk.root, limits)), urgent };
 }
 
 export type LimitedDisk = Disk & {
-  /** The same disk for rare calls, such as health checks. They share the limit, but go to the front of the queue. */
+  /** The same disk for rare calls, such as health checks. They run one at a time, and wait for no other calls. */
   readonly urgent: Disk;
 };
 
-function limitCalls(disk: Disk, calls: CallLimiter): Disk {
+type CallKind = 'reads' | 'writes' | 'lookups';
+
+type Interceptor = {
+  /** `work` does not know the signal, so it settles only when its operation has ended. */
+  run<T>(kind: CallKind, work: () => Promise<T>, options?: CallOptions): Promise<T>;
+  close(file: DiskFile): Promise<void>;
+};
+
+/** Passes all calls of the disk and of its files through `calls`. */
+export function interceptCalls(disk: Disk, calls: Interceptor): Disk {
   return {
     root: disk.root,
     open: (path, mode, options = {}) => {
@@ -57,32 +65,32 @@ function limitCalls(disk: Disk, calls: CallLimiter): Disk {
       const open = async () => {
         // The call may have been aborted while it waited for a permit.
         throwIfAborted(signal);
-        return limitFile(await disk.open(path, mode, { direct }), calls);
+        return interceptFile(await disk.open(path, mode, { direct }), calls);
       };
-      return openAbortable(() => calls.run(open), options);
+      return openAbortable(() => calls.run(mode === 'read' ? 'lookups' : 'writes', open), options);
     },
-    stat: (path, options) => calls.run(() => disk.stat(path), options),
+    stat: (path, options) => calls.run('lookups', () => disk.stat(path), options),
     cachedIdentity: (path) => disk.cachedIdentity?.(path),
-    list: (path, options) => calls.run(() => disk.list(path), options),
-    makeDirectory: (path, options) => calls.run(() => disk.makeDirectory(path), options),
-    rename: (from, to, options) => calls.run(() => disk.rename(from, to), options),
-    remove: (path, options) => calls.run(() => disk.remove(path), options),
-    syncDirectory: (path, options) => calls.run(() => disk.syncDirectory(path), options),
-    space: (options) => calls.run(() => disk.space(), options),
-    lock: (path) => calls.run(() => disk.lock(path)),
+    list: (path, options) => calls.run('lookups', () => disk.list(path), options),
+    makeDirectory: (path, options) => calls.run('writes', () => disk.makeDirectory(path), options),
+    rename: (from, to, options) => calls.run('writes', () => disk.rename(from, to), options),
+    remove: (path, options) => calls.run('writes', () => disk.remove(path), options),
+    syncDirectory: (path, options) => calls.run('writes', () => disk.syncDirectory(path), options),
+    space: (options) => calls.run('lookups', () => disk.space(), options),
+    lock: (path) => calls.run('lookups', () => disk.lock(path)),
   };
 }
 
-function limitFile(file: DiskFile, calls: CallLimiter): DiskFile {
+function interceptFile(file: DiskFile, calls: Interceptor): DiskFile {
   return {
-    read: (into, position, options) => calls.run(() => file.read(into, position), options),
-    write: (pieces, position, options) => calls.run(() => file.write(pieces, position), options),
-    sync: (options) => calls.run(() => file.sync(), options),
-    truncate: (bytes, options) => calls.run(() => file.truncate(bytes), options),
-    size: (options) => calls.run(() => file.size(), options),
+    read: (into, position, options) => calls.run('reads', () => file.read(into, position), options),
+    write: (pieces, position, options) => calls.run('writes', () => file.write(pieces, position), options),
+    sync: (options) => calls.run('writes', () => file.sync(), options),
+    truncate: (bytes, options) => calls.run('writes', () => file.truncate(bytes), options),
+    size: (options) => calls.run('lookups', () => file.size(), options),
     cachedRange: (position, bytes) => file.cachedRange?.(position, bytes),
     load: async (position, bytes, options) =>
-      file.load !== undefined && calls.run(async () => (await file.load?.(position, bytes)) === true, options),
+      file.load !== undefined && calls.run('reads', async () => (await file.load?.(position, bytes)) === true, options),
     readCached: (into, position) => file.readCached?.(into, position) ?? false,
     changeMarker: () => file.changeMarker?.(),
     close: () => calls.close(file),
@@ -93,21 +101,19 @@ function limitFile(file: DiskFile, calls: CallLimiter): DiskFile {
  * Limits concurrent calls. The signal is not passed to the wrapped disk, because an aborted call would then settle, and
  * free its permit, while the file operation is still running.
  */
-class CallLimiter {
+class CallLimiter implements Interceptor {
   readonly #permits: Semaphore;
   readonly #name: string;
   readonly #maxWaiters: number;
-  readonly #isUrgent: boolean;
 
-  constructor(name: string, permits: Semaphore, { maxWaiters, isUrgent }: DiskLimits & { readonly isUrgent: boolean }) {
+  constructor(name: string, { maxInFlight, maxWaiters }: DiskLimits) {
     this.#name = name;
-    this.#permits = permits;
+    this.#permits = new Semaphore(name, maxInFlight, Number.POSITIVE_INFINITY);
     this.#maxWaiters = maxWaiters;
-    this.#isUrgent = isUrgent;
   }
 
   /** An aborted call rejects immediately, but keeps its permit until `work` settles. */
-  async run<T>(work: () => Promise<T>, { signal }: CallOptions = {}): Promise<T> {
+  async run<T>(_: CallKind, work: () => Promise<T>, { signal }: CallOptions = {}): Promise<T> {
     if (signal?.aborted) throw abortedError(signal);
     const permit = this.#permits.tryAcquire() ?? (await this.#wait(signal));
     const running = work();
@@ -121,7 +127,7 @@ class CallLimiter {
   }
 
   #wait(signal: AbortSignal | undefined) {
-    if (this.#permits.waiting < this.#maxWaiters) return this.#permits.acquire(1, { signal, isUrgent: this.#isUrgent });
+    if (this.#permits.waiting < this.#maxWaiters) return this.#permits.acquire(1, { signal });
     throw new CopysetError('busy', `${this.#name}: the disk is overloaded (${this.#maxWaiters} calls are waiting)`);
   }
 }

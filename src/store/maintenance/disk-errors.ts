@@ -4,10 +4,11 @@
  */
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
 import type { Clock } from '../../base/clock.ts';
-import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ErrorCounts, ErrorHistory } from '../replica/core/error-history.ts';
 import type { VolumeRegistry } from '../replica/volume-registry.ts';
+import { isDiskError } from '../volume/failures.ts';
 import { readBlockChunks } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
 import { wrapVolume } from '../volume/wrap-volume.ts';
@@ -98,12 +99,4 @@ export class DiskErrors {
       this.#histories.set(id, { addedAtMs, history: new ErrorHistory(this.#minGapMs) });
     return this.#histories.get(id)?.history;
   }
-}
-
-/** These errors of system calls are caused by limits or permissions, and say nothing about the disk. */
-const otherCauses = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'EACCES', 'EPERM']);
-
-function isDiskError(error: unknown): boolean {
-  if (!isCopysetError(error, 'block.damaged', 'disk.io')) return false;
-  return ![error, error.cause].some((each) => isCopysetError(each) && otherCauses.has(each.details.errno));
 }

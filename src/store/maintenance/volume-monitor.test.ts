@@ -11,6 +11,7 @@ import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
 import { movePartitions } from '../replica/move-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { cannotWrite } from '../volume/failures.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
 import { isLost, stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
@@ -63,6 +64,28 @@ async function count(storage: MemoryStorage): Promise<number> {
 }
 
 describe('the volume monitor', () => {
+  it('counts a volume as failed when it says so, and not when its check is late', () =>
+    keep(async ({ storage, first, lost, fail, pass }) => {
+      const { id } = first.entry;
+      const verdicts: boolean[] = [];
+      for (const error of [new CopysetError('busy', 'no thread'), new CopysetError('timeout', 'late'), cannotWrite()]) {
+        fail(error);
+        await pass(1_000);
+        verdicts.push(storage.registry.hasFailed(id));
+      }
+      expect(verdicts).toEqual([false, false, true]);
+      await pass(rule.silentGraceMs);
+      expect(lost).toEqual([id]);
+    }));
+
+  it('goes on reading a draining volume that takes no writes', () =>
+    keep(async ({ first, fail, pass }) => {
+      first.entry = { ...first.entry, state: 'draining' };
+      fail(cannotWrite());
+      await pass(1_000);
+      expect(first.isOffline).toBe(false);
+    }));
+
   it('lets a disk that has returned take a journal, but not one whose reads fail', () =>
     keep(async ({ first, fail, pass }) => {
       fail(gone);

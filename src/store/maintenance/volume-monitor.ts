@@ -9,7 +9,7 @@
 import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
@@ -22,6 +22,7 @@ import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../startup/storage.ts';
+import { isStillReadable } from '../volume/failures.ts';
 import type { Volume } from '../volume/volume.ts';
 import { classesInUse } from './removal-plan.ts';
 
@@ -106,7 +107,7 @@ export class VolumeMonitor {
   readonly #maybeLost = new Set<VolumeId>();
   /** The volumes that have answered their last check, and to which no call has failed since. */
   readonly #answering = new WeakSet<Volume>();
-  readonly #engineChecks: SlowCalls<Volume, CheckResult>;
+  readonly #engineChecks: SlowCalls<Volume, CheckResult | 'pending'>;
 
   constructor(options: VolumeMonitorOptions) {
     this.#options = options;
@@ -228,10 +229,10 @@ export class VolumeMonitor {
     const { volume, entry } = registered;
     if (volume === undefined) return this.#options.isOpening?.(entry.id) ? 'silent' : 'gone';
     const isFailing = registered.isOnOtherNode && registered.reported === 'failing';
-    if (!isUrl(entry.path)) return this.#ask(volume, isFailing ? recheckTimeoutMs : checkTimeoutMs, signal);
+    if (!isUrl(entry.path)) return this.#ask(registered, volume, isFailing ? recheckTimeoutMs : checkTimeoutMs, signal);
     const timed = async () => {
       const startedMs = clock.monotonicMs();
-      const result = await this.#ask(volume, engineTimeoutMs);
+      const result = await this.#ask(registered, volume, engineTimeoutMs);
       registered.checkMs = clock.monotonicMs() - startedMs;
       return result;
     };
@@ -239,17 +240,29 @@ export class VolumeMonitor {
     return result === 'pending' && isFailing ? 'silent' : result;
   }
 
-  async #ask(volume: Volume, timeoutMs: number, signal?: AbortSignal): Promise<CheckResult> {
+  /** The result is `pending` if a disk or its node is too busy for the check, which says nothing about its health. */
+  async #ask(
+    registered: RegisteredVolume,
+    volume: Volume,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<CheckResult | 'pending'> {
     using limit = deadline(this.#options.storage.repair.clock, timeoutMs, 'the check of a volume', { signal });
     try {
       await volume.check(limit);
       this.#answering.add(volume);
+      registered.checkError = undefined;
       return 'ok';
-    } catch (error) {
+    } catch (thrown) {
       this.#answering.delete(volume);
-      if (signal?.aborted === true) throw error;
-      if (isCopysetError(error, 'volume.retired')) return 'retired';
-      return isCopysetError(error, 'volume.gone') ? 'gone' : 'silent';
+      if (signal?.aborted === true) throw thrown;
+      const error = toCopysetError(thrown);
+      if (error.code === 'busy' && !isUrl(registered.entry.path) && registered.reported !== 'failing') return 'pending';
+      if (error.code !== 'timeout' || !registered.isOffline) registered.checkError = error;
+      if (error.code === 'volume.retired') return 'retired';
+      // A volume that is being emptied needs no writes.
+      if (isStillReadable(error) && registered.entry.state !== 'active') return 'ok';
+      return error.code === 'volume.gone' ? 'gone' : 'silent';
     }
   }
 

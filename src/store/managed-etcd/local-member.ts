@@ -4,9 +4,13 @@
  */
 import { join } from 'node:path';
 import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { MiB } from '../../base/units.ts';
+import { isUnwritable, type SystemDiskStatus } from '../../clients/admin/system-disk.ts';
+import { type SystemDiskGauge, systemDiskGauge } from '../startup/directory/system-disk.ts';
 import type { OwnMember, SiteFile } from '../startup/site/site-file.ts';
 import { type EtcdExit, type EtcdHost, hasMemberData, newMemberFolder, runEtcd } from './etcd-process.ts';
 
@@ -26,6 +30,9 @@ type MemberHost = EtcdHost & {
 const failuresInARow = 3;
 /** A member that has run for this long has started successfully. */
 const stableMs = 30_000;
+/** etcd allocates two files of 64 MB for its log, and ends at once if it cannot. */
+const neededBytes = 128 * MiB;
+const allocatedAfterMs = 5_000;
 const firstPauseMs = 250;
 const maxPauseMs = 5_000;
 
@@ -38,12 +45,28 @@ export class LocalMember {
   readonly #turn = new Semaphore("changes of this node's member", 1, 64);
   #supervision: { readonly stopping: AbortController; readonly done: Promise<void> } | undefined;
   #failures = 0;
+  readonly #gauge: SystemDiskGauge;
+  /** Whether etcd has ended because of its disk. That is no failure of the member, and a new one would not help. */
+  #waitsForSpace = false;
   #isEmpty = false;
   #isJoining = false;
   #isClosed = false;
 
   constructor(node: MemberHost) {
     this.#node = node;
+    this.#gauge = systemDiskGauge(node.directory);
+  }
+
+  /** A disk that has too little space for etcd counts as full. */
+  readonly systemDisk: SystemDiskGauge = async (options) => {
+    const disk = await this.#gauge(options);
+    return disk !== undefined && this.#waitsForSpace && !isUnwritable(disk) ? { ...disk, state: 'full' } : disk;
+  };
+
+  /** Returns the system disk if no member could start on it. */
+  async fullDisk(options?: CallOptions): Promise<SystemDiskStatus | undefined> {
+    const disk = await this.systemDisk(options);
+    return isTooFull(disk) ? disk : undefined;
   }
 
   get state(): MemberState {
@@ -107,6 +130,7 @@ export class LocalMember {
     this.#supervision?.stopping.abort();
     await this.#supervision?.done;
     this.#supervision = undefined;
+    this.#waitsForSpace = false;
   }
 
   async #supervise(member: OwnMember, initialCluster: string | undefined, signal: AbortSignal): Promise<void> {
@@ -120,19 +144,24 @@ export class LocalMember {
         const hasData = await hasMemberData(directory, member.folder);
         isNew &&= !hasData;
         this.#isEmpty = !hasData && !isNew;
+        this.#waitsForSpace &&= !this.#isEmpty;
         if (this.#isEmpty) this.#report(`${join(directory, member.folder)} has lost its data`);
         else {
           const { wasKilled, lastWords } = await this.#run(member, flags, signal);
           if (signal.aborted) return;
           // Only a member that was refused before it had data may try again without data.
           isNew &&= /error validating peerURLs|cannot fetch cluster info/.test(lastWords);
-          if (!wasKilled) this.#failures += 1;
+          this.#waitsForSpace = /no space left|disk quota exceeded/.test(lastWords) || isTooFull(await this.#gauge());
+          if (this.#waitsForSpace) this.#failures = 0;
+          else if (!wasKilled) this.#failures += 1;
           this.#report(lastWords, { isUsual: isNew && this.#failures < failuresInARow });
         }
       } catch (error) {
+        this.#waitsForSpace = toCopysetError(error).code === 'disk.full';
         this.#report(toCopysetError(error).message);
       }
-      await systemClock.sleep(Math.min(firstPauseMs * 2 ** this.#failures, maxPauseMs), { signal }).catch(throwIfBug);
+      const pauseMs = this.#waitsForSpace ? maxPauseMs : Math.min(firstPauseMs * 2 ** this.#failures, maxPauseMs);
+      await systemClock.sleep(pauseMs, { signal }).catch(throwIfBug);
     }
   }
 
@@ -142,7 +171,8 @@ export class LocalMember {
     const stop = () => void etcd.stop();
     signal.addEventListener('abort', stop);
     if (signal.aborted) stop();
-    if (!(await settlesWithin(etcd.exited, stableMs, { clock: systemClock }))) {
+    if (!(await settlesWithin(etcd.exited, allocatedAfterMs, { clock: systemClock }))) this.#waitsForSpace = false;
+    if (!(await settlesWithin(etcd.exited, stableMs - allocatedAfterMs, { clock: systemClock }))) {
       this.#forgetFailures();
       this.#isJoining = false;
       this.joinFailure = undefined;
@@ -161,4 +191,8 @@ export class LocalMember {
     if (reason !== this.failure) this.#node.log.warn("This node's member of etcd is not running.", { reason });
     this.failure = reason;
   }
+}
+
+function isTooFull(disk: SystemDiskStatus | undefined): boolean {
+  return isUnwritable(disk) || (disk?.state === 'low' && disk.freeBytes < neededBytes);
 }

@@ -4,10 +4,12 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate, memoize } from '../../base/memoize.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { isStillReadable } from '../volume/failures.ts';
 import type { Volume } from '../volume/volume.ts';
 import { NodeSpeed, VolumeSpeed } from './core/speed.ts';
 
@@ -31,6 +33,8 @@ export type RegisteredVolume = {
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
+  /** Why the checks fail. A timeout does not replace an earlier, definite answer. */
+  checkError?: CopysetError | undefined;
   /**
    * The state that the volume's owner reports, if that is another node. It is `failing` if the owner has missed a ping,
    * and undefined if there is no report.
@@ -130,6 +134,18 @@ export class VolumeRegistry {
   isSilent(id: VolumeId): boolean {
     const state = this.#registry.get(id)?.entry.state;
     return !this.isAvailable(id) && state !== 'lost' && state !== 'retired';
+  }
+
+  /** Whether the write rule may do without the volume. It is not enough that the check of a disk has timed out. */
+  hasFailed(id: VolumeId): boolean {
+    const registered = this.#registry.get(id);
+    if (registered?.isOffline !== true) return false;
+    return registered.checkError?.code !== 'timeout' || registered.volume === undefined || isUrl(registered.entry.path);
+  }
+
+  /** Whether the volume is offline for reads, too. */
+  isUnreadable(id: VolumeId): boolean {
+    return this.isOffline(id) && !isStillReadable(this.#registry.get(id)?.checkError);
   }
 
   isOffline(id: VolumeId): boolean {

@@ -63,7 +63,7 @@ export function writeCopies(
 ): { readonly outcome: Promise<WriteOutcome>; readonly buffersReleased: Promise<boolean> } {
   const { registry, clock } = context;
   const { targets, quorum, signal } = request;
-  const coded = request.coded && { code: request.coded.code, isOffline: (id: VolumeId) => registry.isOffline(id) };
+  const coded = request.coded && { code: request.coded.code, isOffline: (id: VolumeId) => registry.hasFailed(id) };
   let set = startWriteSet({ targets, quorum, coded, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
   let decision: WriteDecision = targets.length === 0 ? 'failed' : 'pending';
   const decided = Promise.withResolvers<void>();

@@ -142,7 +142,7 @@ export type Volume = {
   delete(address: BlockAddress, options: DeleteOptions): Promise<boolean>;
   list(query: ListQuery, options?: CallOptions): Promise<readonly BlockStat[]>;
   usage(options?: CallOptions): Promise<VolumeUsage>;
-  /** Quickly checks that the volume is still usable. Rejects with `volume.gone` or `volume.retired` if it is not. */
+  /** Quickly checks that the volume is usable. Rejects with `volume.gone`, `volume.retired` or `disk.io` if not. */
   check(options?: CallOptions): Promise<void>;
   /** Finishes running calls, then closes files and releases the lock. */
   close(options?: CallOptions): Promise<void>;

@@ -4,7 +4,7 @@
  * same process. No other code may open the lock file, because a process loses its POSIX locks on a file when it closes
  * any descriptor of that file.
  */
-import { chmodSync } from 'node:fs';
+import { accessSync, chmodSync, constants, statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { CopysetError } from '../../../base/errors.ts';
 import type { DiskLock } from '../disk.ts';
@@ -15,8 +15,11 @@ const sqliteBusy = 5;
 export function lockFile(path: string): DiskLock {
   const database = openDatabase(path);
   try {
-    chmodSync(path, 0o600);
-    database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
+    // SQLite takes only a shared lock on a file that it cannot write.
+    accessSync(path, constants.W_OK);
+    // An existing file is locked without any write, because its disk may be frozen or full.
+    if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600);
+    database.exec('PRAGMA journal_mode = MEMORY; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
   } catch (error) {
     database.close();
     throw lockError(path, error);

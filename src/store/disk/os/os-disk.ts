@@ -3,7 +3,7 @@
 import { constants, fdatasync, writev } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import * as fs from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { basename, dirname, resolve } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
@@ -24,6 +24,7 @@ import {
 import { absolutePath, compareNames, splitNames } from '../path.ts';
 import { type DeviceQueue, deviceQueueOf, explicitRequests } from './kernel-read-ahead.ts';
 import { lockFile } from './lock.ts';
+import { ThreadShares } from './thread-shares.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
@@ -36,6 +37,8 @@ const openFlags: Readonly<Record<OpenMode, number>> = {
 
 /** The flag O_DIRECT, or undefined on systems that lack it. */
 const directFlag: number | undefined = constants.O_DIRECT;
+
+const threads = new ThreadShares();
 
 /** Opens a disk without creating its `root` directory. Call `makeDirectory('')` to create the root. */
 export function openOsDisk(root: string): Disk {
@@ -95,12 +98,14 @@ class OsDisk implements Disk {
 
   /**
    * SQLite takes and releases locks synchronously, so a hung device would block the event loop. The directory is
-   * therefore read first, which is asynchronous.
+   * therefore read first, which is asynchronous. If the file must be created, the directory is changed first, too.
    */
   async lock(path: string): Promise<DiskLock> {
     const absolute = absolutePath(this.root, path);
     const directory = dirname(absolute);
-    await fs.readdir(directory).catch((error) => Promise.reject(diskError(`lock ${absolute}`, error)));
+    const names = await fs.readdir(directory).catch((error) => Promise.reject(diskError(`lock ${absolute}`, error)));
+    const touch = async () => fs.chmod(directory, (await fs.stat(directory)).mode);
+    if (!names.includes(basename(absolute))) await Promise.allSettled([touch()]);
     const lock = lockFile(absolute);
     return {
       release: async () => {
@@ -118,7 +123,8 @@ class OsDisk implements Disk {
     options?: CallOptions,
   ): Promise<T> {
     const absolute = absolutePath(this.root, path);
-    const running = options?.signal ? runAbortable(() => work(absolute), options) : work(absolute);
+    const run = () => threads.run(this.root, () => work(absolute), options);
+    const running = options?.signal ? runAbortable(run, options) : run();
     return running.catch((error) => Promise.reject(diskError(`${operation} ${absolute}`, error)));
   }
 
@@ -126,7 +132,8 @@ class OsDisk implements Disk {
     const absolute = absolutePath(this.root, path);
     const flags = direct ? openFlags[mode] | requireDirectFlag() : openFlags[mode];
     try {
-      return new OsFile(await fs.open(absolute, flags, 0o600), absolute, { direct });
+      const handle = await threads.run(this.root, () => fs.open(absolute, flags, 0o600));
+      return new OsFile(handle, absolute, { direct, root: this.root });
     } catch (error) {
       throw diskError(`open ${absolute}`, error);
     }
@@ -202,8 +209,9 @@ let generations = 0;
 class OsFile implements DiskFile {
   readonly #handle: FileHandle;
   readonly #path: string;
+  readonly #root: string;
   readonly #direct: boolean;
-  /** The number of running calls that use the raw descriptor. The `FileHandle` does not know about these calls. */
+  /** The number of calls that are running or wait for a thread. */
   #descriptorUsers = 0;
   /** This changes whenever a read goes to the device. The kernel's read-ahead may then load any part of the file. */
   #generation = ++generations;
@@ -211,7 +219,8 @@ class OsFile implements DiskFile {
   #closing: Promise<void> | undefined;
   #queue: Promise<DeviceQueue | undefined> | undefined;
 
-  constructor(handle: FileHandle, path: string, { direct }: { readonly direct: boolean }) {
+  constructor(handle: FileHandle, path: string, { direct, root }: { readonly direct: boolean; readonly root: string }) {
+    this.#root = root;
     this.#handle = handle;
     this.#path = path;
     this.#direct = direct;
@@ -225,7 +234,7 @@ class OsFile implements DiskFile {
       await this.#load(position, into.byteLength);
       return await this.#readFully(into, position);
     };
-    return this.#call('read', () => this.#keptOpen(loadAndRead), options);
+    return this.#call('read', loadAndRead, options);
   }
 
   write(pieces: readonly Uint8Array[], position: number, options?: CallOptions): Promise<void> {
@@ -253,7 +262,7 @@ class OsFile implements DiskFile {
 
   load(position: number, bytes: number, options?: CallOptions): Promise<boolean> {
     this.#noteRead(position, bytes);
-    return this.#call('read', () => this.#keptOpen(() => this.#load(position, bytes)), options);
+    return this.#call('read', () => this.#load(position, bytes), options);
   }
 
   #noteRead(position: number, bytes: number): void {
@@ -273,11 +282,11 @@ class OsFile implements DiskFile {
     return await libc.load({ fd, position, bytes });
   }
 
-  /** Makes `close` wait for work that consists of several calls. */
-  async #keptOpen<T>(work: () => Promise<T>): Promise<T> {
+  /** Makes `close` wait for the work. */
+  async #keptOpen<T>(work: () => Promise<T>, options?: CallOptions): Promise<T> {
     this.#descriptorUsers += 1;
     try {
-      return await work();
+      return await threads.run(this.#root, work, options);
     } finally {
       this.#descriptorUsers -= 1;
       this.#onUnused?.();
@@ -301,15 +310,17 @@ class OsFile implements DiskFile {
 
   /** Waits for running operations before closing, so that an aborted operation cannot hit a reused descriptor. */
   close(): Promise<void> {
-    this.#closing ??= this.#call('close', async () => {
-      while (this.#descriptorUsers > 0) {
-        await new Promise<void>((resolve) => {
-          this.#onUnused = resolve;
-        });
-      }
-      await this.#handle.close();
-    });
+    this.#closing ??= this.#close().catch((error) => Promise.reject(diskError(`close ${this.#path}`, error)));
     return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    while (this.#descriptorUsers > 0) {
+      await new Promise<void>((resolve) => {
+        this.#onUnused = resolve;
+      });
+    }
+    await threads.run(this.#root, () => this.#handle.close());
   }
 
   /**
@@ -321,17 +332,15 @@ class OsFile implements DiskFile {
       start(this.#handle.fd, (error, result) => {
         if (error === null) resolve(result);
         else reject(error);
-        this.#descriptorUsers -= 1;
-        this.#onUnused?.();
       });
-      this.#descriptorUsers += 1;
     });
   }
 
   async #call<T>(operation: string, work: () => Promise<T>, options?: CallOptions): Promise<T> {
     if (this.#closing !== undefined) throw new CopysetError('closed', `${operation} ${this.#path}: file is closed`);
     try {
-      return await (options?.signal ? runAbortable(work, options) : work());
+      const run = () => this.#keptOpen(work, options);
+      return await (options?.signal ? runAbortable(run, options) : run());
     } catch (error) {
       throw diskError(`${operation} ${this.#path}`, error);
     }

@@ -23,7 +23,7 @@ import { type Facts, isWorking, type MemberFacts, type NodeFacts, votersOf } fro
 import { hasFailed, nextStep, type Step } from './core/next-step.ts';
 import { isAlarmOutdated } from './core/space.ts';
 import { type ObservedMember, Observer, type ObserverParts, statusOf } from './observer.ts';
-import { clientsLeaveMs } from './parts.ts';
+import { answerOf, clientsLeaveMs } from './parts.ts';
 
 export type ListedNode = Omit<NodeFacts, 'sinceFailureMs'>;
 
@@ -66,6 +66,7 @@ export class MemberCoordinator {
       this.#current = undefined;
       return facts.members.some(({ isLearner }) => isLearner);
     }
+    if (step.kind === 'add' && (await this.#passOverIfFull(step.node, call))) return false;
     if (!(await this.#record(step, { read, facts }, call))) return true;
     const sinceMs = this.#announce(step);
     try {
@@ -74,6 +75,14 @@ export class MemberCoordinator {
       const isRefused = isCopysetError(error, 'busy', 'precondition_failed', 'not_found');
       if (!isRefused || clock.monotonicMs() - sinceMs > usualRefusalMs) throw error;
     }
+    return true;
+  }
+
+  /** A learner would fail on a full disk, so its node is treated as if that had happened. */
+  async #passOverIfFull(node: NodeFacts, call: CallOptions): Promise<boolean> {
+    const { askNode, clock } = this.#parts;
+    if ((await answerOf(askNode(node, call)))?.fullDisk === undefined) return false;
+    this.#failedAtMs.set(node.name, clock.monotonicMs());
     return true;
   }
 

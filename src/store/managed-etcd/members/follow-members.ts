@@ -13,7 +13,12 @@ const pauseMs = 1_000;
 
 export function followMembers(node: ManagedNode): void {
   const isBroken = () => node.member.state === 'empty' || node.member.state === 'failing';
-  const report = () => ({ id: node.file.member?.id, isBroken: isBroken(), joinFailure: node.member.joinFailure });
+  const report = async () => ({
+    fullDisk: await node.member.fullDisk(),
+    id: node.file.member?.id,
+    isBroken: isBroken(),
+    joinFailure: node.member.joinFailure,
+  });
   node.handle(memberReportCall.handle(report));
   const partsNow = connectMembers(node.stack, node);
   const round: Round = async ({ signal }) => {

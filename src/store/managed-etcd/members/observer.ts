@@ -54,7 +54,7 @@ export class Observer {
       const isStalled = state !== 'up' && last !== undefined && appliedIndex === before?.appliedIndex;
       const stalledMs = isStalled ? before.stalledMs + atMs - last.atMs : 0;
       this.#last.members.set(member.id, { appliedIndex, stalledMs });
-      return { ...describe(each), node, state, stalledMs };
+      return { ...describe(each), node, state, stalledMs, lacksSpace: each.report?.fullDisk !== undefined };
     });
   }
 

@@ -3,6 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import type { SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
 import type { EtcdControl, EtcdMember } from '../../kv/etcd/control.ts';
 import type { Kv } from '../../kv/kv.ts';
 
@@ -25,6 +26,8 @@ export type MemberReport = {
   readonly id: string | undefined;
   /** Whether the member's directory is empty, or etcd keeps ending. */
   readonly isBroken: boolean;
+  /** The node's system disk, if it is too full for a member or read-only. */
+  readonly fullDisk?: SystemDiskStatus | undefined;
   /** Why the node's latest new member has failed, even if that one was removed since. */
   readonly joinFailure?: string | undefined;
 };

@@ -106,6 +106,7 @@ async function survey(step: Step, _: undefined, call: CallOptions): Promise<Node
     nodes: file.record.nodes,
     isForgotten: file.halted !== undefined && file.replaced === undefined,
     hasQuorum,
+    fullDisk: await node.member.fullDisk(call),
     movedTo: file.movedTo,
     voterCount: file.voters.length,
     successor: file.replaced?.successor,

@@ -1,5 +1,6 @@
 /** The decisions of a recovery: whether it may begin, and which source it uses. This file has no I/O. */
 import { CopysetError } from '../../../base/errors.ts';
+import { describeSystemDisk, type SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
 import { isReplaced, lineageOf, type Standing } from './standing.ts';
 
 /** A state of the catalog: that of a node's member of etcd, or a copy in a volume that the node can read. */
@@ -16,6 +17,8 @@ export type Survey = Standing & {
   readonly name: string;
   /** Whether the node has just read the catalog. */
   readonly hasQuorum: boolean;
+  /** The node's system disk, if it is too full for a member or read-only. */
+  readonly fullDisk?: SystemDiskStatus | undefined;
   /** The number of voters when the node last saw its cluster. */
   readonly voterCount: number;
   /** Absent unless the node has the directory of a voter. */
@@ -91,6 +94,11 @@ export function refuseOtherKeys(refusing: readonly string[]): void {
 function refuseRunningMajority(surveys: readonly Survey[]): void {
   const running = surveys.filter((survey) => survey.voter === 'running' && !isReplaced(survey));
   if (!running.some(({ voterCount }) => 2 * running.length > voterCount)) return;
+  const full = running.find(({ fullDisk }) => fullDisk !== undefined);
+  if (full?.fullDisk !== undefined) {
+    const { problem, remedy } = describeSystemDisk(full.fullDisk, full.name);
+    throw refusal(`${problem}. ${remedy}`, 'repair that disk; the catalog then returns by itself');
+  }
   const names = running.map(({ name }) => name).join(', ');
   const hint =
     'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, ' +

@@ -75,7 +75,7 @@ export class BlockSearch {
   async #ask(place: StoredAt): Promise<Answer> {
     const { registry, clock } = this.#context;
     const volume = registry.volume(place.volume);
-    if (volume === undefined || registry.isOffline(place.volume))
+    if (volume === undefined || registry.isUnreadable(place.volume))
       return { ...place, error: new CopysetError('volume.gone', 'it is offline') };
     try {
       const sealed = await withVolumeTimeout(clock, this.#call, (call) =>

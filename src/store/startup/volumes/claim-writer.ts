@@ -11,6 +11,7 @@ import type { HistoryMark } from '../../catalog/records/history-mark.ts';
 import { addClaim } from '../../catalog/volume-claims.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { withVolumeTimeout } from '../../replica/volume-registry.ts';
+import { isStillReadable } from '../../volume/failures.ts';
 import { encodeMark, type MarkFile, markFileName, nameOfMark, readIntactMark } from '../../volume/mark-file.ts';
 import type { Volume } from '../../volume/volume.ts';
 
@@ -96,6 +97,7 @@ export class ClaimWriter {
     } catch (error) {
       if (isCopysetError(error, 'volume.retired')) return;
       this.#dueMs = Number.NEGATIVE_INFINITY;
+      if (isCopysetError(error) && isStillReadable(error)) return;
       // The volume monitor reports volumes that are offline or full.
       if (!isCopysetError(error, 'volume.gone', 'volume.locked', 'disk.full', 'timeout')) throw error;
     }

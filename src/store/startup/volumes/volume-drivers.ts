@@ -10,6 +10,8 @@ import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { passThreadPool } from '../../disk/os/thread-shares.ts';
+import { WatchedDisk } from '../../disk/progress.ts';
 import type { DirectReader } from '../../volume/direct-reader.ts';
 import { fileMark } from '../../volume/file/file-mark.ts';
 import { createFileVolume, openFileVolume, readVolumeIdentity } from '../../volume/file/open-file-volume.ts';
@@ -17,6 +19,8 @@ import { hdfsDirectReader } from '../../volume/hdfs/hdfs-direct-reader.ts';
 import { hdfsMark } from '../../volume/hdfs/hdfs-mark.ts';
 import { createHdfsVolume, openHdfsVolume, readHdfsIdentity } from '../../volume/hdfs/open-hdfs-volume.ts';
 import type { HdfsPlace } from '../../volume/hdfs/place.ts';
+import { watchDiskOf } from '../../volume/hung-disk.ts';
+import { watchEngineOf } from '../../volume/hung-engine.ts';
 import type { VolumeIdentity } from '../../volume/identity.ts';
 import { claimFileName, type MarkFile, markFileName } from '../../volume/mark-file.ts';
 import { createS3Volume, openS3Volume, readS3Identity } from '../../volume/s3/open-s3-volume.ts';
@@ -97,7 +101,8 @@ function inEngine<P extends Place>(engine: {
         const markFile = engine.mark(located.place, markFileName);
         const claimFile = engine.mark(located.place, claimFileName);
         const admit = async (call: CallOptions) => claims?.admit(volume.volumeId, { claimFile, markFile }, call);
-        const opened = Object.assign(await engine.open({ ...volume, ...located, limits, admit }), { markFile });
+        const plain = await engine.open({ ...volume, ...located, limits, admit });
+        const opened = Object.assign(watchEngineOf(plain, volume.clock), { markFile });
         return (await claims?.hold(opened, { claimFile, markFile })) ?? opened;
       } catch (error) {
         located.place.client.close();
@@ -133,7 +138,9 @@ const drivers: VolumeDrivers = {
       const [markFile, claimFile] = [fileMark(disk), fileMark(disk, claimFileName)];
       const admit = async () => claims?.admit(volume.volumeId, { claimFile, markFile }, {});
       const gather = gatherWhileBusy(systemClock);
-      const opened = Object.assign(await openFileVolume({ disk, gather, admit, ...volume }), { markFile });
+      const watched = new WatchedDisk(disk, { clock: systemClock, passThreads: passThreadPool });
+      const plain = await openFileVolume({ disk: watched.disk, gather, admit, ...volume });
+      const opened = Object.assign(await watchDiskOf(plain, watched, systemClock), { markFile });
       return (await claims?.hold(opened, { claimFile, markFile }, { isInEngine: false })) ?? opened;
     },
     identify: (path) => readVolumeIdentity(openOsDisk(path)),

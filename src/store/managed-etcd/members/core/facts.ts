@@ -35,6 +35,8 @@ export type MemberFacts = {
   readonly state: 'up' | 'down' | 'broken';
   /** For how long the member has been neither up nor catching up. */
   readonly stalledMs: number;
+  /** Whether the member is not up, and its node's system disk is full. */
+  readonly lacksSpace?: boolean;
   /** The size of the database file, and the part of it that is in use. Both are 0 if the member does not answer. */
   readonly fileBytes: number;
   readonly usedBytes: number;

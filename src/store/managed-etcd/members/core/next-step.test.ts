@@ -58,3 +58,9 @@ test('a sole voter pauses the site for a long defragmentation only near its quot
   expect(stepFor('A', { A: { fileBytes: 7.5 * GiB, usedBytes: 6 * GiB } })).toBe('defragment A');
   expect(stepFor('A', { A: { fileBytes: 7.5 * GiB, usedBytes: 7.4 * GiB } })).toBeUndefined();
 });
+
+test('a voter on a full disk is replaced only if another node can take it', () => {
+  const full = { ...lost, isUp: true, lacksSpace: true };
+  expect(stepFor('ABC', { A: full })).toBeUndefined();
+  expect(stepFor('ABCd', { A: full })).toBe('remove A');
+});

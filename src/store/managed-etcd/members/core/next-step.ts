@@ -62,7 +62,7 @@ function deadVoters(facts: Facts): MemberFacts[] {
     if (node === undefined || state === 'broken' || hasMoved(voter)) return true;
     if (isLeaving(voter)) return isReplaceable;
     if (node.isInMaintenance || stalledMs < facts.lostAfterMs) return false;
-    if (!node.isUp) return isReplaceable;
+    if (!node.isUp || voter.lacksSpace === true) return isReplaceable;
     // A node that is up can run the successor itself.
     return voter.id !== facts.defragmenting;
   });

@@ -1,0 +1,70 @@
+/** Small ext4 file systems in a mount namespace of their own, which a test can freeze and fill. */
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdir, rm, stat, statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { promisify } from 'node:util';
+import { assert } from '../../src/base/assert.ts';
+import { whyNoMounts } from './mounts.ts';
+
+export const whyNoPrivateDisks =
+  whyNoMounts ?? (spawnSync('unshare', ['--mount', 'fsfreeze', '-V']).status === 0 ? undefined : 'needs namespaces');
+
+const run = promisify(execFile);
+/** The input of this shell has the mount points. It ends, and the shell thaws them, even if the test is killed. */
+const holderScript = 'echo; paths=$(cat); echo "$paths" | while read -r path; do fsfreeze -u "$path"; done';
+
+export class PrivateDisks {
+  readonly #holder = spawn('unshare', ['--mount', 'sh', '-c', holderScript], { detached: true });
+  readonly #ready = once(this.#holder.stdout, 'data');
+  /** The command that runs a program in the namespace. */
+  readonly under = ['nsenter', '-t', String(this.#holder.pid), '-m'];
+
+  /** Returns the path by which this process reaches a path in the namespace. */
+  inside(path: string): string {
+    return `/proc/${this.#holder.pid}/root${path}`;
+  }
+
+  async mount(path: string, mebibytes: number): Promise<void> {
+    await this.#ready;
+    await mkdir(path, { recursive: true });
+    await run('mkfs.ext4', ['-q', '-F', '-m', '0', '-b', '4096', `${path}.image`, `${mebibytes}M`]);
+    await this.#run('mount', '-o', 'loop', `${path}.image`, path);
+    this.#holder.stdin.write(`${path}\n`);
+  }
+
+  async freeze(path: string): Promise<void> {
+    await this.#assertOwn(path);
+    await this.#run('fsfreeze', '-f', path);
+  }
+
+  async thaw(path: string): Promise<void> {
+    await this.#run('fsfreeze', '-u', path);
+  }
+
+  async fill(path: string, leaveBytes = 0): Promise<void> {
+    await this.#assertOwn(path);
+    const { bavail, bsize } = await statfs(this.inside(path));
+    const script = 'mkdir -p "$0/filler"; fallocate -l "$1" "$0/filler/$$"; true';
+    await this.#run('sh', '-c', script, path, String(leaveBytes === 0 ? 2 ** 32 : bavail * bsize - leaveBytes));
+  }
+
+  async empty(path: string): Promise<void> {
+    await rm(this.inside(`${path}/filler`), { recursive: true });
+  }
+
+  /** Thaws all disks. They are unmounted when the last program in the namespace has ended. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#holder.stdin.end();
+    await once(this.#holder, 'exit');
+  }
+
+  async #assertOwn(path: string): Promise<void> {
+    const [own, outer] = await Promise.all([stat(this.inside(path)), stat(dirname(path))]);
+    assert(own.dev !== outer.dev, `${path} is a file system of the test`);
+  }
+
+  #run(...command: readonly string[]) {
+    return run('nsenter', [...this.under.slice(1), ...command]);
+  }
+}
