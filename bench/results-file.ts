@@ -15,6 +15,7 @@ export type ResultSection =
   | 'large-disks'
   | 'large-threads'
   | 'catalog'
+  | 'checksums'
   | 'cache'
   | 'databases'
   | 'engines'

@@ -6,6 +6,7 @@ const benchmarks = {
   backup: 'Compares backups and restores with restic.',
   cache: 'Measures the cache tiers with Redis and Memcached.',
   catalog: 'Measures a catalog that grows, or compares its databases.',
+  checksums: "Measures what the catalog's checksums cost small requests.",
   cluster: 'Measures how a site scales, and compares it with other clusters.',
   curves: 'Measures the throughput with 1 to 256 clients.',
   'data-plane': 'Compares Copyset with nginx and the disk, or with another version.',

@@ -1,4 +1,4 @@
-/** Runs the server of `dev` and `serve` until a signal stops it. */
+/** Runs the server of `dev`, `serve` or `edge serve` until a signal stops it. */
 
 import { flushCompileCache } from 'node:module';
 import { raceAbort } from '../base/async/abort.ts';
@@ -6,9 +6,11 @@ import { systemClock } from '../base/clock.ts';
 import type { Origins } from '../base/config/resolve.ts';
 import { managedCatalog } from '../base/config/value.ts';
 import { type CopysetError, isCopysetError } from '../base/errors.ts';
+import type { StatusAtEdge } from '../clients/admin/edge-service.ts';
 import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../server/running-server.ts';
+import type { EdgeServerOptions } from '../server/start-edge.ts';
 import { listenerNames, readAddresses } from '../store/startup/dev-group.ts';
 import { refuseOtherFileOwner } from '../store/startup/directory/file-owner.ts';
 import { reportError } from './report-error.ts';
@@ -58,6 +60,24 @@ export async function runServer(
   return await serve(server, { stopping, terminal, onFailure, startAgain: () => start(again) });
 }
 
+type EdgeRun = Pick<ServerRun, 'terminal' | 'stopping'> & { readonly onReady: (status: StatusAtEdge) => unknown };
+
+/** Works like `runServer`, for an edge. */
+export async function runEdge(options: EdgeServerOptions, run: EdgeRun): Promise<ExitCode> {
+  const { startEdge } = await import('../server/start-edge.ts');
+  const { terminal, onReady, stopping = stopSignal() } = run;
+  const start = async (wanted: EdgeServerOptions) => {
+    const edge = await startEdge(wanted);
+    return { ...edge, drain: async () => edge[Symbol.asyncDispose]() };
+  };
+  const first = await start(options);
+  const status = first.status();
+  await onReady(status);
+  const again = { ...options, listen: addressOf(status.endpoint), metricsListen: addressOf(status.metrics) };
+  const onFailure = ({ message }: CopysetError) => terminal.err(`copyset: ${message}. Restarting the edge.\n`);
+  return serve(first, { stopping, terminal, onFailure, startAgain: () => start(again) });
+}
+
 /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
 async function startManaged(
   stack: AsyncDisposableStack,
@@ -91,11 +111,13 @@ function stoppedEarly(terminal: Terminal): ExitCode {
   return exitCodes.ok;
 }
 
+type Restartable = Pick<RunningServer, 'failed' | 'drain'>;
+
 type ServeContext = {
   readonly stopping: AbortSignal;
   readonly terminal: Terminal;
   readonly onFailure: ServerRun['onFailure'];
-  readonly startAgain: () => Promise<RunningServer | undefined>;
+  readonly startAgain: () => Promise<Restartable | undefined>;
 };
 
 /** If the store fails again within this time, restarting does not help and the process ends with an error. */
@@ -103,11 +125,11 @@ const minServedMs = 10_000;
 
 /** Restarts a failed store on the same addresses. Clients see a short interruption. */
 async function serve(
-  first: RunningServer,
+  first: Restartable,
   { stopping, terminal, onFailure, startAgain }: ServeContext,
 ): Promise<ExitCode> {
   let failedMs = Number.NEGATIVE_INFINITY;
-  for (let server: RunningServer | undefined = first; server !== undefined; server = await startAgain()) {
+  for (let server: Restartable | undefined = first; server !== undefined; server = await startAgain()) {
     const failure = await failureOf(server, stopping);
     await server.drain();
     if (failure === undefined) return exitCodes.ok;
@@ -120,7 +142,7 @@ async function serve(
 }
 
 /** Waits until the server fails and returns the error. Returns undefined if a signal stops the server first. */
-async function failureOf(server: RunningServer, stopping: AbortSignal): Promise<CopysetError | undefined> {
+async function failureOf(server: Restartable, stopping: AbortSignal): Promise<CopysetError | undefined> {
   try {
     return await raceAbort(server.failed, stopping);
   } catch {

@@ -33,8 +33,7 @@ import { Stamps } from '../store/catalog/stamps.ts';
 import type { Disk } from '../store/disk/disk.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../store/disk/whole-file.ts';
-import { openSqliteKv } from '../store/kv/sqlite/sqlite-kv.ts';
-import { databasePath, removeDatabase } from '../store/startup/catalog/database.ts';
+import { databasePath, openVerified, removeDatabase } from '../store/startup/catalog/database.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { assembleStorage } from '../store/startup/storage.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
@@ -60,7 +59,11 @@ export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   readonly logTo?: Writable | undefined;
 };
 
-export type RunningEdge = AsyncDisposable & { status(): StatusAtEdge };
+export type RunningEdge = AsyncDisposable & {
+  status(): StatusAtEdge;
+  /** Resolves if the catalog turns out to be damaged. It is deleted when the edge stops. */
+  readonly failed: Promise<CopysetError>;
+};
 
 type Settings = { readonly token: string; readonly budgetBytes: number; readonly upstream?: readonly string[] };
 
@@ -79,7 +82,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   stack.defer(() => monitoring.close());
   const { log, audit, metrics, readiness, runner } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
-  const context = await openContext(stack, directory, { shares, monitoring });
+  const { context, failed } = await openContext(stack, directory, { shares, monitoring });
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
   const member = memberOf(options);
   const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });
@@ -92,7 +95,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   readiness.serve(() => [status().state === 'removed' ? 'the edge was removed' : undefined]);
   stack.defer(() => readiness.drain());
   const running = stack.move();
-  return { status, [Symbol.asyncDispose]: () => running.disposeAsync() };
+  return { status, failed, [Symbol.asyncDispose]: () => running.disposeAsync() };
 }
 
 function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
@@ -135,15 +138,18 @@ async function openContext(
   directory: string,
   { shares, monitoring }: { readonly shares: MemoryShares; readonly monitoring: Monitoring },
 ) {
-  const open = () => openSqliteKv({ path: databasePath(directory), random: systemRandom, limits: viewLimits });
+  const open = () => openVerified({ path: databasePath(directory), random: systemRandom, limits: viewLimits });
   const kv = await open().catch(async (error: unknown) => {
     if (!isCopysetError(error, 'catalog.damaged')) throw error;
     monitoring.log.warn('The list of objects is damaged. The edge will scan its buckets again.', { error });
     await removeDatabase(directory);
     return open();
   });
-  stack.defer(() => kv.close());
-  return assembleStorage({
+  stack.defer(async () => {
+    await kv.close();
+    if (kv.hasFailed) await removeDatabase(directory);
+  });
+  const { context } = assembleStorage({
     kv,
     clock: steadyClock(systemClock),
     stamps: new Stamps(systemClock),
@@ -157,7 +163,8 @@ async function openContext(
     onBadCopy: () => undefined,
     onFailure: () => undefined,
     bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: MiB, md5Etags: true },
-  }).context;
+  });
+  return { context, failed: kv.failed };
 }
 
 type Serving = {

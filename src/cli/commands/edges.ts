@@ -1,6 +1,5 @@
 /** The `copyset edge` commands, and what `status` and `warmup` do for edges. */
 
-import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { printAddress } from '../../base/config/value.ts';
@@ -19,7 +18,7 @@ import { type Column, printBytes, printDuration, printTable } from '../../client
 import { tlsOf } from '../../server/server-options.ts';
 import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';
-import { stopSignal } from '../serving.ts';
+import { runEdge } from '../serving.ts';
 import { adviceOf, type Printing } from '../store-advice.ts';
 import { serveDefaults } from './serve.ts';
 
@@ -68,15 +67,10 @@ const serve = defineCommand({
   options: ['json', ...serverNames],
   inFile: serverNames,
   defaults: serveDefaults,
-  run: async ({ options }, { output }) => {
-    const { startEdge } = await import('../../server/start-edge.ts');
-    const stopping = stopSignal();
+  run: async ({ options }, { output, terminal }) => {
     const own = { budgetBytes: options.budget, upstream: options.upstream?.map(printAddress) };
-    await using edge = await startEdge({ ...options, ...own, directory: resolve(options.dir), tls: tlsOf(options) });
-    const status = edge.status();
-    output.value({ ...status, pid: process.pid }, () => printAtEdge(status));
-    if (!stopping.aborted) await once(stopping, 'abort');
-    return exitCodes.ok;
+    const onReady = (status: StatusAtEdge) => output.value({ ...status, pid: process.pid }, () => printAtEdge(status));
+    return runEdge({ ...options, ...own, directory: resolve(options.dir), tls: tlsOf(options) }, { terminal, onReady });
   },
 });
 

@@ -1,5 +1,4 @@
 /** This is the program of each node, site or member that `copyset dev` runs. node-process.ts starts it. */
-import { once } from 'node:events';
 import { anySignal } from '../../base/async/abort.ts';
 import { toWire } from '../../base/errors.ts';
 import { type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
@@ -8,7 +7,7 @@ import type { ServerOptions } from '../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../server/start-edge.ts';
 import { signInLink } from '../dev-console.ts';
 import { toCommandError } from '../report-error.ts';
-import { runServer, stopSignal } from '../serving.ts';
+import { runEdge, runServer, stopSignal } from '../serving.ts';
 import type { FromNode, ToNode } from './messages.ts';
 
 const stop = new AbortController();
@@ -36,13 +35,12 @@ function runStore(name: string, options: ServerOptions): Promise<ExitCode> {
   });
 }
 
-async function runMember(options: EdgeServerOptions): Promise<ExitCode> {
-  const { startEdge } = await import('../../server/start-edge.ts');
-  await using edge = await startEdge(options);
-  const { endpoint, metrics } = edge.status();
-  await send({ kind: 'ready', server: { endpoint, metrics } });
-  if (!stopping.aborted) await once(stopping, 'abort');
-  return exitCodes.ok;
+function runMember(options: EdgeServerOptions): Promise<ExitCode> {
+  return runEdge(options, {
+    terminal,
+    stopping,
+    onReady: ({ endpoint, metrics }) => send({ kind: 'ready', server: { endpoint, metrics } }),
+  });
 }
 
 async function reportEnd(running: Promise<ExitCode>): Promise<void> {

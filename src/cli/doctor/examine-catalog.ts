@@ -11,7 +11,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VerifyScope } from '../../clients/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../clients/admin/dev-site.ts';
-import { quickCheck } from '../../store/kv/sqlite/catalog-file.ts';
+import { verifyCatalogFile } from '../../store/kv/sqlite/snapshots.ts';
 import { surveySite } from '../../store/managed-etcd/recovery/recover-site.ts';
 import { findJournalLoss, hasAcceptance, readStore } from '../../store/startup/catalog/accepted-loss.ts';
 import { socketScheme, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
@@ -44,7 +44,7 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
 /** A server goes on with its open files after they were deleted or damaged, so its status is not enough. */
 async function examineRunning(admin: AdminService, status: StoreStatus, directory?: string): Promise<CatalogFinding> {
   const found = judgeStatus(status);
-  // The check of the database blocks its process, so this command does it if it can reach the file.
+  // A server restarts when it finds damage in its database, so this command reads the file itself if it can.
   const findings = await verifyOnServer(admin, { journalsOnly: directory !== undefined });
   const { journals } = status.catalog;
   const bad = journals.filter(
@@ -161,13 +161,8 @@ async function examineSqlite(directory: string): Promise<CatalogFinding | undefi
 async function findDamage(path: string): Promise<string | undefined> {
   if (!existsSync(path)) return `The database ${path} is missing.`;
   if (statSync(path).size === 0) return `The database ${path} is empty.`;
-  try {
-    await quickCheck(path);
-    return undefined;
-  } catch (error) {
-    if (!isCopysetError(error, 'catalog.damaged')) throw error;
-    return `The database is damaged: ${error.message}.`;
-  }
+  const [problem] = (await verifyCatalogFile(path)).problems;
+  return problem === undefined ? undefined : `The database is damaged: ${problem}.`;
 }
 
 async function examineExternal(

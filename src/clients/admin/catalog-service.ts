@@ -4,7 +4,7 @@ import type { JobProgress } from '../../base/jobs/job-progress.ts';
 
 type Nothing = Readonly<Record<never, never>>;
 
-/** `journalsOnly` skips the check of the database, during which a server answers no requests. */
+/** `journalsOnly` skips the database, in which damage makes a single server restart. */
 export type VerifyScope = { readonly journalsOnly?: boolean | undefined };
 
 /** Operations on the catalog. They also work while the server is stopped. */

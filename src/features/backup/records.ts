@@ -10,6 +10,7 @@ import { bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts'
 import { bucketOfVersion, type Content, versionCodec } from '../../store/catalog/records/version.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
+import { verifiedValue, withChecksum } from '../../store/kv/checksum.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { decodeNode } from '../../store/object/content/manifest.ts';
 import { inTransaction, openScratch } from './repository/local-database.ts';
@@ -38,7 +39,8 @@ export class Records {
   apply(records: readonly ChangedRecord[]): void {
     const put = this.#database.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)');
     inTransaction(this.#database, () => {
-      for (const { key, value } of records) put.run(key, value ?? null, this.round);
+      for (const { key, value } of records)
+        put.run(key, value === undefined ? null : withChecksum(key, value), this.round);
     });
   }
 
@@ -62,7 +64,8 @@ export class Records {
     for (let { from } = range; ; await this.#repository.pause(options)) {
       const rows = page.all(from, range.to, recordsPerPage) as unknown as [Uint8Array, Uint8Array | null, number][];
       for (const [key, value, round] of rows)
-        if (round === (options.round ?? round)) yield { key, value: value ?? undefined };
+        if (round === (options.round ?? round))
+          yield { key, value: value === null ? undefined : verifiedValue(key, value) };
       const last = rows[recordsPerPage - 1];
       if (last === undefined) return;
       from = successor(last[0]);

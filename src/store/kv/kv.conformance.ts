@@ -16,6 +16,7 @@ import {
   revisionOf,
   type WithKv,
 } from './conformance/support.conformance.ts';
+import { verificationConformance } from './conformance/verification.conformance.ts';
 import type { Commit, Kv, RangeQuery } from './kv.ts';
 
 export type KvCapabilities = {
@@ -45,6 +46,7 @@ export function kvConformance(name: string, open: () => Promise<Kv>, capabilitie
     limits(withKv);
     concurrency(withKv);
     logConformance(withKv);
+    verificationConformance(withKv);
     endings(withKv, open, capabilities);
     modelConformance(open, capabilities);
   });

@@ -88,6 +88,8 @@ describe('a single server', { timeout: 60_000 }, () => {
   test('has nothing to rebuild or restore from if its database and journals are deleted', async () => {
     await using site = await start();
     await remove(site, '{catalog,volumes/*/journal/*}');
+    // Verification must not give up the open database, which is the last copy.
+    expect(await run(site, 'verify')).toMatchObject({ code: 3 });
     await expectDiagnosis('unsafe_to_stop', site.directory);
     await site.stop();
     const steps = await expectDiagnosis('lost', site.directory);

@@ -6,6 +6,8 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { crc32c } from '../../../src/base/hash.ts';
+import { readMeta } from '../../../src/store/kv/sqlite/catalog-file.ts';
+import { encodeMeta } from '../../../src/store/kv/sqlite/rows.ts';
 
 /** A version of binary structures that will not exist for a long time. */
 const newerVersion = 99;
@@ -29,7 +31,8 @@ export const startMarkers: Readonly<Record<string, Marker>> = {
     patchAll(journalOf(store), 'snapshot-', { magic: 'CSJS', versionAt: 4, crcAt: 16, inFirst: 20 }),
   "the tables of the catalog's database": (store) => {
     const database = new DatabaseSync(join(store, 'catalog', 'catalog.sqlite'));
-    database.exec("UPDATE meta SET value = 2 WHERE name = 'format'; PRAGMA journal_mode = DELETE");
+    database.prepare('UPDATE meta SET value = ?').run(encodeMeta({ ...readMeta(database), format: 2 }));
+    database.exec('PRAGMA journal_mode = DELETE');
     database.close();
   },
 };

@@ -1,5 +1,6 @@
 /** A record in PostgreSQL is damaged, so there is no other copy to read. */
 import { randomBytes } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
 import pg from 'pg';
 import { expect, test } from 'vitest';
 import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
@@ -56,7 +57,9 @@ test.skipIf(missing !== undefined)(
     expect((await node.status()).safety).toBe('degraded');
     expect((await commandOn(node, 'catalog', 'verify')).code).not.toBe(0);
     const key = /\b4f[0-9a-f]+/.exec(message)?.[0];
-    const before = () => sql.query(`DELETE FROM copyset.entries WHERE key = decode('${key}', 'hex')`);
+    const page = await readFile(new URL('../../../docs/operating/damaged-catalog.md', import.meta.url), 'utf8');
+    const remedy = page.match(/^ {4,}(DELETE|BEGIN|UPDATE)\b.*$/gm)?.join('\n') ?? '';
+    const before = () => sql.query(remedy.replace('KEY', String(key)));
     await followAdvice('catalog.damaged', node.directory, { before });
     const blocks = async () => (await node.status()).volumes.reduce((sum, volume) => sum + volume.blocks, 0);
     await expect.poll(blocks, waiting).toBe(0);

@@ -7,6 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
+import { damageRecords, loseRecords } from '../../support/sqlite-damage.ts';
 import { KnownObjects } from './known-objects.ts';
 
 const pageBytes = 4096;
@@ -34,6 +36,31 @@ describe('the database of the catalog', () => {
     await objects.put(20, 1000);
     await objects.verify();
     await expect.poll(() => objects.dev.err).toContain('Restarting the store');
+  });
+
+  async function expectRebuilt(): Promise<void> {
+    await expect.poll(() => objects.dev.err, { timeout: 60_000 }).toContain('Restarting the store');
+    await objects.putWithin(60_000, 1000);
+    await objects.verify();
+    expect(await readdir(join(folder, 'catalog'))).toContain('catalog.sqlite.damaged');
+  }
+
+  test('with a damaged record: the read that meets it causes a rebuild', async () => {
+    damageRecords(database, 'object-42');
+    await Promise.allSettled([objects.read('object-42')]);
+    await expectRebuilt();
+  });
+
+  test('with a lost record: `catalog verify` reports it and causes a rebuild, and so does a start', async () => {
+    loseRecords(database, 'object-42');
+    const { code, out, err } = await runHere('catalog', 'verify', '--dir', folder);
+    expect([code, out + err]).toEqual([3, expect.stringContaining('records instead of')]);
+    await expectRebuilt();
+    expect(await objects.dev.end()).toBe(0);
+    loseRecords(database, 'object-43');
+    expect(await runHere('catalog', 'verify', '--dir', folder)).toMatchObject({ code: 3 });
+    objects = objects.on(await startDev(folder));
+    await objects.verify();
   });
 
   test('corrupt after its first page: the next start rebuilds it', async () => {

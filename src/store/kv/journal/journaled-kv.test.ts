@@ -1,12 +1,13 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll } from 'vitest';
+import { afterAll, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import { newId, type StoreId, type VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { putOne, refused } from '../conformance/support.conformance.ts';
 import { kvConformance } from '../kv.conformance.ts';
 import type { Kv } from '../kv.ts';
 import { MemoryKv } from '../memory/memory-kv.ts';
@@ -55,3 +56,15 @@ kvConformance(
   },
   { dense: true, runs: 10, reopen: (closed) => open(stores.get(closed) as OnDisk) },
 );
+
+test('reads from before a rebuild are not confirmed', async () => {
+  const store = { journals: [place(new MemoryDisk(), 1)], storeId: newId<StoreId>(random), clock, random, limits };
+  const first = await openJournaledKv({ ...store, inner: new MemoryKv({ random }) });
+  const [earlier, newest] = [await putOne(first, 'a'), await putOne(first, 'b')];
+  await first.close();
+  const rebuilt = await openJournaledKv({ ...store, inner: new MemoryKv({ random }) });
+  await refused(first.confirmReads(newest), 'closed');
+  await refused(rebuilt.confirmReads(earlier), 'busy');
+  await rebuilt.confirmReads(newest);
+  await rebuilt.close();
+});

@@ -112,6 +112,7 @@ export class JournaledKv implements Kv {
   readonly #stop: AbortController;
   readonly #service: JournalService;
   readonly #maintaining = new Map<Member, Promise<void>>();
+  readonly #openedAt: Revision;
   #failure: CopysetError | undefined;
   #recovering: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -123,6 +124,7 @@ export class JournaledKv implements Kv {
     this.#context = { ...context, acceptLoss: undefined };
     this.#inner = context.inner;
     this.#group = group;
+    this.#openedAt = group.position?.head.revision ?? 0;
     this.#addPlaces(places);
     const run = (commits: readonly Commit[]) => this.#inTurn(() => this.#runBatch(commits));
     this.#queue = new CommitQueue({ limits: context.limits, run, gather: context.gather });
@@ -164,6 +166,8 @@ export class JournaledKv implements Kv {
   }
 
   async confirmReads(since: Revision, options?: CallOptions): Promise<void> {
+    if (since < this.#openedAt)
+      throw new CopysetError('busy', `the catalog may have been rebuilt since revision ${since}; read it again`);
     return this.#open().confirmReads(since, options);
   }
 

@@ -98,11 +98,14 @@ export class MemoryKv implements StagingKv {
 
   async verify(options: VerifyOptions = {}): Promise<Verification> {
     const { revision } = await this.status(options);
-    return { revision, records: 0, problems: this.#file.problems, members: [] };
+    const records = ascend(this.#file.state.entries, { from: '', to: undefined }).reduce((count) => count + 1, 0);
+    options.onProgress?.(records);
+    return { revision, records, problems: this.#file.problems, members: [] };
   }
 
   async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
-    const [problem] = (await this.verify(options)).problems;
+    this.#admit(options);
+    const [problem] = this.#file.problems;
     if (problem !== undefined) throw new CopysetError('catalog.damaged', problem);
   }
 

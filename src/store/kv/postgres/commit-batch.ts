@@ -14,17 +14,25 @@
  */
 import pg from 'pg';
 import { emptyBytes, equalBytes } from '../../../base/bytes.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { verifiedValue, withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
 import type { Commit, CommitResult, Expectation } from '../kv.ts';
 import type { Names } from './schema.ts';
 import { postgresError, type Session } from './session.ts';
 
-/** An expectation, put or delete. The operand is the value, or the end of the range that starts at the key. */
+/** An expectation, put or delete. The operand is the stored value, or the end of the range that starts at the key. */
 type Step = {
   readonly kind: Expectation['kind'] | 'put' | 'delete';
   readonly key: Uint8Array;
   readonly operand: Uint8Array;
+};
+
+type Answer = {
+  /** For each commit, its revision, or -1 minus the index of the expectation that failed. */
+  readonly results: readonly string[];
+  /** For each failed expectation, the key and the value of the row that it found, or two nulls. */
+  readonly seen: (Buffer | null)[];
 };
 
 /** The SQLSTATEs that can occur after the procedure has committed: a cancelled statement, and lack of memory. */
@@ -35,17 +43,28 @@ export async function commitBatch(
   session: Session,
   names: Names,
   commits: readonly Commit[],
-): Promise<readonly CommitResult[]> {
-  const call = { name: 'commit', text: `CALL ${names.commitBatch}($1, $2, $3, $4, $5, NULL)`, values: encode(commits) };
-  const [row] = await session.write<{ results: string[] }>(call).catch((error: unknown) => {
+): Promise<readonly (CommitResult | CopysetError)[]> {
+  const call = {
+    name: 'commit',
+    text: `CALL ${names.commitBatch}($1, $2, $3, $4, $5, NULL, NULL)`,
+    values: encode(commits),
+  };
+  const [row] = await session.write<Answer>(call).catch((error: unknown) => {
     const failure = postgresError(error, session.server);
     if (wasRolledBack(error)) throw failure;
     throw new CopysetError('kv.unknown_outcome', `a commit was not confirmed: ${failure.message}`, { cause: error });
   });
-  // Each result is a revision, or -1 minus the index of the expectation that failed.
-  return (row as { results: string[] }).results
-    .map(Number)
-    .map((result) => (result < 0 ? { committed: false, failed: -1 - result } : { committed: true, revision: result }));
+  const { results, seen } = row as Answer;
+  return results.map(Number).map((result) => {
+    if (result >= 0) return { committed: true, revision: result };
+    const [key, stored] = seen.splice(0, 2);
+    try {
+      if (key && stored) verifiedValue(key, stored);
+      return { committed: false, failed: -1 - result };
+    } catch (error) {
+      return toCopysetError(error);
+    }
+  });
 }
 
 function wasRolledBack(error: unknown): boolean {
@@ -69,9 +88,13 @@ function stepsOf({ expect = [], put = [], delete: deletes = [] }: Commit): Step[
   return [
     ...expect.map((each): Step => {
       if (each.kind === 'empty-range') return { kind: each.kind, key: each.from, operand: each.to };
-      return { kind: each.kind, key: each.key, operand: each.kind === 'value' ? each.value : emptyBytes };
+      return {
+        kind: each.kind,
+        key: each.key,
+        operand: each.kind === 'value' ? withChecksum(each.key, each.value) : emptyBytes,
+      };
     }),
-    ...put.map(({ key, value }): Step => ({ kind: 'put', key, operand: value })),
+    ...put.map(({ key, value }): Step => ({ kind: 'put', key, operand: withChecksum(key, value) })),
     ...deletes.map((key): Step => ({ kind: 'delete', key, operand: emptyBytes })),
   ];
 }

@@ -61,6 +61,18 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     expect(numberOf(await (await open({ url, failoverWaitMs: foreverMs })).get(key))).toBe(2);
   });
 
+  test('reads from the old primary are not confirmed by the new one', async () => {
+    const { pair } = await start();
+    const url = pair.primary.url.replace(`:${pair.primary.port}`, `$&,127.0.0.1:${pair.standby.port}`);
+    const kv = await open({ url, failoverWaitMs: 0 });
+    const { revision } = await kv.status();
+    await pair.primary.stop();
+    await pair.promote();
+    await expect.poll(() => kv.commit(heartbeat), { timeout: 30_000 }).toMatchObject({ committed: true });
+    await refused(kv.confirmReads(revision), 'busy');
+    await kv.confirmReads((await kv.status()).revision);
+  });
+
   test('a waiting commit can be aborted, and fails without effect if the new primary stops', async () => {
     const { pair } = await start();
     await pair.promote();

@@ -7,7 +7,6 @@ import { testCertificate } from '../../../../test/support/test-certificate.ts';
 import { startPostgresPair, whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { firstFormatLevel } from '../../../base/format-level.ts';
 import { pick, seededRandom } from '../../../base/random.ts';
 import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
 import { everything, put, putOne, refused } from '../conformance/support.conformance.ts';
@@ -67,17 +66,10 @@ describe.skipIf(missing !== undefined)('PostgreSQL', () => {
   });
 
   test('missing procedures are added by several clients at once, while the database is being read', async () => {
-    await sql(
-      server.url,
-      `CREATE SCHEMA old; SET search_path = old;
-       CREATE TABLE entries (key bytea PRIMARY KEY, value bytea NOT NULL, revision bigint NOT NULL);
-       CREATE TABLE log (revision bigint PRIMARY KEY, change bytea NOT NULL);
-       CREATE TABLE head (id int PRIMARY KEY CHECK (id = 1), format int NOT NULL, revision bigint NOT NULL,
-                          trimmed_to bigint NOT NULL, incarnation text NOT NULL, connects bigint NOT NULL);
-       INSERT INTO entries VALUES ('k', 'v', 1);
-       INSERT INTO log VALUES (1, decode('01010100016b0176', 'hex'));
-       INSERT INTO head VALUES (1, ${firstFormatLevel}, 1, 0, 'first', 1)`,
-    );
+    const first = await open('old');
+    await first.commit({ put: [put('k', 'v')] });
+    await first.close();
+    await sql(server.url, 'DROP PROCEDURE old.commit_batch_v1; DROP FUNCTION old.varint; DROP TABLE old.settled');
     const backup = new pg.Client(server.url);
     await backup.connect();
     await backup.query('BEGIN; SELECT FROM old.head, old.entries, old.log');
@@ -112,7 +104,7 @@ describe.skipIf(missing !== undefined)('PostgreSQL', () => {
     const kv = await open('lengths');
     for (const [at, bytes] of [0, 127, 128, 16_383, 16_384, 300, 70_000].entries()) {
       const revision = 2 ** (7 * (at + 1));
-      await sql(server.url, `UPDATE lengths.head SET revision = ${revision - 1}`);
+      await sql(server.url, `UPDATE lengths.head SET revision = ${revision - 1}, checksum = ${revision - 1}`);
       const puts = [put('a', new Uint8Array(bytes).fill(at))];
       expect(await kv.commit({ put: puts })).toEqual({ committed: true, revision });
       expect(await kv.changes(revision - 1, 1)).toEqual([{ revision, puts, deletes: [] }]);

@@ -11,11 +11,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
-import { asBuffer } from '../../../base/bytes.ts';
+import { asBuffer, equalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { decodeChanges } from '../change-codec.ts';
 import { CommitQueue } from '../commit-queue.ts';
-import { mapKey } from '../draft.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import {
   type Change,
@@ -30,13 +28,25 @@ import {
   type Revision,
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
-import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
+import { damage, runVerification, sharedConfirmation, type VerifiedSoFar } from '../single-copy.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { commitBatch } from './commit-batch.ts';
+import {
+  type EntryRow,
+  entryColumns,
+  entryOf,
+  type HeadRow,
+  headColumn,
+  rangeOf,
+  rangeStatement,
+  readHead,
+  readLog,
+} from './rows.ts';
 import { type Names, namesIn } from './schema.ts';
 import { surveyServers } from './servers.ts';
 import { openSession, type Session, type SessionOptions } from './session.ts';
+import { verifyTables } from './verify.ts';
 
 export type PostgresKvOptions = {
   /** `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, with several `HOST:PORT` if there are standby servers. */
@@ -63,9 +73,8 @@ const queueLimits = {
   maxBatchBytes: 4 * 1024 * 1024,
 };
 
-type ShortRange = { readonly from: Uint8Array; readonly to: Uint8Array; readonly limit: number };
-type HeadRow = { readonly head: string; readonly trimmed_to: string };
-type EntryRow = { readonly key: Buffer | null; readonly value: Buffer; readonly revision: string };
+type ShortRange = { readonly from: Uint8Array; readonly to: Uint8Array };
+type Numbered = { readonly number: number };
 
 /** Creates the tables if necessary. Rejects with `kv.unreachable` if no server is a primary. */
 export async function openPostgresKv(options: PostgresKvOptions): Promise<PostgresKv> {
@@ -89,6 +98,10 @@ export class PostgresKv implements Kv {
   readonly #commits = this.#newQueue(() => this.#settled());
   /** Essential commits have their own queue, so that they can pass the commits that wait after a failover. */
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
+  readonly #confirm = sharedConfirmation(this);
+  /** The highest revision that `status` has returned, and the highest that it has returned from a former primary. */
+  #newestStatus: Revision = -1;
+  #newestOfFormerPrimary: Revision = -1;
   #session: Promise<Session> | undefined;
   /** The last session that was opened, even if it was lost since. */
   #latest: Session | undefined;
@@ -109,7 +122,10 @@ export class PostgresKv implements Kv {
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
     return this.#admit(options, async () => {
       checkKey(key, this.limits);
-      return this.#gets.read(key, options);
+      const row = await this.#gets.read(key, options);
+      const entry = row && entryOf(row);
+      if (entry !== undefined && !equalBytes(entry.key, key)) throw damage('returned the record of another key');
+      return entry;
     });
   }
 
@@ -117,17 +133,11 @@ export class PostgresKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
-      if (to !== undefined && limit <= maxShortRange) return this.#shortRanges.read({ from, to, limit }, options);
-      const { entries, head } = this.#names;
-      const rows = await this.#read<HeadRow & EntryRow>({
-        name: `range ${to === undefined}`,
-        text: `SELECT head.revision AS head, found.* FROM ${head} AS head LEFT JOIN LATERAL (
-                 SELECT key, value, revision FROM ${entries}
-                 WHERE key >= $1 ${to === undefined ? '' : 'AND key < $3'} ORDER BY key LIMIT $2
-               ) AS found ON true ORDER BY found.key`,
-        values: [asBuffer(from), limit + 1, ...(to === undefined ? [] : [asBuffer(to)])],
-      });
-      return rangeOf(rows, limit);
+      const isShort = to !== undefined && limit <= maxShortRange;
+      const rows = isShort
+        ? await this.#shortRanges.read({ from, to }, options)
+        : await this.#read<HeadRow & EntryRow>(rangeStatement(this.#names, query));
+      return rangeOf(rows, query);
     });
   }
 
@@ -141,16 +151,7 @@ export class PostgresKv implements Kv {
   changes(after: Revision, limit: number, options: CallOptions = {}): Promise<readonly Change[]> {
     return this.#admit(options, async () => {
       checkChanges(after, limit);
-      const { head, log } = this.#names;
-      const rows = await this.#read<HeadRow & { change: Buffer | null }>({
-        name: 'changes',
-        text: `SELECT head.trimmed_to, found.change FROM ${head} AS head LEFT JOIN LATERAL (
-                 SELECT revision, change FROM ${log} WHERE revision > $1 ORDER BY revision LIMIT $2
-               ) AS found ON true ORDER BY found.revision`,
-        values: [after, limit],
-      });
-      checkNotTrimmed(after, { trimmedTo: Number(rows[0]?.trimmed_to) });
-      return rows.flatMap(({ change }) => (change === null ? [] : decodeChanges(plainBytes(change))));
+      return (await readLog(await this.#settled(), this.#names, after, limit)).map(({ change }) => change);
     });
   }
 
@@ -161,7 +162,8 @@ export class PostgresKv implements Kv {
       if (upTo <= trimmedTo) return;
       const { head, log } = this.#names;
       // The statements are plain text, so that their locks do not depend on this process (see `Statement`).
-      await this.#read({ text: `UPDATE ${head} SET trimmed_to = greatest(trimmed_to, ${upTo})` });
+      const columns = `trimmed_to = ${upTo}, checksum = checksum + ${upTo} - trimmed_to`;
+      await this.#read({ text: `UPDATE ${head} SET ${columns} WHERE trimmed_to < ${upTo}` });
       await this.#read({ text: `DELETE FROM ${log} WHERE revision <= ${upTo}` });
     });
   }
@@ -170,13 +172,14 @@ export class PostgresKv implements Kv {
     return this.#admit(options, () => this.#status());
   }
 
-  async verify(options: VerifyOptions = {}): Promise<Verification> {
-    const { revision } = await this.status(options);
-    return { revision, records: 0, problems: [], members: [] };
+  verify(options: VerifyOptions = {}): Promise<Verification> {
+    return this.#admit(options, () => runVerification(this.#verifySteps(options), options));
   }
 
-  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
-    await this.verify(options);
+  async confirmReads(since: Revision, options: CallOptions = {}): Promise<void> {
+    await this.#confirm(options);
+    if (since <= this.#newestOfFormerPrimary)
+      throw new CopysetError('busy', `PostgreSQL has failed over since revision ${since}; read the catalog again`);
   }
 
   members(options: CallOptions = {}): Promise<DatabaseMembers> {
@@ -195,10 +198,21 @@ export class PostgresKv implements Kv {
     await session?.close();
   }
 
-  async #admit<T>({ signal }: CallOptions, work: () => Promise<T>): Promise<T> {
+  async #admit<T>(options: CallOptions, work: () => Promise<T>): Promise<T> {
+    this.#refuseEnded(options);
+    return raceAbort(this.#inFlight.track(work()), options.signal);
+  }
+
+  #refuseEnded({ signal }: CallOptions): void {
     throwIfAborted(signal);
     if (this.#closing !== undefined) throw new CopysetError('closed', 'the catalog was closed');
-    return raceAbort(this.#inFlight.track(work()), signal);
+  }
+
+  async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
+    for await (const step of verifyTables({ session: await this.#settled(), names: this.#names })) {
+      yield step;
+      this.#refuseEnded(options);
+    }
   }
 
   #newQueue(session: () => Promise<Session>): CommitQueue {
@@ -209,42 +223,40 @@ export class PostgresKv implements Kv {
     });
   }
 
-  async #readKeys(keys: readonly Uint8Array[]): Promise<readonly (Entry | undefined)[]> {
-    const rows = await this.#read<EntryRow>({
+  /** Each caller verifies its own rows, so that a damaged record does not fail the other reads of its group. */
+  async #readKeys(keys: readonly Uint8Array[]): Promise<readonly (EntryRow | undefined)[]> {
+    const rows = await this.#read<EntryRow & Numbered>({
       name: 'get',
-      text: `SELECT key, value, revision FROM ${this.#names.entries} WHERE key = ANY($1::bytea[])`,
+      text: `SELECT asked.number::int, found.* FROM unnest($1::bytea[]) WITH ORDINALITY AS asked (wanted, number),
+             LATERAL (SELECT ${entryColumns} FROM ${this.#names.entries} WHERE key = asked.wanted LIMIT 1) AS found`,
       values: [keys.map(asBuffer)],
     });
-    const found = new Map(rows.map(entryOf).map((entry) => [mapKey(entry.key), entry]));
-    return keys.map((key) => found.get(mapKey(key)));
+    const found = new Map(rows.map((row) => [row.number - 1, row]));
+    return keys.map((_, at) => found.get(at));
   }
 
   /** The statement has a constant limit, so that PostgreSQL never plans to read and sort a whole range. */
-  async #readRanges(ranges: readonly ShortRange[]): Promise<readonly RangeResult[]> {
+  async #readRanges(ranges: readonly ShortRange[]): Promise<readonly (HeadRow & EntryRow)[][]> {
     const { entries, head } = this.#names;
-    const rows = await this.#read<HeadRow & EntryRow & { readonly number: number }>({
+    const rows = await this.#read<HeadRow & EntryRow & Numbered>({
       name: 'ranges',
-      text: `SELECT (SELECT revision FROM ${head}) AS head, asked.number::int, found.*
+      text: `SELECT (SELECT ${headColumn} FROM ${head} AS head), asked.number::int, found.*
              FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS asked (low, high, number)
              LEFT JOIN LATERAL (
-               SELECT key, value, revision FROM ${entries}
+               SELECT ${entryColumns} FROM ${entries}
                WHERE key >= asked.low AND key < asked.high ORDER BY key LIMIT ${maxShortRange + 1}
              ) AS found ON true ORDER BY asked.number, found.key`,
       values: [ranges.map(({ from }) => asBuffer(from)), ranges.map(({ to }) => asBuffer(to))],
     });
     const byRange = Map.groupBy(rows, ({ number }) => number - 1);
-    return ranges.map(({ limit }, at) => rangeOf(byRange.get(at) ?? [], limit));
+    return ranges.map((_, at) => byRange.get(at) ?? []);
   }
 
   async #status(): Promise<KvStatus> {
     const session = await this.#settled();
-    const [row] = await session.read<HeadRow>({
-      name: 'status',
-      text: `SELECT revision AS head, trimmed_to FROM ${this.#names.head}`,
-      values: [],
-    });
-    const { incarnation } = session;
-    return { revision: Number(row?.head), trimmedTo: Number(row?.trimmed_to), incarnation };
+    const { revision, trimmedTo } = await readHead(session, this.#names);
+    this.#newestStatus = Math.max(this.#newestStatus, revision);
+    return { revision, trimmedTo, incarnation: session.incarnation };
   }
 
   async #read<Row extends object>(statement: Parameters<Session['read']>[0]): Promise<readonly Row[]> {
@@ -270,6 +282,7 @@ export class PostgresKv implements Kv {
   #reconnect(failed: Promise<Session> | undefined): Promise<Session> {
     if (this.#session !== failed) return this.#connected();
     const session = openSession(this.#options, this.#latest).then((opened) => {
+      if (opened.incarnation !== this.#latest?.incarnation) this.#newestOfFormerPrimary = this.#newestStatus;
       this.#latest = opened;
       return opened;
     });
@@ -277,19 +290,4 @@ export class PostgresKv implements Kv {
     this.#session = session;
     return session;
   }
-}
-
-/** `rows` were read with a greater limit. An empty range has one row without a key. */
-function rangeOf(rows: readonly (HeadRow & EntryRow)[], limit: number): RangeResult {
-  const found = rows.filter(({ key }) => key !== null).map(entryOf);
-  return { entries: found.slice(0, limit), revision: Number(rows[0]?.head), more: found.length > limit };
-}
-
-function entryOf({ key, value, revision }: EntryRow): Entry {
-  return { key: plainBytes(key as Buffer), value: plainBytes(value), revision: Number(revision) };
-}
-
-/** Returns a plain Uint8Array view of the buffer, without copying. */
-function plainBytes({ buffer, byteOffset, byteLength }: Buffer): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, byteLength);
 }

@@ -26,6 +26,9 @@ export const currentTimeline = 'substr(pg_walfile_name(pg_current_wal_lsn()), 1,
 /** An SQL expression that tells running servers apart: the time of the start, in microseconds. */
 export const currentInstance = 'extract(epoch FROM pg_postmaster_start_time())::text';
 
+/** An SQL expression for the checksum of a row of the log. PostgreSQL 15 has no function for a CRC. */
+export const changeChecksum = 'substr(sha256(change), 1, 4)';
+
 /** The SQLSTATEs which mean that another process created the same objects concurrently. */
 const alreadyCreated: readonly string[] = ['23505', '42P06', '42P07', '42710', '42723'];
 
@@ -55,21 +58,30 @@ async function checkFormat(client: pg.Client, { schema, head }: Names): Promise<
   requireFormatLevel(row.format, `The schema ${schema} in PostgreSQL`, 'store');
 }
 
-/** The low fill factor of `head` leaves room to update its row within the same page. */
+/**
+ * The low fill factor of `head` leaves room to update its row within the same page. Updates adjust its checksum and
+ * never compute it anew, so the constraint rejects every update of a damaged row.
+ */
 function createTables({ schema, entries, log, head }: Names): string {
   return `
     CREATE SCHEMA IF NOT EXISTS ${schema};
-    CREATE TABLE ${entries} (key bytea PRIMARY KEY, value bytea NOT NULL, revision bigint NOT NULL);
-    CREATE TABLE ${log} (revision bigint PRIMARY KEY, change bytea NOT NULL);
+    CREATE TABLE ${entries} (
+      key bytea PRIMARY KEY, value bytea NOT NULL, revision bigint NOT NULL, revision_copy bigint NOT NULL
+    );
+    CREATE TABLE ${log} (
+      revision bigint PRIMARY KEY, change bytea NOT NULL, checksum bytea NOT NULL, replaced bigint[] NOT NULL
+    );
     CREATE TABLE ${head} (
       id int PRIMARY KEY CHECK (id = 1),
       format int NOT NULL,
       revision bigint NOT NULL,
       trimmed_to bigint NOT NULL,
       incarnation text NOT NULL,
-      connects bigint NOT NULL
+      connects bigint NOT NULL,
+      revision_sum numeric NOT NULL,
+      checksum bigint NOT NULL CHECK (checksum = revision + trimmed_to)
     ) WITH (fillfactor = 10);
-    INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0)`;
+    INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0, 0, 0)`;
 }
 
 /** The table has one row; see failover-wait.ts. */
@@ -100,59 +112,63 @@ function createCommitBatch({ commitBatch, entries, log, head, varint }: Names): 
   const body = `
     DECLARE
       newest bigint; first_step int := 1; last_step int; failed int;
-      holds boolean; known boolean[] := array_fill(NULL::boolean, ARRAY[cardinality(kinds)]);
+      has_held boolean[] := array_fill(false, ARRAY[cardinality(kinds)]); seen_key bytea; seen_value bytea;
       puts int; deletes int; blocks bytea; changes bytea[] := '{}';
+      former bigint; formers bigint[]; all_formers text[] := '{}'; added bigint := 0;
     BEGIN
       -- Waiters get an advisory lock in the order of their arrival, which is not true of a row lock.
       PERFORM pg_advisory_xact_lock(${pg.escapeLiteral(head)}::regclass::bigint);
       SELECT revision INTO STRICT newest FROM ${head} WHERE id = 1 FOR UPDATE;
-      results := '{}';
+      results := '{}'; seen := '{}';
       FOREACH last_step IN ARRAY ends LOOP
-        failed := NULL; puts := 0; deletes := 0; blocks := '';
+        failed := NULL; puts := 0; deletes := 0; blocks := ''; formers := '{}';
         FOR i IN first_step .. last_step LOOP
           IF kinds[i] = 'put' THEN
-            INSERT INTO ${entries} (key, value, revision) VALUES (keys[i], operands[i], newest + 1)
-              ON CONFLICT (key) DO UPDATE SET value = excluded.value, revision = excluded.revision;
+            -- The subquery sees the table as it was before the statement.
+            INSERT INTO ${entries} VALUES (keys[i], operands[i], newest + 1, newest + 1)
+              ON CONFLICT (key) DO UPDATE SET value = excluded.value, revision = newest + 1, revision_copy = newest + 1
+              RETURNING coalesce((SELECT revision FROM ${entries} WHERE key = keys[i] LIMIT 1), 0) INTO former;
+            formers := formers || former; added := added + newest + 1 - former;
             puts := puts + 1;
             blocks := blocks || (${block('keys[i]')} || ${block('operands[i]')});
           ELSIF kinds[i] = 'delete' THEN
-            DELETE FROM ${entries} WHERE key = keys[i];
+            DELETE FROM ${entries} WHERE key = keys[i] RETURNING revision INTO former;
             CONTINUE WHEN NOT FOUND;
+            formers := formers || former; added := added - former;
             deletes := deletes + 1;
             blocks := blocks || (${block('keys[i]')});
-          ELSE
-            holds := known[originals[i]];
-            IF holds IS NULL THEN
-              IF kinds[i] = 'empty-range' THEN
-                PERFORM FROM ${entries} WHERE key >= keys[i] AND key < operands[i] ORDER BY key LIMIT 1;
-                holds := NOT FOUND;
-              ELSIF kinds[i] = 'absent' THEN
-                PERFORM FROM ${entries} WHERE key = keys[i];
-                holds := NOT FOUND;
-              ELSE
-                PERFORM FROM ${entries} WHERE key = keys[i] AND value = operands[i];
-                holds := FOUND;
-              END IF;
-              known[originals[i]] := holds;
+          ELSIF NOT has_held[originals[i]] THEN
+            IF kinds[i] = 'empty-range' THEN
+              SELECT key, value INTO seen_key, seen_value FROM ${entries}
+                WHERE key >= keys[i] AND key < operands[i] ORDER BY key LIMIT 1;
+            ELSE
+              SELECT key, value INTO seen_key, seen_value FROM ${entries} WHERE key = keys[i];
             END IF;
-            IF NOT holds THEN failed := i - first_step; EXIT; END IF;
+            IF seen_value IS DISTINCT FROM (CASE WHEN kinds[i] = 'value' THEN operands[i] END) THEN
+              failed := i - first_step; seen := seen || ARRAY[seen_key, seen_value];
+              EXIT;
+            END IF;
+            has_held[originals[i]] := true;
           END IF;
         END LOOP;
         IF puts + deletes > 0 THEN
           newest := newest + 1;
           changes := changes || (${varint}(1) || ${varint}(newest) || ${varint}(puts) || ${varint}(deletes) || blocks);
+          all_formers := all_formers || formers::text;
         END IF;
         results := results || coalesce(-1 - failed, newest);
         first_step := last_step + 1;
       END LOOP;
       WITH logged AS (
-        INSERT INTO ${log} (revision, change)
-        SELECT newest - cardinality(changes) + n, change FROM unnest(changes) WITH ORDINALITY AS each (change, n)
-      ) UPDATE ${head} SET revision = newest WHERE id = 1;
+        INSERT INTO ${log} SELECT newest - cardinality(changes) + n, change, ${changeChecksum}, replaced::bigint[]
+        FROM unnest(changes, all_formers) WITH ORDINALITY AS each (change, replaced, n)
+      ) UPDATE ${head}
+        SET revision = newest, checksum = checksum + newest - revision, revision_sum = revision_sum + added
+        WHERE id = 1;
       COMMIT;
     END`;
   return `
     CREATE PROCEDURE ${commitBatch}(
-      ends int[], kinds text[], keys bytea[], operands bytea[], originals int[], OUT results bigint[]
+      ends int[], kinds text[], keys bytea[], operands bytea[], originals int[], OUT results bigint[], OUT seen bytea[]
     ) LANGUAGE plpgsql AS ${pg.escapeLiteral(body)}`;
 }

@@ -288,8 +288,10 @@ const meanings: readonly (readonly [prefix: string, code: ErrorCode])[] = [
   ['08', 'kv.unreachable'], // connection exception
   ['25006', 'kv.unreachable'], // read-only transaction: no longer the primary
   ['57', 'kv.unreachable'], // shutting down, starting up, or cancelled by an administrator
-  ['XX001', 'catalog.damaged'],
-  ['XX002', 'catalog.damaged'],
+  ['23', 'catalog.damaged'], // a violated constraint, such as the checksum of `head`
+  ['P0002', 'catalog.damaged'], // `head` has lost its row
+  ['58P01', 'catalog.damaged'], // a file is missing
+  ['XX', 'catalog.damaged'], // corrupt data, or the internal errors that it causes
 ];
 
 /** Translates an error of the `pg` client. An error without a SQLSTATE means that the connection failed. */

@@ -3,10 +3,13 @@
  * use, and translates the errors of SQLite and the file system. docs/formats/catalog-sqlite.md describes every column
  * and the history of the format.
  */
-import { closeSync, fsyncSync, openSync, statSync } from 'node:fs';
+import { accessSync, closeSync, constants, fsyncSync, openSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type SQLInputValue } from 'node:sqlite';
+import { compareBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
+import { damage } from '../single-copy.ts';
+import { changeOf, decodeMeta, emptyState, encodeMeta, type Meta, type Row } from './rows.ts';
 
 /**
  * Creates an empty file with mode 0600 and makes its name durable. An existing file is not opened, because closing it
@@ -36,21 +39,6 @@ export function checkCatalogFile(path: string, opened: readonly string[]): void 
 }
 
 /**
- * Reads the whole file and rejects with `catalog.damaged` at the first problem. This is safe while a server uses the
- * file.
- */
-export async function quickCheck(path: string): Promise<void> {
-  const database = openConnection(path, { readOnly: true });
-  try {
-    const problems = translated(path, () => database.prepare('PRAGMA quick_check(1)').all());
-    const problem = String(Object.values(problems[0] ?? {})[0]);
-    if (problem !== 'ok') throw new CopysetError('catalog.damaged', `${path}: ${problem}`);
-  } finally {
-    database.close();
-  }
-}
-
-/**
  * The state of the catalog file of a stopped or running server. The revision is 0 if the file is missing, damaged or
  * incomplete.
  */
@@ -63,23 +51,27 @@ export type CatalogFileState = {
 
 type KeyBounds = { readonly from: Uint8Array; readonly to: Uint8Array };
 
-export function inspectCatalogFile(path: string, { from, to }: KeyBounds): CatalogFileState {
+export function inspectCatalogFile(path: string, bounds: KeyBounds): CatalogFileState {
   const nothing = { revision: 0, incarnation: '', newestValue: undefined };
   if (identify(path) === '') return nothing;
   let database: DatabaseSync | undefined;
   try {
     database = openConnection(path, { readOnly: true });
-    const { incarnation, restoring } = readMeta(database);
-    const newest = database
-      .prepare('SELECT value FROM log WHERE key >= ? AND key < ? AND value IS NOT NULL ORDER BY revision DESC LIMIT 1')
-      .get(from, to);
-    const newestValue = newest?.value as Uint8Array | undefined;
-    return restoring ? nothing : { revision: newestRevision(database), incarnation, newestValue };
+    const { revision, incarnation, restoring } = readMeta(database);
+    return restoring ? nothing : { revision, incarnation, newestValue: newestValueIn(database, bounds) };
   } catch {
     return nothing; // The server rebuilds an unreadable file from the journals.
   } finally {
     database?.close();
   }
+}
+
+function newestValueIn(database: DatabaseSync, { from, to }: KeyBounds): Uint8Array | undefined {
+  for (const row of prepareRows(database, 'SELECT revision, change FROM log ORDER BY revision DESC').iterate()) {
+    const put = changeOf(row).puts.findLast(({ key }) => compareBytes(key, from) >= 0 && compareBytes(key, to) < 0);
+    if (put !== undefined) return put.value;
+  }
+  return undefined;
 }
 
 function identify(path: string): string {
@@ -89,56 +81,72 @@ function identify(path: string): string {
 
 /** The letters "CPST", which identify a catalog file in its SQLite header. This value must not change. */
 const applicationId = 0x43505354;
-export const formatVersion = 1;
+const formatVersion = 1;
 
-const tables = `
-  CREATE TABLE entries (
-    key BLOB NOT NULL PRIMARY KEY,
-    value BLOB NOT NULL,
-    revision INTEGER NOT NULL
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE log (
-    revision INTEGER NOT NULL,
-    place INTEGER NOT NULL,
-    key BLOB NOT NULL,
-    value BLOB,
-    PRIMARY KEY (revision, place)
-  ) STRICT, WITHOUT ROWID;
-  CREATE TABLE meta (
-    name TEXT NOT NULL PRIMARY KEY,
-    value ANY NOT NULL
-  ) STRICT, WITHOUT ROWID;
-`;
-
-export type Meta = {
-  readonly incarnation: string;
-  readonly trimmedTo: number;
-  /** True if a restore has not finished, so that the tables are incomplete. */
-  readonly restoring: boolean;
-};
+/** SQLite stores this text, and `checkSchema` compares it, so even its spacing is part of the format. */
+const tables = [
+  'CREATE TABLE entries (key BLOB PRIMARY KEY, value BLOB NOT NULL, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID',
+  'CREATE TABLE log (revision INTEGER PRIMARY KEY, change BLOB NOT NULL) STRICT',
+  'CREATE TABLE meta (value BLOB NOT NULL) STRICT',
+];
 
 const busyTimeoutMs = 2_000;
 
 export function openConnection(path: string, options: { readOnly: boolean }): DatabaseSync {
   return translated(path, () => {
     const database = new DatabaseSync(path, { readOnly: options.readOnly, timeout: busyTimeoutMs });
-    database.exec('PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON; PRAGMA cache_size = -16384;');
+    database.exec('PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON');
     return database;
   });
 }
 
-/** Creates the tables in an empty file. Rejects files of other programs and of newer formats. */
+/** A statement that returns its rows as arrays. */
+export type RowStatement = {
+  get(...values: SQLInputValue[]): Row | undefined;
+  all(...values: SQLInputValue[]): Row[];
+  iterate(): Iterable<Row>;
+};
+
+export function prepareRows(database: DatabaseSync, sql: string): RowStatement {
+  const statement = database.prepare(sql);
+  statement.setReturnArrays(true);
+  return statement as unknown as RowStatement;
+}
+
+/** Creates the tables in an empty file, and checks those of any other file. */
 export function ensureSchema(database: DatabaseSync, path: string, incarnation: string): void {
   refuseOldSqlite(String(scalar(database, 'SELECT sqlite_version()')));
   const foundId = scalar(database, 'PRAGMA application_id');
   if (foundId === 0 && scalar(database, 'SELECT count(*) FROM sqlite_schema') === 0) create(database, incarnation);
-  else if (foundId !== applicationId) throw new CopysetError('volume.foreign', `${path} is not the catalog of a store`);
-  const version = Number(metaValue(database, 'format'));
-  if (version > formatVersion) {
+  checkSchema(database, path);
+  checkWritable(database, path);
+}
+
+/** Rejects files of other programs and of newer formats. Damage must not be mistaken for either. */
+export function checkSchema(database: DatabaseSync, path: string): void {
+  const found = prepareRows(database, 'SELECT sql FROM sqlite_schema').all().flat();
+  const hasTables = tables.every((table) => found.includes(table));
+  const hasId = scalar(database, 'PRAGMA application_id') === applicationId;
+  if (!hasId && !hasTables && found.length > 0)
+    throw new CopysetError('volume.foreign', `${path} is not the catalog of a store`);
+  const { format } = readMeta(database);
+  if (format > formatVersion)
     throw new CopysetError(
       'format.unknown_version',
-      `${path} has format ${version}, this program knows ${formatVersion}`,
+      `${path} has format ${format}, this program knows ${formatVersion}`,
     );
+  if (!hasId || !hasTables || scalar(database, 'PRAGMA journal_mode') !== 'wal')
+    throw damage(`in ${path} has a damaged header`);
+}
+
+/** One byte of the header can make SQLite treat a writable file as read-only. */
+function checkWritable(database: DatabaseSync, path: string): void {
+  try {
+    database.exec('BEGIN; UPDATE meta SET value = value WHERE false; ROLLBACK');
+  } catch (error) {
+    if (resultCode(error) !== readOnlyCode) throw error;
+    for (const suffix of ['', '-wal', '-shm']) onDisk(path, () => accessSync(path + suffix, constants.W_OK));
+    throw damage(`in ${path} has a damaged header`);
   }
 }
 
@@ -156,49 +164,35 @@ export function refuseOldSqlite(version: string): void {
 }
 
 export function readMeta(database: DatabaseSync): Meta {
-  return {
-    incarnation: String(metaValue(database, 'incarnation')),
-    trimmedTo: Number(metaValue(database, 'trimmed_to')),
-    restoring: Number(metaValue(database, 'restoring')) === 1,
-  };
-}
-
-/** The newest revision in the log, or the revision to which the log was trimmed if it is empty. */
-export function newestRevision(database: DatabaseSync): number {
-  const trimmedTo = Number(metaValue(database, 'trimmed_to'));
-  return Math.max(trimmedTo, Number(scalar(database, 'SELECT max(revision) FROM log') ?? 0));
+  return decodeMeta(scalar(database, 'SELECT value FROM meta'));
 }
 
 function create(database: DatabaseSync, incarnation: string): void {
   database.exec('PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; BEGIN IMMEDIATE');
-  database.exec(tables);
-  const insert = database.prepare('INSERT INTO meta (name, value) VALUES (?, ?)');
-  insert.run('format', formatVersion);
-  insert.run('incarnation', incarnation);
-  insert.run('trimmed_to', 0);
-  insert.run('restoring', 0);
+  for (const table of tables) database.exec(table);
+  const meta = encodeMeta({ format: formatVersion, incarnation, ...emptyState });
+  database.prepare('INSERT INTO meta VALUES (?)').run(meta);
   database.exec(`PRAGMA application_id = ${applicationId}; COMMIT`);
-}
-
-function metaValue(database: DatabaseSync, name: string): unknown {
-  const row = database.prepare('SELECT value FROM meta WHERE name = ?').get(name);
-  if (row === undefined) throw new CopysetError('catalog.damaged', `the catalog's meta table has no ${name}`);
-  return row.value;
 }
 
 function scalar(database: DatabaseSync, sql: string): unknown {
   return Object.values(database.prepare(sql).get() ?? {})[0];
 }
 
+const readOnlyCode = 8;
+
 /** SQLite's result codes (https://sqlite.org/rescode.html). The low byte of an extended code is its primary code. */
 const codes: Readonly<Record<number, ErrorCode>> = {
+  1: 'catalog.damaged', // ERROR: our statements are fixed, so the file has lost a table or a column
   5: 'busy', // BUSY: another connection held the lock until the timeout
   6: 'busy', // LOCKED
-  8: 'disk.io', // READONLY: the file or its file system does not take writes
+  [readOnlyCode]: 'disk.io', // READONLY: the file or its file system does not take writes
   10: 'disk.io', // IOERR
   11: 'catalog.damaged', // CORRUPT
   13: 'disk.full', // FULL
   14: 'disk.io', // CANTOPEN
+  18: 'catalog.damaged', // TOOBIG: no intact row is that large
+  19: 'catalog.damaged', // CONSTRAINT: the log already has a revision that is new
   26: 'catalog.damaged', // NOTADB
   4874: 'disk.full', // IOERR_SHMSIZE: no room for the index of the write-ahead log
 };
@@ -215,7 +209,9 @@ export function translated<T>(path: string, work: () => T): T {
 export function sqliteError(error: unknown, path: string): CopysetError {
   if (error instanceof CopysetError) return error;
   const result = resultCode(error);
-  const code = codes[result] ?? codes[result & 0xff] ?? 'bug';
+  // Node.js refuses to return an integer above 2^53, which no intact row has.
+  const isHuge = error instanceof Error && 'code' in error && error.code === 'ERR_OUT_OF_RANGE';
+  const code = codes[result] ?? codes[result & 0xff] ?? (isHuge ? 'catalog.damaged' : 'bug');
   const reason = error instanceof Error ? error.message : String(error);
   return new CopysetError(code, `${path}: ${reason}`, { cause: error });
 }

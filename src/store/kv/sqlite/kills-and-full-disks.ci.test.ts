@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { quickCheck } from './catalog-file.ts';
+import { verifyCatalogFile } from './snapshots.ts';
 import { openSqliteKv, type SqliteKv } from './sqlite-kv.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'copyset-sqlite-process-'));
@@ -56,7 +56,7 @@ test('kill -9 does not lose or tear acknowledged commits', async () => {
     child.kill('SIGKILL');
     acknowledged.push(...(await lines).filter((line) => line.startsWith('ok ')));
   }
-  await quickCheck(path);
+  expect((await verifyCatalogFile(path)).problems).toEqual([]);
   const kv = await openSqliteKv({ path, random: systemRandom });
   for (const line of acknowledged) {
     const [, revision, key] = line.split(' ') as [string, string, string];
@@ -108,7 +108,7 @@ test.skipIf(!mounted)(
     rmSync(filler);
     expect(await put('second')).toEqual({ committed: true, revision: 2 });
     await kv.close();
-    await quickCheck(path);
+    expect((await verifyCatalogFile(path)).problems).toEqual([]);
   },
 );
 
@@ -122,7 +122,7 @@ describe.skipIf(!mounted)('with a reserve (needs mount)', () => {
   });
   afterEach(async () => {
     await kv.close();
-    await quickCheck(path);
+    expect((await verifyCatalogFile(path)).problems).toEqual([]);
     for (const name of readdirSync(mountPoint)) rmSync(join(mountPoint, name));
   });
 

@@ -18,7 +18,9 @@ import { seededRandom } from '../../../base/random.ts';
 import { kvConformance } from '../kv.conformance.ts';
 import type { Kv } from '../kv.ts';
 import { stagingConformance } from '../staging.conformance.ts';
-import { quickCheck, refuseOldSqlite, sqliteError } from './catalog-file.ts';
+import { readMeta, refuseOldSqlite, sqliteError } from './catalog-file.ts';
+import { encodeMeta } from './rows.ts';
+import { verifyCatalogFile } from './snapshots.ts';
 import { openSqliteKv, type SqliteKv } from './sqlite-kv.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'copyset-sqlite-'));
@@ -145,7 +147,7 @@ describe('sqlite: invalid files', () => {
 
   test('the check and reads find damage inside the file', async () => {
     const path = await damaged();
-    await refused(quickCheck(path), 'catalog.damaged');
+    expect((await verifyCatalogFile(path)).problems).toHaveLength(1);
     const kv = await openAt(path);
     await refused(kv.range({ from: utf8(''), limit: 1000 }), 'catalog.damaged');
     await kv.close();
@@ -154,9 +156,9 @@ describe('sqlite: invalid files', () => {
   test('the check passes on a good file, in use or not', async () => {
     const kv = await openNew();
     await kv.commit({ put: [pair('a')] });
-    await quickCheck(pathOf(kv));
+    expect(await verifyCatalogFile(pathOf(kv))).toMatchObject({ records: 1, problems: [] });
     await kv.close();
-    await quickCheck(pathOf(kv));
+    expect(await verifyCatalogFile(pathOf(kv))).toMatchObject({ records: 1, problems: [] });
   });
 
   test('treats an empty file as a new store', async () => {
@@ -182,7 +184,7 @@ describe('sqlite: invalid files', () => {
     const kv = await openNew();
     await kv.close();
     const newer = new DatabaseSync(pathOf(kv));
-    newer.exec("UPDATE meta SET value = 2 WHERE name = 'format'");
+    newer.prepare('UPDATE meta SET value = ?').run(encodeMeta({ ...readMeta(newer), format: 2 }));
     newer.close();
     await refused(openAt(pathOf(kv)), 'format.unknown_version');
   });

@@ -27,19 +27,13 @@ import {
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
+import { runVerification, sharedConfirmation, type VerifiedSoFar } from '../single-copy.ts';
 import { batchBytes, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
-import {
-  createCatalogFile,
-  ensureSchema,
-  newestRevision,
-  openConnection,
-  readMeta,
-  sqliteError,
-  translated,
-} from './catalog-file.ts';
+import { createCatalogFile, ensureSchema, openConnection, sqliteError, translated } from './catalog-file.ts';
 import { type EntryCacheLimits, ReadCache } from './read-cache.ts';
-import { Snapshots, SqliteReader } from './reader.ts';
+import { SqliteReader } from './reader.ts';
+import { Snapshots } from './snapshots.ts';
 import { checkpointBytes, pageBytes, Reserve, type SqliteWriter, Transactions } from './transactions.ts';
 
 export type SqliteKvOptions = {
@@ -63,6 +57,7 @@ const queueLimits: CommitQueueLimits = {
   maxBatchBytes: 4 * MiB,
 };
 const cacheLimits: EntryCacheLimits = { maxEntries: 8192, maxBytes: 8 * MiB };
+const pageCache = 'PRAGMA cache_size = -16384';
 const maxWaitingWriters = 1024;
 const trimStep = 512;
 /** SQLite reads without waiting, so a long scan must pause after this many entries, or no request would be served. */
@@ -89,7 +84,7 @@ function openFile(options: SqliteKvOptions): SqliteKv {
     return translated(path, () => {
       ensureSchema(database, path, newId(random));
       database.exec(`PRAGMA synchronous = ${synchronous}; PRAGMA wal_autocheckpoint = 0`);
-      database.exec(`PRAGMA journal_size_limit = ${8 * checkpointBytes}`);
+      database.exec(`PRAGMA journal_size_limit = ${8 * checkpointBytes}; ${pageCache}`);
       return new SqliteKv(database, options);
     });
   } catch (error) {
@@ -112,7 +107,7 @@ export class SqliteKv implements StagingKv {
     run: (commits) => this.#commitGroup(commits),
     gather: () => nextTurn(),
   });
-  #status: KvStatus;
+  readonly #confirm = sharedConfirmation(this);
   #entriesSinceTurn = 0;
   #restoring = false;
   /** Why all calls are refused: the store has failed or was closed. */
@@ -127,11 +122,16 @@ export class SqliteKv implements StagingKv {
       reserveBytes,
       onFailure: (error) => this.#onFailure(error),
     });
-    this.#reader = new SqliteReader(openConnection(path, { readOnly: true }));
-    this.#snapshots = new Snapshots(path);
-    if (readMeta(database).restoring) this.#transactions.run((writer) => writer.dropPartialRestore());
-    const { incarnation, trimmedTo } = readMeta(database);
-    this.#status = { incarnation, trimmedTo, revision: newestRevision(database) };
+    if (this.#transactions.meta.restoring) this.#transactions.run((writer) => writer.dropPartialRestore());
+    const reading = openConnection(path, { readOnly: true });
+    reading.exec(pageCache);
+    this.#reader = new SqliteReader(reading);
+    this.#snapshots = new Snapshots(path, (error) => this.#transactions.failOnDamage(error));
+  }
+
+  get #status(): KvStatus {
+    const { incarnation, trimmedTo, revision } = this.#transactions.meta;
+    return { incarnation, trimmedTo, revision };
   }
 
   get isFull(): boolean {
@@ -181,15 +181,14 @@ export class SqliteKv implements StagingKv {
     this.#admitRead(options);
     checkChanges(after, limit);
     checkNotTrimmed(after, this.#status);
-    return this.#transactions.read(() => this.#reader.changes(after, limit));
+    return this.#transactions.read(() => this.#reader.changes(after, Math.min(after + limit, this.#status.revision)));
   }
 
   async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     this.#admit(options);
     checkTrim(upTo, this.#status.revision);
     if (upTo <= this.#status.trimmedTo) return;
-    await this.#write(options, (writer) => writer.setTrimmedTo(upTo));
-    this.#status = { ...this.#status, trimmedTo: Math.max(upTo, this.#status.trimmedTo) };
+    await this.#write(options, (writer) => writer.trimTo(upTo));
     while (await this.#write(options, (writer) => writer.forget(upTo, trimStep))) await nextTurn();
   }
 
@@ -207,13 +206,13 @@ export class SqliteKv implements StagingKv {
     return this.#status;
   }
 
-  async verify(options: VerifyOptions = {}): Promise<Verification> {
-    const { revision } = await this.status(options);
-    return { revision, records: 0, problems: [], members: [] };
+  /** Damage makes the store fail, as it does in any other read. */
+  verify(options: VerifyOptions = {}): Promise<Verification> {
+    return runVerification(this.#verifySteps(options), options);
   }
 
-  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
-    await this.verify(options);
+  confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
+    return this.#confirm(options);
   }
 
   close(): Promise<void> {
@@ -234,12 +233,11 @@ export class SqliteKv implements StagingKv {
     const fresh = checkReplay(changes, this.#status.revision);
     this.#cache.forget(fresh);
     this.#transactions.run((writer) => redo(writer, fresh), bytesOf(fresh));
-    this.#advance(fresh);
   }
 
   async snapshot(options: CallOptions = {}): Promise<KvSnapshot> {
     this.#admitRead(options);
-    return { status: this.#status, batches: this.#snapshots.take() };
+    return { status: this.#status, batches: this.#snapshots.take(this.#transactions.meta) };
   }
 
   async restore(snapshot: KvSnapshot, options: CallOptions = {}): Promise<void> {
@@ -260,14 +258,12 @@ export class SqliteKv implements StagingKv {
 
   async #fill({ status, batches }: KvSnapshot, { signal }: CallOptions): Promise<void> {
     this.#transactions.run((writer) => writer.beginRestore());
-    this.#status = { ...this.#status, revision: 0, trimmedTo: 0 };
     for await (const batch of batches) {
       throwIfAborted(signal);
       this.#transactions.run((writer) => writer.insertEntries(batch), batchBytes);
       await nextTurn();
     }
     this.#transactions.run((writer) => writer.endRestore(status));
-    this.#status = { ...status, trimmedTo: status.revision };
   }
 
   #dropPartialRestore(): void {
@@ -304,7 +300,6 @@ export class SqliteKv implements StagingKv {
         using _ = permit;
         this.#cache.forget(changes);
         this.#transactions.commit(bytesOf(changes), (writer) => redo(writer, changes));
-        this.#advance(changes);
       },
       discard: async () => {
         using _ = permit;
@@ -332,10 +327,11 @@ export class SqliteKv implements StagingKv {
     return this.#transactions.run(work);
   }
 
-  #advance(changes: readonly Change[]): void {
-    const newest = changes.at(-1);
-    if (newest === undefined) return;
-    this.#status = { ...this.#status, revision: newest.revision };
+  async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
+    this.#admitRead(options);
+    this.#transactions.checkFiles();
+    yield* this.#snapshots.verify(this.#transactions.meta, options);
+    this.#transactions.refuseFailed();
   }
 
   #onFailure(failure: CopysetError): void {

@@ -7,9 +7,12 @@ import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'no
 import { dirname } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { withChecksum } from '../checksum.ts';
 import type { MutableState } from '../evaluate.ts';
 import type { Change, Entry, KvStatus, Put, Revision } from '../kv.ts';
-import { checkCatalogFile, identifyCatalogFile, onDisk, sqliteError, translated } from './catalog-file.ts';
+import { checkCatalogFile, identifyCatalogFile, onDisk, readMeta, sqliteError, translated } from './catalog-file.ts';
+import { count, emptyState, encodeLogged, encodeMeta, type Meta } from './rows.ts';
+import { Searches } from './searches.ts';
 
 export type TransactionOptions = {
   readonly path: string;
@@ -22,7 +25,7 @@ export type TransactionOptions = {
 export const checkpointBytes = 4 * 1024 * 1024;
 export const pageBytes = 4096;
 /** Pages that a transaction changes besides those of its rows. */
-const overheadBytes = 4 * pageBytes;
+const overheadBytes = 5 * pageBytes;
 /** Free pages returned to the file system per call. */
 const vacuumPages = 256;
 
@@ -46,6 +49,11 @@ export class Transactions {
 
   get isFull(): boolean {
     return this.#reserve.isMissing;
+  }
+
+  /** The state after the last commit. */
+  get meta(): Meta {
+    return this.#writer.committed;
   }
 
   get hasFailed(): boolean {
@@ -85,16 +93,21 @@ export class Transactions {
     });
   }
 
+  /** Fails if the files were deleted or replaced. */
+  checkFiles(): void {
+    this.read(() => checkCatalogFile(this.#path, this.#opened));
+  }
+
   /** Runs a read. Damage and I/O errors are considered permanent, so they make the whole store fail. */
   read<T>(work: () => T): T {
     try {
       return work();
     } catch (error) {
-      throw this.#failOnDamage(error);
+      throw this.failOnDamage(error);
     }
   }
 
-  #failOnDamage(cause: unknown): CopysetError {
+  failOnDamage(cause: unknown): CopysetError {
     const error = sqliteError(cause, this.#path);
     if (isCopysetError(error, 'catalog.damaged', 'disk.io')) this.fail(error);
     return error;
@@ -129,13 +142,15 @@ export class Transactions {
   #begin<T>(work: (writer: SqliteWriter) => T): T {
     return this.#orRollback(() => {
       this.#writer.begin();
-      return work(this.#writer);
+      const result = work(this.#writer);
+      this.#writer.saveMeta();
+      return result;
     });
   }
 
   /** A COMMIT that finds the disk full has no effect. After any other error its outcome is unknown. */
   #commit(bytes: number): void {
-    this.#orRollback(() => checkCatalogFile(this.#path, this.#opened));
+    this.#orRollback(() => this.checkFiles());
     try {
       this.#orRollback(() => this.#writer.commit());
     } catch (error) {
@@ -151,7 +166,7 @@ export class Transactions {
     try {
       return work();
     } catch (cause) {
-      const error = this.#failOnDamage(cause);
+      const error = this.failOnDamage(cause);
       this.#writer.rollback();
       throw error;
     }
@@ -189,31 +204,45 @@ export class SqliteWriter implements MutableState {
   readonly #database: DatabaseSync;
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
-  readonly #value: StatementSync;
-  readonly #anyIn: StatementSync;
+  readonly #searches: Searches;
   readonly #put: StatementSync;
   readonly #delete: StatementSync;
   readonly #log: StatementSync;
-  readonly #meta: StatementSync;
+  readonly #saveMeta: StatementSync;
+  #committed: Meta;
+  /** The state within the open transaction. */
+  #meta: { -readonly [Name in keyof Meta]: Meta[Name] };
 
   constructor(database: DatabaseSync) {
     this.#database = database;
     this.#begin = database.prepare('BEGIN IMMEDIATE');
     this.#commit = database.prepare('COMMIT');
-    this.#value = database.prepare('SELECT value FROM entries WHERE key = ?');
-    this.#anyIn = database.prepare('SELECT 1 FROM entries WHERE key >= ? AND key < ? LIMIT 1');
+    this.#searches = new Searches(database);
     this.#put = database.prepare('REPLACE INTO entries (key, value, revision) VALUES (?, ?, ?)');
     this.#delete = database.prepare('DELETE FROM entries WHERE key = ?');
-    this.#log = database.prepare('INSERT INTO log (revision, place, key, value) VALUES (?, ?, ?, ?)');
-    this.#meta = database.prepare('UPDATE meta SET value = ? WHERE name = ?');
+    this.#log = database.prepare('INSERT INTO log (revision, change) VALUES (?, ?)');
+    this.#saveMeta = database.prepare('UPDATE meta SET value = ?');
+    this.#committed = readMeta(database);
+    this.#meta = { ...this.#committed };
+  }
+
+  get committed(): Meta {
+    return this.#committed;
   }
 
   begin(): void {
     this.#begin.run();
+    this.#meta = { ...this.#committed };
+  }
+
+  /** Call this after the last change of a transaction. SQLite writes no page if the row stays the same. */
+  saveMeta(): void {
+    this.#saveMeta.run(encodeMeta(this.#meta));
   }
 
   commit(): void {
     this.#commit.run();
+    this.#committed = this.#meta;
   }
 
   /** Does nothing if SQLite already rolled back, as it does after some errors. */
@@ -232,33 +261,36 @@ export class SqliteWriter implements MutableState {
   }
 
   value(key: Uint8Array): Uint8Array | undefined {
-    return this.#value.get(key)?.value as Uint8Array | undefined;
+    return this.#searches.find(key)?.entry.value;
   }
 
   hasAny(from: Uint8Array, to: Uint8Array): boolean {
-    return this.#anyIn.get(from, to) !== undefined;
+    return this.#searches.firstTwo(from, to).length > 0;
   }
 
-  put({ key, value }: Put, revision: Revision): void {
-    this.#put.run(key, value, revision);
+  put(put: Put, revision: Revision): void {
+    this.#uncount(put.key);
+    this.#insert(put, revision);
   }
 
   delete(key: Uint8Array): boolean {
-    return this.#delete.run(key).changes === 1;
+    const exists = this.#uncount(key);
+    if (exists) this.#delete.run(key);
+    return exists;
   }
 
-  /** Writes a change to the log table: first its puts and then its deletes, each in the order of the commit. */
-  record({ revision, puts, deletes }: Change): void {
-    for (const [place, { key, value }] of puts.entries()) this.#log.run(revision, place, key, value);
-    for (const [place, key] of deletes.entries()) this.#log.run(revision, puts.length + place, key, null);
+  record(change: Change): void {
+    this.#log.run(change.revision, encodeLogged(change));
+    this.#meta.revision = change.revision;
   }
 
+  /** The keys must be new. */
   insertEntries(entries: readonly Entry[]): void {
-    for (const { key, value, revision } of entries) this.#put.run(key, value, revision);
+    for (const entry of entries) this.#insert(entry, entry.revision);
   }
 
-  setTrimmedTo(revision: Revision): void {
-    this.#meta.run(revision, 'trimmed_to');
+  trimTo(revision: Revision): void {
+    this.#meta.trimmedTo = Math.max(this.#meta.trimmedTo, revision);
   }
 
   /**
@@ -268,31 +300,44 @@ export class SqliteWriter implements MutableState {
   forget(upTo: Revision, steps: number): boolean {
     const oldest = this.#database.prepare('SELECT min(revision) AS revision FROM log').get()?.revision ?? null;
     if (oldest === null || Number(oldest) > upTo) return false;
-    this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(Math.min(upTo, Number(oldest) + steps - 1));
-    return true;
+    const last = Math.min(upTo, Number(oldest) + steps - 1);
+    return this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(last).changes > 0;
   }
 
   /** Deletes the whole content and marks the file as incomplete until `endRestore`. */
   beginRestore(): void {
     this.#database.exec('DELETE FROM entries; DELETE FROM log');
-    this.setTrimmedTo(0);
-    this.#meta.run(1, 'restoring');
+    this.#meta = { ...this.#meta, ...emptyState, restoring: true };
   }
 
   endRestore({ revision, incarnation }: KvStatus): void {
-    this.setTrimmedTo(revision);
-    this.#meta.run(incarnation, 'incarnation');
-    this.#meta.run(0, 'restoring');
+    this.#meta = { ...this.#meta, revision, trimmedTo: revision, incarnation, restoring: false };
   }
 
   /** Deletes the result of an interrupted restore and returns to revision 0. */
   dropPartialRestore(): void {
     this.beginRestore();
-    this.#meta.run(0, 'restoring');
+    this.#meta.restoring = false;
   }
 
   close(): void {
     this.#database.close();
+  }
+
+  #insert({ key, value }: Put, revision: Revision): void {
+    const row = [key, withChecksum(key, value, revision), revision];
+    this.#put.run(...row);
+    count(this.#meta, row, 1);
+  }
+
+  /**
+   * Removes the key's row from the tally, and returns whether there is one. If that row was lost or is outdated, the
+   * tally stays wrong, so overwriting a record cannot hide that it was read wrongly.
+   */
+  #uncount(key: Uint8Array): boolean {
+    const found = this.#searches.find(key);
+    if (found !== undefined) count(this.#meta, found.row, -1);
+    return found !== undefined;
   }
 }
 

@@ -4,15 +4,18 @@
  */
 import { access, mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isCopysetError } from '../../../base/errors.ts';
+import { settlesWithin, systemClock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
-import { openSqliteKv, type SqliteKv } from '../../kv/sqlite/sqlite-kv.ts';
+import { openSqliteKv, type SqliteKv, type SqliteKvOptions } from '../../kv/sqlite/sqlite-kv.ts';
 
 export type DatabaseOptions = { readonly folder: string; readonly random: Random; readonly log: Log };
 
 const databaseName = 'catalog.sqlite';
 const reserveBytes = 8 * 1024 * 1024;
+/** A start waits this long for the verification of the database. The rest is verified while requests are served. */
+const verifyWaitMs = 2_000;
 
 export function databasePath(folder: string): string {
   return join(folder, databaseName);
@@ -22,19 +25,30 @@ export async function openDatabase({ folder, random, log }: DatabaseOptions): Pr
   await mkdir(folder, { recursive: true, mode: 0o700 });
   const path = databasePath(folder);
   try {
-    return await openSqliteKv({ path, random, reserveBytes });
+    return await openVerified({ path, random, reserveBytes });
   } catch (error) {
     if (!isCopysetError(error, 'catalog.damaged')) throw error;
     log.warn('Catalog database is damaged. Rebuilding it from the journals.', { path, error });
     await setDatabaseAside(folder);
-    return openSqliteKv({ path, random, reserveBytes });
+    return openVerified({ path, random, reserveBytes });
   }
+}
+
+/** Opens a database and starts to verify it. Damage that is found only after this call resolves its `failed`. */
+export async function openVerified(options: SqliteKvOptions): Promise<SqliteKv> {
+  const kv = await openSqliteKv(options);
+  await settlesWithin(kv.verify(), verifyWaitMs, { clock: systemClock });
+  if (!kv.hasFailed) return kv;
+  await kv.close();
+  const cause = await kv.failed;
+  throw new CopysetError('catalog.damaged', cause.message, { cause });
 }
 
 /** Renames a damaged database so that it can be analyzed later. This replaces any earlier damaged database. */
 export async function setDatabaseAside(folder: string): Promise<void> {
   const path = databasePath(folder);
-  await rename(path, `${path}.damaged`).catch(expectMissing);
+  await rm(`${path}.damaged-wal`, { force: true });
+  for (const suffix of ['', '-wal']) await rename(path + suffix, `${path}.damaged${suffix}`).catch(expectMissing);
   await removeDatabase(folder);
 }
 

@@ -4,7 +4,7 @@
  * available, the start reports the missing ones and waits for them.
  */
 
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../../base/async/gather.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -27,7 +27,7 @@ import type { Damage } from '../../kv/journal/member.ts';
 import type { RebuildProgress } from '../../kv/journal/options.ts';
 import type { JournalScrub, ScrubOptions } from '../../kv/journal/scrub.ts';
 import type { Kv } from '../../kv/kv.ts';
-import { quickCheck } from '../../kv/sqlite/catalog-file.ts';
+import { verifyCatalogFile } from '../../kv/sqlite/snapshots.ts';
 import type { SqliteKv } from '../../kv/sqlite/sqlite-kv.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
@@ -87,6 +87,8 @@ export type OpenCatalog = Pick<CatalogService, 'rebuildCatalog'> & {
 /** The number of journals of a new store, or the number of volumes if that is smaller. */
 export const journalCount = 3;
 const retryMs = 1_000;
+/** The restart after a failure waits this long, so that the command that has found the damage can still report it. */
+const reportMs = 250;
 
 export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCatalog> {
   const { directory, folder, clock, random, log, jobs } = options;
@@ -104,6 +106,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
   const kv = await openWithJournals(database, places, options);
   const parts = {
     databasePath: databasePath(folder),
+    kv,
     verifyJournals: (call: { signal: AbortSignal }) => verifyOpenJournals(kv, call),
   };
   return {
@@ -121,7 +124,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
       await Promise.all(volumes.map((known) => createJournalFolder(known, clock)));
       await kv.changeJournals(volumes.map(journalPlace));
     },
-    failed: database.failed,
+    failed: database.failed.finally(() => systemClock.sleep(reportMs)),
     close: async () => {
       await kv.close();
       await setAsideIfFailed(database, options);
@@ -270,17 +273,22 @@ async function verifyOpenJournals(kv: JournaledKv, call: CallOptions): Promise<J
 
 export type CatalogParts = {
   readonly databasePath: string;
+  /** The open database, if a server is running. */
+  readonly kv?: Kv;
   readonly verifyJournals: (options: { readonly signal: AbortSignal }) => Promise<readonly JournalVerification[]>;
 };
 
 /** Checks the database and the journals, with or without a running server. Fails if anything is damaged or missing. */
 export async function verifyCatalog(
-  { databasePath, verifyJournals }: CatalogParts,
+  parts: CatalogParts,
   { journalsOnly }: VerifyScope,
   job: JobControl,
 ): Promise<void> {
-  const journals = await verifyJournals(job);
-  const findings = [...(journalsOnly ? [] : await checkDatabase(databasePath)), ...journals.flatMap(journalFindings)];
+  const journals = await parts.verifyJournals(job);
+  const findings = [
+    ...(journalsOnly ? [] : await checkDatabase(parts, journals, job)),
+    ...journals.flatMap(journalFindings),
+  ];
   for (const finding of findings) job.find(finding);
   job.advance(Math.max(0, ...journals.map(({ revision }) => revision ?? 0)));
   if (findings.length > 0) throw new CopysetError('catalog.damaged', summaryOf(findings));
@@ -291,12 +299,23 @@ function summaryOf([first, ...others]: readonly Finding[]): string {
   return `${first?.where}: ${first?.problem}${more}`;
 }
 
-async function checkDatabase(path: string): Promise<Finding[]> {
+/**
+ * An open database that finds damage is given up and rebuilt. While the journals could not rebuild it, only its file is
+ * read, so that the server keeps serving the intact records.
+ */
+async function checkDatabase(
+  { databasePath: where, kv }: CatalogParts,
+  journals: readonly JournalVerification[],
+  { signal }: CallOptions,
+): Promise<Finding[]> {
+  const intact = journals.filter(({ state, problems }) => state === 'intact' && problems.length === 0);
+  const mayRebuild = kv !== undefined && 2 * intact.length > journals.length;
   try {
-    await quickCheck(path);
-    return [];
+    const { problems } = await (mayRebuild ? kv.verify({ signal }) : verifyCatalogFile(where, { signal }));
+    return problems.map((problem) => ({ where, problem }));
   } catch (error) {
-    return [{ where: path, problem: toCopysetError(error).message }];
+    throwIfAborted(signal);
+    return [{ where, problem: toCopysetError(error).message }];
   }
 }
 

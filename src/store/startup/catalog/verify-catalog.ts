@@ -47,7 +47,7 @@ export function describeDamage([first = '', ...others]: readonly string[], place
 }
 
 function remedyAt(place: string | undefined): string {
-  if (place === undefined) return 'Restart the server, which rebuilds the database from the journals.';
+  if (place === undefined) return 'The server restarts, and rebuilds the database from the journals.';
   if (place.startsWith(socketScheme)) return 'A development site has no other copy, so start a new one.';
   if (place.startsWith('postgres'))
     return 'Promote an intact standby of PostgreSQL, take the row from a backup, or delete the row.';

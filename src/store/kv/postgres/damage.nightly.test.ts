@@ -1,0 +1,115 @@
+/** Damages the files of a stopped PostgreSQL, or its rows. Each case has its own schema. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import pg from 'pg';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
+import { everything, put, refused } from '../conformance/support.conformance.ts';
+import type { Kv } from '../kv.ts';
+import { openPostgresKv } from './postgres-kv.ts';
+
+const missing = whyNoPostgres();
+if (missing !== undefined) test.skip(`damage in PostgreSQL: skipped: ${missing}`);
+
+const record = put('the key', 'the value');
+const { key } = record;
+let directory: string;
+let server: LocalPostgres;
+let stores = 0;
+
+const start = () => startLocalPostgres({ directory, settings: ['fsync=off', 'ignore_checksum_failure=on'] });
+
+async function sql(text: string): Promise<Record<string, string> | undefined> {
+  const client = new pg.Client({ connectionString: server.url, options: `-c search_path=store${stores}` });
+  await client.connect();
+  return (await client.query(text).finally(() => client.end())).rows?.[0];
+}
+
+async function open(): Promise<Kv> {
+  const kv = await openPostgresKv({ url: server.url, schema: `store${stores}` });
+  onTestFinished(() => kv.close());
+  return kv;
+}
+
+async function newStore(): Promise<Kv> {
+  stores++;
+  const kv = await open();
+  await kv.commit({ put: [record, put('another', '1'), put('deleted', '1')] });
+  await kv.commit({ delete: [utf8('deleted')] });
+  return kv;
+}
+
+async function withDamagedFile(relation: string, damage: (image: Buffer) => void): Promise<Kv> {
+  await (await newStore()).close();
+  const row = await sql(
+    `SELECT current_setting('data_directory') || '/' || pg_relation_filepath('${relation}') AS path`,
+  );
+  await server.stop();
+  const image = await readFile(String(row?.path));
+  damage(image);
+  await writeFile(String(row?.path), image);
+  server = await start();
+  return open();
+}
+
+async function expectReported(kv: Kv): Promise<void> {
+  expect((await kv.verify()).problems).toHaveLength(1);
+  await refused(kv.confirmReads(2), 'catalog.damaged');
+}
+
+describe.skipIf(missing !== undefined)('damage in PostgreSQL', () => {
+  beforeAll(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'copyset-postgres-'));
+    server = await start();
+  });
+
+  afterAll(async () => {
+    await server.stop();
+    await rm(directory, { recursive: true });
+  });
+
+  test.each(['the key', 'the value'])('a flipped bit in %s fails only the calls that use the record', async (text) => {
+    const kv = await withDamagedFile('entries', (image) => image.write('T', image.indexOf(text)));
+    const failing = [
+      kv.get(key),
+      kv.range({ from: key, to: utf8('z'), limit: 1 }),
+      everything(kv),
+      kv.commit({ expect: [{ kind: 'absent', key }] }),
+      kv.commit({ expect: [{ kind: 'empty-range', from: key, to: utf8('z') }] }),
+      kv.commit({ expect: [{ kind: 'value', key, value: utf8('The value') }] }),
+    ];
+    await Promise.all([
+      ...failing.map((call) => refused(call, 'catalog.damaged')),
+      expect(kv.get(utf8('another'))).resolves.toMatchObject({ revision: 1 }),
+      expect(kv.commit({ put: [put('new', '1')] })).resolves.toMatchObject({ committed: true }),
+    ]);
+    await expectReported(kv);
+  });
+
+  test('a zeroed page is noticed, although PostgreSQL takes it for an empty one', async () => {
+    await expectReported(await withDamagedFile('entries', (image) => image.fill(0)));
+  });
+
+  test('a flipped bit in the index is noticed, and the advice repairs it', async () => {
+    const kv = await withDamagedFile('entries_pkey', (image) => image.write('u', image.indexOf('the key')));
+    await expectReported(kv);
+    await sql(/REINDEX TABLE \S+/.exec(String((await kv.verify()).problems))?.[0] ?? '');
+    await kv.confirmReads(2);
+  });
+
+  const readLog = (kv: Kv) => kv.changes(0, 10);
+  test.each([
+    ['the revision of a record', 'UPDATE entries SET revision = 3', everything],
+    ['a delete in the log', 'UPDATE log SET change = set_byte(change, 6, 0) WHERE revision = 2', readLog],
+    ['the end of the log', 'DELETE FROM log WHERE revision = 2', readLog],
+    ['the head', 'ALTER TABLE head DROP CONSTRAINT head_check; UPDATE head SET trimmed_to = 2', readLog],
+  ])('damage to %s is an error', async (_, statement, read) => {
+    const kv = await newStore();
+    await sql(statement);
+    await refused(read(kv), 'catalog.damaged');
+    await expectReported(kv);
+  });
+});
