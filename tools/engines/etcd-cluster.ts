@@ -12,6 +12,8 @@ export type EtcdMember = {
   readonly host: string;
   /** `host:port` for clients. */
   readonly endpoint: string;
+  /** Its `--data-dir`. */
+  readonly folder: string;
   kill(): Promise<void>;
   /** Starts the member again, with its own data. */
   start(): Promise<void>;
@@ -87,5 +89,5 @@ function memberAt({ name, host, endpoint, peerUrl }: Place, cluster: string, dat
     await launch(`--data-dir=${copy}`, apart, ...(how === 'snapshot' ? [] : ['--force-new-cluster']));
   };
   const start = () => launch(`--data-dir=${data}`, `--listen-peer-urls=${peerUrl}`);
-  return { host, endpoint, kill: stop, start, restoreAlone };
+  return { host, endpoint, folder: data, kill: stop, start, restoreAlone };
 }

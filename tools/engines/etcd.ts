@@ -14,6 +14,8 @@ import type { Engine } from './engine.ts';
 export type RunningEtcd = {
   /** `host:port` for clients. */
   readonly endpoint: string;
+  /** Its `--data-dir`. */
+  readonly folder: string;
   /** SIGSTOP makes it hang, SIGCONT continues it. */
   signal(signal: NodeJS.Signals): void;
   /** Kills the process and starts another one with the same data, and with the same options if none are given. */
@@ -59,6 +61,7 @@ async function startEtcdAt(client: number, options: readonly string[]): Promise<
   let child = await launch(folder, client, peer, current);
   return {
     endpoint: `127.0.0.1:${client}`,
+    folder: join(folder, 'data'),
     signal: (signal) => sendSignal(child, signal),
     restart: async (...changed) => {
       await kill(child);
@@ -98,7 +101,7 @@ export type EtcdLogin = { readonly name: string; readonly password: string };
 
 /** Creates users who may use the keys that begin with `prefix`, and from then on requires a login. */
 export async function requireLogin(
-  { endpoint }: RunningEtcd,
+  { endpoint }: Pick<RunningEtcd, 'endpoint'>,
   users: readonly EtcdLogin[],
   prefix: string,
 ): Promise<void> {

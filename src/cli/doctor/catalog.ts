@@ -14,7 +14,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
-import { readVersions } from '../../store/kv/etcd/space.ts';
+import { readVersions } from '../../store/kv/etcd/metrics.ts';
 import { currentInstance, namesIn } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
 import { etcdOptions, openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';

@@ -37,6 +37,8 @@ export type SiteState = {
   readonly settings: Entry | undefined;
   /** The revision of the latest barrier; 0 if there was none. */
   readonly barrier: Revision;
+  /** See `RangeResult`. */
+  readonly doubtedTo?: Revision | undefined;
 };
 
 /** Reads one snapshot. The records that are the same as in `known`, an earlier result, are not decoded again. */
@@ -44,7 +46,7 @@ export async function readSiteState(
   kv: Kv,
   { known = [], ...options }: CallOptions & { readonly known?: readonly NodeState[] } = {},
 ): Promise<SiteState> {
-  const { entries } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16 }, options);
+  const { entries, doubtedTo } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16 }, options);
   const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
     const found = new Map<string, Entry>();
     for (const entry of entries) {
@@ -65,7 +67,7 @@ export async function readSiteState(
   });
   // These two keys come after those of all leases and heartbeats.
   const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
-  return { nodes, settings: find(settingsKey), barrier: find(barrierKey)?.revision ?? 0 };
+  return { nodes, settings: find(settingsKey), barrier: find(barrierKey)?.revision ?? 0, doubtedTo };
 }
 
 function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolean {

@@ -73,9 +73,11 @@ export class Membership {
   #nextRound: Promise<SiteState> | undefined;
   /**
    * The revision of the settings that this node has applied. Invariant: it rises only after all listeners have applied
-   * them, and never falls.
+   * them, and falls only if it came from a damaged member of the database.
    */
   #seen: Revision = 0;
+  /** The value of `SiteState.doubtedTo` when the settings were last applied. */
+  #doubtedTo: Revision | undefined;
   /** The latest barrier that this node has recorded in its lease. Invariant: it never falls. */
   #passed: Revision = 0;
   /** Whether `#pass` is running. Invariant: this node passes only one barrier at a time. */
@@ -220,10 +222,12 @@ export class Membership {
     if (state.barrier > this.#passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
-    if (settings > this.#seen) {
+    const isDoubted = state.doubtedTo !== this.#doubtedTo;
+    if (settings > this.#seen || isDoubted) {
       for (const apply of this.#settingsListeners) await apply(call);
-      assert(settings > this.#seen, 'no other round has applied settings meanwhile');
+      assert(settings > this.#seen || isDoubted, 'no other round has applied settings meanwhile');
       this.#seen = settings;
+      this.#doubtedTo = state.doubtedTo;
       void this.lease.report({ seen: settings });
     }
     return state;

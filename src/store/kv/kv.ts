@@ -113,6 +113,11 @@ export type RangeResult = {
   readonly revision: Revision;
   /** True if the range contains more than `limit` entries. */
   readonly more: boolean;
+  /**
+   * Reads before this revision may have come from a damaged member of the database. When it changes, drop what you have
+   * cached. The change log is trimmed to this revision, so its readers need not look here.
+   */
+  readonly doubtedTo?: Revision;
 };
 
 /** The effect of one revision. `deletes` contains only keys that existed. */

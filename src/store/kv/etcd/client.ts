@@ -1,44 +1,43 @@
 /**
- * Calls etcd's KV and Watch services on one endpoint at a time. If that endpoint does not answer, the next call uses
- * the next one; the caller decides whether to retry. A connection is used only after it has been shown to lead to the
- * store's own cluster (own-cluster.ts).
- *
- * If a call takes long and another member is clearly faster, later calls go to that member. Calls that were sent are
- * neither cancelled nor repeated, so the move cannot make the outcome of a commit unknown, or apply it twice.
+ * Calls etcd's KV and Watch services on the member that route.ts chooses, and verifies the answers. A read that meets
+ * damage is repeated on another member. After any other failure, the caller decides whether to retry.
  */
-import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
-import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { settlesWithin } from '../../../base/clock.ts';
+import { present } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { RangeResult } from '../kv.ts';
+import type { Revision } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
-import { type Call, type Endpoint, generated, type HistoryRequest } from './endpoint.ts';
+import type { Verification, VerifyOptions } from '../verification.ts';
+import { type Answer, type Header, orDamage, type Page, type Read, verifiedRecords } from './answers.ts';
+import { generated, type HistoryRequest } from './endpoint.ts';
+import { type Damage, Exclusions } from './exclusions.ts';
 import { Cluster, KV, type WatchResponse } from './generated/rpc_pb.js';
-import { decodeRange, decodeRanges } from './ranges.ts';
+import { type Member, refuseOtherConnection } from './member.ts';
+import { Referee } from './referee.ts';
+import { Route } from './route.ts';
+import { Sources } from './sources.ts';
 import { Survey, type SurveyOptions } from './survey.ts';
+import { readOf, type Transaction } from './transaction.ts';
 
-/** An endpoint, and the number of its connection that was checked. */
-type Checked = { readonly endpoint: Endpoint; readonly connection: number };
-
-/** A call that takes longer starts a comparison of the members. This must be a small part of a node's lease. */
-const slowCallMs = 200;
-/** The pause after a comparison, which keeps its cost low while the whole cluster is slow. */
-const comparisonPauseMs = 1_000;
+export type VerifiedPage = Page & Header;
 
 export class EtcdClient {
   readonly options: SurveyOptions;
+  readonly sources = new Sources();
   readonly #survey: Survey;
-  /** The address of the endpoint to use. The first one applies if this one is not among the endpoints. */
-  #current = '';
-  #checked: Checked | undefined;
-  #checking: Promise<Checked> | undefined;
-  /** No call is timed before this time. Only one is timed at once, which saves a timer for each of the others. */
-  #nextTimingMs = Number.NEGATIVE_INFINITY;
+  readonly #exclusions: Exclusions;
+  readonly #referee: Referee;
+  readonly #route: Route;
+  readonly #nextVerification = shareNextCall((call) => this.verify(call));
 
   constructor(options: SurveyOptions) {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
     this.options = options;
-    this.#survey = new Survey(options);
+    this.#survey = new Survey(options, (member) => this.#suspect(member));
+    this.#exclusions = new Exclusions(options.space, this.#survey);
+    this.#referee = new Referee(options, this.#survey, this.#exclusions);
+    this.#route = new Route(options, this.#survey, this.#exclusions, this.#referee);
   }
 
   /** The `host:port` of each member that calls may go to now. */
@@ -46,143 +45,170 @@ export class EtcdClient {
     return this.#survey.addresses;
   }
 
-  range(request: MessageInitShape<typeof KV.method.range.input>, options?: CallOptions) {
-    return this.#call(generated(KV.method.range), request, options);
+  get doubtedTo(): Revision {
+    return this.#exclusions.doubtedTo;
   }
 
-  txn(request: MessageInitShape<typeof KV.method.txn.input>, options?: CallOptions) {
-    return this.#call(generated(KV.method.txn), request, options);
+  /** Sends the reads in one call. The result of a read is `catalog.damaged` if no usable member has it intact. */
+  async read(reads: readonly Read[], options: CallOptions = {}): Promise<(VerifiedPage | CopysetError)[]> {
+    const tried = new Set<string>();
+    let results: (VerifiedPage | CopysetError)[] | undefined;
+    for (let member: Member | undefined = await this.#route.member(options); member !== undefined; ) {
+      const answer = await this.#transact(member, { success: reads.map(readOf) }, options);
+      if (this.#accept(answer)) {
+        const pages = reads.map((read, at) => orDamage(() => verifiedPage(read, answer, at)));
+        if (!pages.some(isDamage)) return pages;
+        await this.#suspect({ ...member, id: answer.member });
+        // An excluded member may have diverged, so even its intact records are dropped.
+        if (this.#exclusions.mayUse(answer.member))
+          results = pages.map((page, at) => (isDamage(page) ? (results?.[at] ?? page) : page));
+      }
+      tried.add(member.id).add(answer.member);
+      member = await this.#route.member(options);
+      if (tried.has(member.id)) member = await this.#route.otherMember(tried);
+    }
+    if (results === undefined) throw excludedError();
+    return results;
   }
 
-  /** Reads ranges from one revision, with one call. `keyOf` converts the keys. */
-  async readRanges(
-    requests: readonly MessageInitShape<typeof KV.method.range.input>[],
-    keyOf: (etcdKey: Uint8Array) => Uint8Array,
-  ): Promise<readonly RangeResult[]> {
-    const [first] = requests;
-    if (requests.length === 1 && first !== undefined)
-      return [await this.#call({ method: KV.method.range, decode: (bytes) => decodeRange(bytes, keyOf) }, first)];
-    const success = requests.map((value) => ({ request: { case: 'requestRange' as const, value } }));
-    const decode = (bytes: Uint8Array) => decodeRanges(bytes, keyOf);
-    const ranges = await this.#call({ method: KV.method.txn, decode }, { success });
-    if (ranges.length !== requests.length) throw new CopysetError('bug', 'etcd answered a read with something else');
-    return ranges;
+  /**
+   * Sends a transaction once. `interpret` verifies the answer. Each member evaluates comparisons on its own records, so
+   * after damage the others may have decided differently, and the call rejects with `kv.unknown_outcome`.
+   */
+  async commit<T>(
+    transaction: Transaction,
+    interpret: (answer: Answer) => (T | CopysetError)[],
+  ): Promise<(T | CopysetError)[]> {
+    const member = await this.#route.member({});
+    const answer = await this.#transact(member, transaction, {});
+    if (!this.#accept(answer)) throw excludedError();
+    const results = interpret(answer);
+    const damage = results.find(isDamage);
+    if (damage === undefined) return results;
+    await this.#suspect({ ...member, id: answer.member });
+    await this.#survey.refresh(member);
+    if (this.#survey.voters.length === 1) return results;
+    throw new CopysetError('kv.unknown_outcome', damage.message, { cause: damage });
   }
 
-  compact(request: MessageInitShape<typeof KV.method.compact.input>, options?: CallOptions) {
-    return this.#call(generated(KV.method.compact), request, options);
+  /** Changes the driver's own keys, and resolves with whether the comparisons held. */
+  async write(transaction: Transaction, options: CallOptions): Promise<boolean> {
+    return (await this.#transact(await this.#route.member(options), transaction, options)).succeeded;
   }
 
-  /** Yields past events from one watch, which may take longer than the call timeout. */
-  async *history(request: HistoryRequest, options: CallOptions = {}): AsyncGenerator<WatchResponse> {
-    const checked = this.#connected() ?? (await this.#connect(options));
-    try {
-      for await (const response of checked.endpoint.history(request, options)) {
-        refuseOtherConnection(checked);
+  async compact(revision: Revision, options: CallOptions = {}): Promise<void> {
+    const member = await this.#route.member(options);
+    const request = { revision: BigInt(revision) };
+    await this.#route.watch(member, member.endpoint.call(generated(KV.method.compact), request, options));
+  }
+
+  /** Passes past events to `consume`, which verifies them. The watch may take longer than the call timeout. */
+  async history<T>(
+    request: HistoryRequest,
+    consume: (responses: AsyncIterable<WatchResponse>) => Promise<T>,
+    options: CallOptions,
+  ): Promise<T> {
+    const member = await this.#route.member(options);
+    const source = { member: member.id, revision: 0 };
+    async function* responses() {
+      for await (const response of member.endpoint.history(request, options)) {
+        refuseOtherConnection(member);
+        if (response.header?.memberId) source.member = response.header.memberId.toString(16);
         yield response;
       }
+    }
+    try {
+      const result = await consume(responses());
+      if (!this.#accept(source)) throw excludedError();
+      return result;
     } catch (error) {
-      this.#leave(checked.endpoint.address, error);
+      if (isDamage(error)) await this.#suspect({ ...member, id: source.member });
+      this.#route.leave(member, error);
       throw error;
     }
+  }
+
+  async verify(options: VerifyOptions): Promise<Verification> {
+    // This read moves the client away from a member that is excluded or does not answer.
+    await this.read([], options);
+    return this.#referee.verify(await this.#route.member(options), options);
+  }
+
+  async confirmReads(since: Revision, options: CallOptions): Promise<void> {
+    const ids = this.sources.since(since);
+    const verification = await this.#nextVerification(options);
+    this.sources.distrust(this.#exclusions.all.keys());
+    this.sources.confirm(since, ids, verification);
   }
 
   /** Asks all members of the cluster, and all endpoints, for their state. */
   members(): Promise<DatabaseMembers> {
-    return this.#survey.members();
+    return this.#survey.members((id) => this.#exclusions.all.get(id));
+  }
+
+  async damagedMembers(options: CallOptions): Promise<ReadonlyMap<string, Damage>> {
+    await this.read([], options);
+    return this.#exclusions.all;
   }
 
   async voters(options: CallOptions): Promise<string[]> {
-    const { members } = await this.#call(generated(Cluster.method.memberList), {}, options);
+    const member = await this.#route.member(options);
+    const listing = member.endpoint.call(generated(Cluster.method.memberList), {}, options);
+    const { members } = await this.#route.watch(member, listing);
+    refuseOtherConnection(member);
     const urls = members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs));
     return urls.map((url) => url.replace(/^\w+:\/\//, '')).toSorted();
   }
 
+  /** Aborts the comparisons, which can take minutes. */
+  stopComparing(): Promise<void> {
+    return this.#referee.stop();
+  }
+
   close(): void {
-    this.#checked = undefined;
     this.#survey.close();
   }
 
-  async #call<I extends DescMessage, Answer>(
-    call: Call<I, Answer>,
-    request: MessageInitShape<I>,
-    options: CallOptions = {},
-  ): Promise<Answer> {
-    const checked = this.#connected() ?? (await this.#connect(options));
-    try {
-      const answering = checked.endpoint.call(call, request, options);
-      if (this.options.clock.monotonicMs() >= this.#nextTimingMs) void this.#leaveIfSlow(checked, answering);
-      const answer = await answering;
-      refuseOtherConnection(checked);
-      return answer;
-    } catch (error) {
-      this.#leave(checked.endpoint.address, error);
-      throw error;
-    }
+  async #transact(member: Member, transaction: Transaction, options: CallOptions): Promise<Answer> {
+    const answer = await this.#route.watch(member, this.#exclusions.transact(member, transaction, options));
+    if (this.#exclusions.mayUse(member.id)) this.#referee.reviewIfDue(member);
+    return answer;
   }
 
-  /** Returns the connection that was checked, if it still exists. */
-  #connected(): Checked | undefined {
-    const checked = this.#checked;
-    if (!this.endpoints.includes(this.#current)) return undefined;
-    return checked?.endpoint.isConnected && checked.endpoint.connections === checked.connection ? checked : undefined;
+  /** Returns whether the member's answer may be used, and if so, notes that it was. */
+  #accept({ member, revision }: Pick<Header, 'member' | 'revision'>): boolean {
+    const mayUse = this.#exclusions.mayUse(member);
+    if (mayUse) this.sources.add(member, revision);
+    this.sources.distrust(this.#exclusions.all.keys());
+    return mayUse;
   }
 
-  /** Concurrent calls share one check. */
-  #connect({ signal }: CallOptions): Promise<Checked> {
-    this.#checking ??= this.#check().finally(() => {
-      this.#checking = undefined;
-    });
-    return raceAbort(this.#checking, signal);
-  }
-
-  async #check(): Promise<Checked> {
-    const { endpoints } = this;
-    if (!endpoints.includes(this.#current)) this.#current = endpoints[0] as string;
-    const wanted = this.#current;
-    this.#checked = undefined;
-    try {
-      return this.#use(await this.#survey.ownMember(wanted));
-    } catch (error) {
-      this.#leave(wanted, error);
-      throw error;
-    }
-  }
-
-  #use({ address, connection }: { readonly address: string; readonly connection: number }): Checked {
-    this.#current = address;
-    this.#checked = { endpoint: this.#survey.endpoint(address), connection };
-    return this.#checked;
-  }
-
-  /** Switches to a faster member, if the call is slow and there is one. */
-  async #leaveIfSlow(checked: Checked, call: Promise<unknown>): Promise<void> {
-    const { clock } = this.options;
-    if (this.endpoints.length === 1) return;
-    this.#nextTimingMs = Number.POSITIVE_INFINITY;
-    const isFast = await settlesWithin(call, slowCallMs, { clock });
-    const faster = isFast ? undefined : await this.#survey.fasterMember(checked.endpoint.address);
-    if (faster !== undefined && this.#checked === checked) this.#use(faster);
-    this.#nextTimingMs = clock.monotonicMs() + (isFast ? 0 : comparisonPauseMs);
-  }
-
-  /** Switches to the next endpoint if the error shows that the current one does not answer. */
-  #leave(address: string, error: unknown): void {
-    const { endpoints } = this;
-    if (!isCopysetError(error, 'kv.unreachable', 'timeout') || address !== this.#current) return;
-    this.#current = endpoints[(endpoints.indexOf(address) + 1) % endpoints.length] as string;
-    this.#checked = undefined;
+  async #suspect(member: Member): Promise<void> {
+    const isNew = !this.#exclusions.all.has(member.id);
+    await this.#exclusions.suspect(member);
+    this.sources.distrust(this.#exclusions.all.keys());
+    if (isNew) void this.#referee.review(member);
   }
 }
 
-/** gRPC connects again by itself, so an answer can come from a process that was not checked. */
-function refuseOtherConnection({ endpoint, connection }: Checked): void {
-  if (endpoint.connections !== connection)
-    throw new CopysetError('kv.unreachable', `the connection to etcd at ${endpoint.address} was lost`);
+function verifiedPage(read: Read, { pages, cluster, member, revision }: Answer, at: number): VerifiedPage {
+  const { records, more } = present(pages[at], 'the answer to a read');
+  return { records: verifiedRecords(read, records, revision), more, cluster, member, revision };
 }
 
-/** Turns a timeout or a lost connection into `kv.unknown_outcome`, because the commit may have been applied. */
+function isDamage(result: unknown): result is CopysetError {
+  return isCopysetError(result, 'catalog.damaged');
+}
+
+function excludedError(): CopysetError {
+  return new CopysetError('kv.unreachable', 'the member of etcd that answered has damaged records');
+}
+
+/**
+ * Turns an error into `kv.unknown_outcome` if the commit may have been applied. That includes `disk.full`, because etcd
+ * applies the transaction with which it reaches its quota, and then reports an error.
+ */
 export function commitError(error: unknown): unknown {
-  if (!isCopysetError(error, 'kv.unreachable', 'timeout')) return error;
+  if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'disk.full')) return error;
   return new CopysetError('kv.unknown_outcome', error.message, { cause: error });
 }

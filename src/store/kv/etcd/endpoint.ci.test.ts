@@ -5,7 +5,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { Endpoint, generated } from './endpoint.ts';
 import { KV } from './generated/rpc_pb.js';
-import { operation } from './transaction.ts';
+import { putOf } from './transaction.ts';
 
 const missing = whyNoEtcd();
 const callTimeoutMs = 2_000;
@@ -25,7 +25,7 @@ test.skipIf(missing !== undefined)(
     expect((await history.next()).value).toMatchObject({ created: true });
 
     // To the client, an event that is written late looks like one that etcd is slow to send.
-    const write = () => endpoint.call(generated(KV.method.txn), { success: [operation('requestPut', { key })] });
+    const write = () => endpoint.call(generated(KV.method.txn), { success: [putOf(key)] });
     const [late] = await Promise.all([history.next(), systemClock.sleep(callTimeoutMs).then(write)]);
     expect(late.value).toMatchObject({ events: [{ kv: { key } }] });
 

@@ -53,7 +53,7 @@ export type EndpointOptions = {
 };
 
 /** With `needsLeader`, a member that has no leader refuses the call at once instead of waiting for one. */
-type Sending = CallOptions & { readonly needsLeader?: boolean; readonly timeoutMs?: number };
+export type Sending = CallOptions & { readonly needsLeader?: boolean; readonly timeoutMs?: number };
 
 export type HistoryRequest = MessageInitShape<typeof WatchCreateRequestSchema> & { readonly key: Uint8Array };
 
@@ -65,7 +65,7 @@ type Method<I extends DescMessage, O extends DescMessage> = {
 };
 
 /** A method, and the function that decodes its answers. */
-export type Call<I extends DescMessage, Answer> = {
+type Call<I extends DescMessage, Answer> = {
   readonly method: Method<I, DescMessage>;
   readonly decode: (bytes: Uint8Array) => Answer;
 };
@@ -297,6 +297,7 @@ const rules: readonly Rule[] = [
   { code: status.UNAVAILABLE, text: 'unhealthy cluster', meaning: 'busy' },
   { code: status.PERMISSION_DENIED, meaning: 'access.denied' },
   { code: status.UNAUTHENTICATED, meaning: 'access.denied' },
+  { code: status.DATA_LOSS, meaning: 'kv.unreachable' },
   { code: status.CANCELLED, meaning: 'kv.unreachable' },
   { code: status.UNKNOWN, meaning: 'kv.unreachable' },
   { code: status.DEADLINE_EXCEEDED, meaning: 'kv.unreachable' },

@@ -10,8 +10,9 @@ import { systemClock } from '../../../base/clock.ts';
 import type { ErrorCode } from '../../../base/errors.ts';
 import { kvConformance } from '../kv.conformance.ts';
 import type { CommitResult, Kv, Revision } from '../kv.ts';
-import { EtcdClient } from './client.ts';
+import { Endpoint, generated } from './endpoint.ts';
 import { type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
+import { KV } from './generated/rpc_pb.js';
 
 const missing = whyNoEtcd();
 if (missing !== undefined) test.skip(`etcd: skipped: ${missing}`);
@@ -139,6 +140,7 @@ describe.skipIf(missing !== undefined)('etcd', () => {
 });
 
 const user = { name: 'copyset', password: 'p@ss/word' };
+const root = { name: 'root', password: 'root' };
 const nameInCertificate = 'localhost';
 
 describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
@@ -171,8 +173,8 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     return kv;
   }
 
-  const reopen = (closed: Kv) => open({ prefix: prefixes.get(closed) as Uint8Array });
-  kvConformance('etcd with TLS and a login', () => open(), {
+  const reopen = (closed: Kv) => open({ user: root, prefix: prefixes.get(closed) as Uint8Array });
+  kvConformance('etcd with TLS and a login', () => open({ user: root }), {
     dense: false,
     runs: sized({ sample: 1, full: 10 }),
     reopen,
@@ -191,6 +193,9 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     await refused(open({ user: undefined }), 'access.denied');
     await refused(open({ prefix: utf8('other') }), 'access.denied');
     await refused(open({ tls: undefined }), 'kv.unreachable');
+    const kv = await open();
+    await expect(kv.trim(revisionOf(await kv.commit({ put: [put('a', '1')] })))).rejects.toThrow('the role root');
+    await kv.close();
   });
 
   test('a client certificate is a login, too', async () => {
@@ -235,13 +240,8 @@ function revisionOf(result: CommitResult): Revision {
 }
 
 async function compactTo(revision: Revision, endpoint: string): Promise<void> {
-  const client = new EtcdClient({
-    endpoints: [endpoint],
-    addressesKey: utf8('m'),
-    clock: systemClock,
-    callTimeoutMs: 5_000,
-  });
-  await client.compact({ revision: BigInt(revision) });
+  const client = new Endpoint(endpoint, { clock: systemClock, callTimeoutMs: 5_000 });
+  await client.call(generated(KV.method.compact), { revision: BigInt(revision) });
   client.close();
 }
 

@@ -8,12 +8,11 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import {
@@ -24,27 +23,30 @@ import {
   type Entry,
   type Kv,
   type KvStatus,
-  type Put,
   type RangeQuery,
   type RangeResult,
   type Revision,
 } from '../kv.ts';
-import { checkChanges, checkCommit, checkKey, checkRange, checkTrim, isAcceptedWhenFull } from '../limits.ts';
+import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
-import { commitError, EtcdClient } from './client.ts';
+import type { EtcdRecord, Read } from './answers.ts';
+import { collectChanges, compactionIn } from './changes.ts';
+import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
-import { type Event, Event_EventType, type KeyValue } from './generated/kv_pb.js';
-import type { RangeRequestSchema, WatchResponse } from './generated/rpc_pb.js';
+import type { Damage } from './exclusions.ts';
+import { Reserve } from './reserve.ts';
 import { readSpace, type SpaceUsage } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
 import {
+  cutLog,
   groupResults,
   groupTransaction,
   KeySpace,
   newGroup,
-  operation,
+  type Outcome,
+  putOf,
   transactionWithSharedChecks,
   unchangedSince,
 } from './transaction.ts';
@@ -67,10 +69,8 @@ type LogBounds = {
   readonly first: Revision;
   readonly newest: Revision;
   readonly trimmedTo: Revision;
-  readonly cluster: bigint;
+  readonly cluster: string;
 };
-
-type RangeRequest = MessageInitShape<typeof RangeRequestSchema>;
 
 const defaultCallTimeoutMs = 5_000;
 const maxReadsPerCall = 100;
@@ -84,8 +84,6 @@ const queueLimits = {
   maxBatchCommits: 64,
   maxBatchBytes: 512 * 1024,
 };
-/** When etcd has reached its quota, a commit that deletes keys may still put this many bytes. */
-const maxPutBytesWhenFull = 4096;
 
 /** Rejects with `kv.unreachable` or `timeout` when no member answers. */
 export async function openEtcdKv(options: EtcdKvOptions): Promise<EtcdKv> {
@@ -113,8 +111,9 @@ export class EtcdKv implements Kv {
   readonly limits = commonLimits;
   readonly #client: EtcdClient;
   readonly #space: KeySpace;
+  readonly #reserve: Reserve;
   readonly #inFlight = new InFlight();
-  readonly #reads = new GroupedReads(maxReadsPerCall, (requests: readonly RangeRequest[]) => this.#readAll(requests));
+  readonly #reads = new GroupedReads(maxReadsPerCall, (reads: readonly Read[]) => this.#client.read(reads));
   readonly #commits = new CommitQueue({
     limits: queueLimits,
     run: (commits) => this.#commitAll(commits),
@@ -125,12 +124,12 @@ export class EtcdKv implements Kv {
 
   constructor({ endpoints, managed, prefix, tls, user, ...timing }: EtcdKvOptions) {
     const { callTimeoutMs = defaultCallTimeoutMs, clock = systemClock } = timing;
-    this.#space = new KeySpace(prefix);
-    const addressesKey = this.#space.addresses;
+    this.#space = new KeySpace(prefix, { ownsCluster: managed !== undefined });
+    this.#reserve = new Reserve((call) => this.#readSpace(call), clock);
     this.#client = new EtcdClient({
       endpoints: [...new Set(endpoints)],
       managed,
-      addressesKey,
+      space: this.#space,
       tls,
       user,
       callTimeoutMs,
@@ -141,7 +140,7 @@ export class EtcdKv implements Kv {
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
     return this.#admit(options, async () => {
       checkKey(key, this.limits);
-      const { entries } = await this.#reads.read({ key: this.#space.inside(key) }, options);
+      const { entries } = await this.#readEntries({ key: this.#space.inside(key) }, options);
       return entries[0];
     });
   }
@@ -150,7 +149,7 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
-      return await this.#reads.read(
+      return await this.#readEntries(
         {
           key: this.#space.inside(from),
           rangeEnd: to === undefined ? this.#space.end : this.#space.inside(to),
@@ -164,6 +163,7 @@ export class EtcdKv implements Kv {
   commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
     return this.#admit(options, async () => {
       checkCommit(commit, this.limits);
+      await this.#reserve.admit(commit, options);
       return this.#commits.submit(commit, options);
     });
   }
@@ -178,6 +178,8 @@ export class EtcdKv implements Kv {
       const start = Math.max(after, logBounds.first - 1);
       const changes = await this.#collect(start, { upTo: logBounds.newest, limit }, options);
       await this.#refuseCompacted(start, options);
+      // The member may have been excluded during the watch.
+      checkNotTrimmed(after, { trimmedTo: this.#client.doubtedTo });
       return changes;
     });
   }
@@ -198,26 +200,30 @@ export class EtcdKv implements Kv {
 
   status(options: CallOptions = {}): Promise<KvStatus> {
     return this.#admit(options, async () => {
-      const { first, newest, trimmedTo, cluster } = await this.#logBounds(options);
+      const { first, newest, trimmedTo, cluster } = await this.#boundsOfOneSource(options);
       const compacted = newest === 0 ? 0 : await this.#compactedTo(Math.max(first - 1, trimmedTo), options);
-      return { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster.toString(16) };
+      return { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster };
     });
   }
 
-  async verify(options: VerifyOptions = {}): Promise<Verification> {
-    const { revision } = await this.status(options);
-    return { revision, records: 0, problems: [], members: [] };
+  verify(options: VerifyOptions = {}): Promise<Verification> {
+    return this.#admit(options, () => this.#client.verify(options));
   }
 
-  async confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
-    await this.verify(options);
+  confirmReads(since: Revision, options: CallOptions = {}): Promise<void> {
+    return this.#admit(options, () => this.#client.confirmReads(since, options));
+  }
+
+  /** Returns the suspected and outvoted members by their hexadecimal ids, with one read. Some may have been removed. */
+  damagedMembers(options: CallOptions = {}): Promise<ReadonlyMap<string, Damage>> {
+    return this.#admit(options, () => this.#client.damagedMembers(options));
   }
 
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */
   space(options: CallOptions = {}): Promise<SpaceUsage | undefined> {
-    const { endpoints } = this.#client;
     return this.#admit(options, async () => {
-      const usage = await readSpace({ ...this.#client.options, endpoints }, options);
+      const usage = await this.#readSpace(options);
+      if (usage !== undefined) this.#reserve.observe(usage);
       return usage && this.#client.options.managed ? { ...usage, isManaged: true } : usage;
     });
   }
@@ -237,6 +243,8 @@ export class EtcdKv implements Kv {
   }
 
   async #finish(): Promise<void> {
+    this.#reserve.stop();
+    await this.#client.stopComparing();
     await this.#inFlight.settled();
     await this.#commits.idle();
     this.#client.close();
@@ -248,53 +256,82 @@ export class EtcdKv implements Kv {
     return raceAbort(this.#inFlight.track(work()), signal);
   }
 
-  #readAll(requests: readonly RangeRequest[]): Promise<readonly RangeResult[]> {
-    return this.#client.readRanges(requests, (key) => this.#space.ofEntry(key));
+  #readSpace(options: CallOptions): Promise<SpaceUsage | undefined> {
+    return readSpace({ ...this.#client.options, endpoints: this.#client.endpoints }, options);
   }
 
-  async #commitAll(commits: readonly Commit[]): Promise<readonly (CommitResult | CopysetError)[]> {
-    try {
-      return await this.#send(commits, { isFull: false });
-    } catch (error) {
-      if (!isCopysetError(error, 'disk.full')) throw error;
-      const accepted = commits.filter((commit) => isAcceptedWhenFull(commit, maxPutBytesWhenFull));
-      const results = accepted.length === 0 ? [] : await this.#send(accepted, { isFull: true });
-      return commits.map((commit) => results[accepted.indexOf(commit)] ?? error);
-    }
+  async #readEntries(read: Read, options: CallOptions): Promise<RangeResult> {
+    const page = intact(await this.#reads.read(read, options));
+    const entries = page.records.map(({ key, value, revision }) => ({
+      key: this.#space.ofEntry(key),
+      value,
+      revision,
+    }));
+    const { doubtedTo } = this.#client;
+    return { entries, revision: page.revision, more: page.more, ...(doubtedTo > 0 && { doubtedTo }) };
   }
 
-  async #send(commits: readonly Commit[], group: { readonly isFull: boolean }): Promise<CommitResult[]> {
+  /** No write is sent twice, because the other members may have applied what a damaged one has refused. */
+  async #commitAll(commits: readonly Commit[]): Promise<readonly Outcome[]> {
     try {
-      const short = group.isFull ? undefined : transactionWithSharedChecks(commits, this.#space);
-      const results = short?.resultsOf(await this.#client.txn(short.transaction));
-      if (results !== undefined) return results;
-      const answer = await this.#client.txn(groupTransaction(commits, this.#space, group));
-      return groupResults(commits, answer, group);
+      const short = transactionWithSharedChecks(commits, this.#space);
+      if (short === undefined) return await this.#send(commits);
+      const results = await this.#client.commit(short.transaction, short.resultsOf);
+      if (results.some(isCommitted)) return results;
+      // The expectations alone show which of them is the first to fail.
+      const checks = await this.#send(commits.map(({ expect = [] }) => ({ expect })));
+      return checks.map((check, at) => (isCommitted(check) ? (results[at] as Outcome) : check));
     } catch (error) {
       throw commitError(error);
     }
   }
 
+  #send(commits: readonly Commit[]): Promise<Outcome[]> {
+    const space = this.#space;
+    return this.#client.commit(groupTransaction(commits, space), (answer) => groupResults(commits, answer, space));
+  }
+
   async #logBounds(options: CallOptions): Promise<LogBounds> {
-    const ranges = [this.#space.head, this.#space.trimmed].map((key) => ({
-      request: { case: 'requestRange' as const, value: { key } },
-    }));
-    const { responses, header } = await this.#client.txn({ success: ranges }, options);
-    const [head, trimmed] = responses.map(({ response }) =>
-      response.case === 'responseRange' ? response.value.kvs[0] : undefined,
-    );
+    const reads = [this.#space.head, this.#space.trimmed, this.#space.marks].map((key) => ({ key }));
+    let results = await this.#client.read(reads, options);
+    if (results.some((result) => result instanceof CopysetError)) {
+      // No member knows the bounds of the log. A new log needs none of the damaged values.
+      await this.#client.write({ success: cutLog(this.#space) }, options);
+      results = await this.#client.read(reads, options);
+    }
+    const pages = results.map(intact);
+    const [head, trimmed, cut] = pages.map(({ records }) => records[0]);
     return {
-      first: Number(head?.createRevision ?? 0n),
-      newest: Number(head?.modRevision ?? 0n),
-      trimmedTo: trimmedToOf(trimmed),
-      cluster: header?.clusterId ?? 0n,
+      first: head?.created ?? 0,
+      newest: head?.revision ?? 0,
+      trimmedTo: Math.max(trimmedToOf(trimmed), cut?.revision ?? 0),
+      cluster: pages[0]?.cluster ?? '',
     };
   }
 
+  /**
+   * Makes a new revision if this client has changed members during the newest one. In an idle store, `confirmReads`
+   * would otherwise keep asking for a member that served only before the caller's reads.
+   */
+  async #boundsOfOneSource(options: CallOptions): Promise<LogBounds> {
+    const bounds = await this.#logBounds(options);
+    if (bounds.newest === 0 || this.#client.sources.since(bounds.newest).length <= 1) return bounds;
+    await this.#client.write({ success: [putOf(this.#space.head)] }, options).catch(throwIfBug);
+    return this.#logBounds(options);
+  }
+
+  /** After damage, the log is cut, so that no reader stays in front of a damaged change for ever. */
   async #collect(after: Revision, until: { upTo: Revision; limit: number }, options: CallOptions): Promise<Change[]> {
-    const { head, end } = this.#space;
-    const request = { key: head, rangeEnd: end, startRevision: BigInt(after + 1), fragment: true };
-    return collectChanges(this.#client.history(request, options), this.#space, until);
+    const space = this.#space;
+    const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1), fragment: true };
+    try {
+      return await this.#client.history(request, (responses) => collectChanges(responses, space, until), options);
+    } catch (error) {
+      if (!isCopysetError(error, 'catalog.damaged')) throw error;
+      checkNotTrimmed(after, await this.#logBounds(options));
+      await this.#client.write({ success: cutLog(space) }, options);
+      throw error;
+    }
   }
 
   /**
@@ -303,7 +340,10 @@ export class EtcdKv implements Kv {
    * Call this after the watch, so that a compaction during the watch is detected too.
    */
   async #refuseCompacted(after: Revision, options: CallOptions): Promise<void> {
-    await this.#client.range({ key: this.#space.head, revision: BigInt(Math.max(after, 1)), countOnly: true }, options);
+    await this.#client.read(
+      [{ key: this.#space.head, revision: BigInt(Math.max(after, 1)), countOnly: true }],
+      options,
+    );
   }
 
   /** Returns the revision to which the cluster was compacted, or 0 if all changes after `floor` are available. */
@@ -314,76 +354,44 @@ export class EtcdKv implements Kv {
     } catch (error) {
       if (!isCopysetError(error, 'kv.compacted')) throw error;
     }
-    for await (const response of this.#client.history({ key: this.#space.head, startRevision: 1n }, options)) {
-      if (response.compactRevision > 0n) return Number(response.compactRevision);
-      checkNotCancelled(response);
-    }
-    return 0;
+    return this.#client.history({ key: this.#space.head, startRevision: 1n }, compactionIn, options);
   }
 
   async #raiseTrimmedTo(upTo: Revision, options: CallOptions): Promise<void> {
     const key = this.#space.trimmed;
-    const { kvs } = await this.#client.range({ key }, options);
-    if (trimmedToOf(kvs[0]) >= upTo) return;
-    const { succeeded } = await this.#client.txn(
-      {
-        compare: [unchangedSince(key, kvs[0]?.modRevision ?? 0n)],
-        // The put is in a nested transaction, so that etcd accepts it even when the quota is reached.
-        success: [operation('requestTxn', { success: [operation('requestPut', { key, value: utf8(String(upTo)) })] })],
-      },
-      options,
-    );
-    if (!succeeded) await this.#raiseTrimmedTo(upTo, options);
+    const [stored] = (await this.#client.read([{ key }], options)).flatMap((page) => intact(page).records);
+    if (trimmedToOf(stored) >= upTo) return;
+    const raise = { compare: [unchangedSince(key, stored?.revision ?? 0)], success: [putOf(key, utf8(String(upTo)))] };
+    try {
+      if (!(await this.#client.write(raise, options))) await this.#raiseTrimmedTo(upTo, options);
+    } catch (error) {
+      // At the quota, the compaction must still happen. Readers detect it as they do one by another program.
+      if (!isCopysetError(error, 'disk.full')) throw error;
+    }
   }
 
   async #compact(upTo: Revision, options: CallOptions): Promise<void> {
     try {
-      await this.#client.compact({ revision: BigInt(upTo) }, options);
+      await this.#client.compact(upTo, options);
     } catch (error) {
+      if (isCopysetError(error, 'access.denied')) {
+        const message = 'etcd will fill up, because its user may not compact it. Give that user the role root';
+        throw new CopysetError('access.denied', message, { cause: error });
+      }
       if (!isCopysetError(error, 'kv.compacted')) throw error; // This means that etcd was already compacted further.
     }
   }
 }
 
-function trimmedToOf(kv: KeyValue | undefined): Revision {
-  return kv === undefined ? 0 : Number(fromUtf8(kv.value));
+function trimmedToOf(record: EtcdRecord | undefined): Revision {
+  return record === undefined ? 0 : Number(fromUtf8(record.value));
 }
 
-type RevisionEvents = { revision: Revision; puts: Put[]; deletes: Uint8Array[] };
-
-/**
- * Reads the change log from a watch on past revisions: the events of one revision are one change. Collects changes
- * until the revision `upTo` is reached or `limit` changes are complete. `upTo` must be a revision that has events.
- */
-async function collectChanges(
-  responses: AsyncIterable<WatchResponse>,
-  space: KeySpace,
-  { upTo, limit }: { readonly upTo: Revision; readonly limit: number },
-): Promise<Change[]> {
-  const groups: RevisionEvents[] = [];
-  for await (const response of responses) {
-    checkNotCancelled(response);
-    for (const event of response.events) addEvent(groups, event, space);
-    // In a fragmented response, the events of the last revision can continue in the next fragment.
-    const whole = groups.slice(0, response.fragment ? -1 : groups.length);
-    const changes = whole.filter(({ puts, deletes }) => puts.length + deletes.length > 0);
-    if (changes.length >= limit || (whole.at(-1)?.revision ?? 0) >= upTo) return changes.slice(0, limit);
-  }
-  return [];
+function intact(result: VerifiedPage | CopysetError): VerifiedPage {
+  if (result instanceof CopysetError) throw result;
+  return result;
 }
 
-function checkNotCancelled({ canceled, compactRevision, cancelReason }: WatchResponse): void {
-  if (compactRevision > 0n)
-    throw new CopysetError('kv.compacted', `etcd has compacted changes before revision ${compactRevision}`);
-  if (canceled) throw new CopysetError('kv.unreachable', `etcd cancelled a watch: ${cancelReason}`);
-}
-
-function addEvent(groups: RevisionEvents[], { type, kv }: Event, space: KeySpace): void {
-  if (kv === undefined) return;
-  const revision = Number(kv.modRevision);
-  if (groups.at(-1)?.revision !== revision) groups.push({ revision, puts: [], deletes: [] });
-  const key = space.outside(kv.key);
-  if (key === undefined) return;
-  if (type === Event_EventType.DELETE) groups.at(-1)?.deletes.push(key);
-  else groups.at(-1)?.puts.push({ key, value: kv.value });
+function isCommitted(outcome: Outcome): boolean {
+  return !(outcome instanceof CopysetError) && outcome.committed;
 }

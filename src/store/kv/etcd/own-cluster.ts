@@ -83,6 +83,7 @@ export function describeMembers(
   own: View,
   endpoints: readonly string[],
   views: readonly TestedView[],
+  damageOf: (id: string) => DatabaseMember['damage'],
 ): DatabaseMembers {
   const foreign = views.filter((view) => !isSameCluster(view, own));
   const voters = own.members.filter(({ isLearner }) => !isLearner);
@@ -90,6 +91,7 @@ export function describeMembers(
     const answers = views.filter((view) => view.self === id && !foreign.includes(view));
     const impostor = answers.length === 0 ? foreign.find(({ address }) => addresses.includes(address)) : undefined;
     const all = [...answers.map(({ address }) => address), ...addresses];
+    const damage = damageOf(id.toString(16));
     return {
       name: name || id.toString(16),
       address: impostor?.address ?? all[0] ?? peerAddresses[0] ?? '',
@@ -97,6 +99,7 @@ export function describeMembers(
       hosts: [...new Set([...all, ...peerAddresses].map(hostOf))],
       state: impostor !== undefined ? 'foreign' : answers.some(({ works }) => works) ? 'up' : 'down',
       counts: true,
+      ...(damage && { damage }),
     };
   });
   const strangers = foreign

@@ -1,13 +1,10 @@
 /**
- * Reads the space usage and the versions of etcd members from their metrics, which are available without a login.
- * The gRPC call `Status` is not used, because it needs an administrator and reports the quota only since etcd 3.6.
+ * Reads the space usage of etcd members from their metrics. The gRPC call `Status` is not used, because it needs an
+ * administrator in some versions, and reports the quota only since etcd 3.6.
  */
-import { get as getHttp } from 'node:http';
-import { get as getHttps } from 'node:https';
-import { text } from 'node:stream/consumers';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { deadline, systemClock } from '../../../base/clock.ts';
-import type { EtcdTls } from './endpoint.ts';
+import type { EndpointOptions } from './endpoint.ts';
+import { metricIn, readMetrics } from './metrics.ts';
 
 /** How full an etcd member is. */
 export type SpaceUsage = {
@@ -24,52 +21,30 @@ export type SpaceUsage = {
   readonly isManaged?: boolean;
 };
 
-type Members = { readonly endpoints: readonly string[]; readonly tls?: EtcdTls | undefined };
+/** The catalog is full at these fractions of the quota. The rest is kept for leases and deletes (reserve.ts). */
+const fullAt = { used: 0.9, file: 0.95 };
 
-const timeoutMs = 5_000;
-
-/** Returns the version, such as `3.7.4`, of each member that answers. */
-export async function readVersions(
-  { endpoints, tls }: Members,
-  options: CallOptions,
-): Promise<{ readonly endpoint: string; readonly version: string }[]> {
-  using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
-  const ask = async (endpoint: string) => {
-    const metrics = await readMetrics(endpoint, tls, limit.signal).catch(() => '');
-    const version = /^etcd_server_version\{server_version="([\d.]+)/m.exec(metrics)?.[1];
-    return version === undefined ? [] : [{ endpoint, version }];
-  };
-  return (await Promise.all(endpoints.map(ask))).flat();
+/** Returns the bytes that ordinary commits may still use. The catalog is full unless this is positive. */
+export function roomIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number {
+  return Math.min(fullAt.used * quotaBytes - usedBytes, fullAt.file * quotaBytes - fileBytes);
 }
 
 /** Returns the usage of the fullest member that answers, or undefined if no member answers. */
-export async function readSpace({ endpoints, tls }: Members, options: CallOptions): Promise<SpaceUsage | undefined> {
-  using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
-  const answers = await Promise.allSettled(endpoints.map((endpoint) => readMetrics(endpoint, tls, limit.signal)));
-  const usages = answers.flatMap((answer, at) => {
-    const usage = answer.status === 'fulfilled' ? spaceIn(answer.value) : undefined;
-    return usage === undefined
-      ? []
-      : { ...usage, member: `${tls === undefined ? 'http' : 'https'}://${endpoints[at]}` };
-  });
+export async function readSpace(
+  options: EndpointOptions & { readonly endpoints: readonly string[] },
+  call: CallOptions,
+): Promise<SpaceUsage | undefined> {
+  const readAt = async (endpoint: string) => {
+    const usage = spaceIn(await readMetrics(endpoint, options, call));
+    const member = `${options.tls === undefined ? 'http' : 'https'}://${endpoint}`;
+    return usage === undefined ? [] : [{ ...usage, member }];
+  };
+  const usages = (await Promise.all(options.endpoints.map(readAt))).flat();
   return usages.toSorted((left, right) => right.fileBytes - left.fileBytes)[0];
 }
 
-async function readMetrics(endpoint: string, tls: EtcdTls | undefined, signal: AbortSignal): Promise<string> {
-  const { promise, resolve, reject } = Promise.withResolvers<string>();
-  const pem = (bytes: Uint8Array | undefined) => (bytes === undefined ? undefined : Buffer.from(bytes));
-  const options = { signal, ca: pem(tls?.ca), cert: pem(tls?.certificate), key: pem(tls?.key) };
-  const request =
-    tls === undefined
-      ? getHttp(`http://${endpoint}/metrics`, options)
-      : getHttps(`https://${endpoint}/metrics`, options);
-  request.on('response', (response) => resolve(text(response)));
-  request.on('error', reject);
-  return promise;
-}
-
 export function spaceIn(metrics: string): SpaceUsage | undefined {
-  const read = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1] ?? Number.NaN);
+  const read = (name: string) => Number(metricIn(metrics, name));
   const usage = {
     usedBytes: read('etcd_mvcc_db_total_size_in_use_in_bytes'),
     fileBytes: read('etcd_mvcc_db_total_size_in_bytes'),

@@ -6,10 +6,14 @@ import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
-import type { DatabaseMembers } from '../members.ts';
+import type { DatabaseMember, DatabaseMembers } from '../members.ts';
+import { orDamage, verifiedRecords } from './answers.ts';
 import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
-import { Cluster, KV } from './generated/rpc_pb.js';
+import { Cluster } from './generated/rpc_pb.js';
+import { type Member, refuseOtherConnection, transactionCall } from './member.ts';
 import { addressesIn, describeMembers, haveSameMembers, isSameCluster, ownViews, type View } from './own-cluster.ts';
+import { type KeySpace, putOf, readOf } from './transaction.ts';
+import type { Voter } from './verdict.ts';
 
 /** A cluster that Copyset runs itself. Its id is known, and its members change while the store is open. */
 export type ManagedCluster = {
@@ -25,14 +29,17 @@ export type SurveyOptions = EndpointOptions & {
   /** The `host:port` of each etcd member that calls may go to. */
   readonly endpoints: readonly string[];
   readonly managed?: ManagedCluster | undefined;
-  /** The key that records the addresses of all members. */
-  readonly addressesKey: Uint8Array;
+  readonly space: KeySpace;
 };
 
 /** `connection` is the number of the endpoint's connection that the answer came from. */
 type Answer = View & { readonly connection: number };
-/** `recorded` is empty unless the member works. */
-type TestedAnswer = Answer & { readonly works: boolean; readonly recorded: readonly string[] };
+/** `recorded` is empty unless the member works, and its record of the addresses is intact. */
+type TestedAnswer = Answer & {
+  readonly works: boolean;
+  readonly recorded: readonly string[];
+  readonly isDamaged?: boolean;
+};
 
 /** A member is clearly faster if the other one needs twice its time for a read, plus this much. */
 const fasterByMs = 100;
@@ -44,13 +51,23 @@ const advice =
 
 export class Survey {
   readonly #options: SurveyOptions;
+  readonly #onDamage: (member: Member) => Promise<void>;
   readonly #endpoints = new Map<string, Endpoint>();
   /** The store's cluster as it was last seen. */
-  #own: View | undefined;
+  #own: Answer | undefined;
   #isClosed = false;
 
-  constructor(options: SurveyOptions) {
+  constructor(options: SurveyOptions, onDamage: (member: Member) => Promise<void>) {
     this.#options = options;
+    this.#onDamage = onDamage;
+  }
+
+  /** The voters of the store's cluster as it was last seen, sorted by name. */
+  get voters(): readonly Voter[] {
+    return (this.#own?.members ?? [])
+      .filter(({ isLearner }) => !isLearner)
+      .map(({ id, name }) => ({ id: id.toString(16), name: name || id.toString(16) }))
+      .toSorted((left, right) => left.name.localeCompare(right.name));
   }
 
   /** The `host:port` of each member that calls may go to now. */
@@ -59,7 +76,7 @@ export class Survey {
     return voters.length > 0 ? voters : this.#options.endpoints;
   }
 
-  endpoint(address: string): Endpoint {
+  #endpoint(address: string): Endpoint {
     // A survey can outlast the call that started it, and must open no connection then.
     if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
     return getOrCreate(this.#endpoints, address, () => new Endpoint(address, this.#options));
@@ -69,7 +86,49 @@ export class Survey {
    * Returns an endpoint of the store's cluster, if possible the one that is `wanted`. Rejects with `kv.unreachable` or
    * `timeout` if there is none now.
    */
-  async ownMember(wanted: string): Promise<Answer> {
+  async ownMember(wanted: string): Promise<Member> {
+    this.#own = await this.#ownAnswer(wanted);
+    return this.#memberOf(this.#own);
+  }
+
+  /** Updates `voters` from a member that was checked. */
+  async refresh(member: Member): Promise<void> {
+    const answer = await this.#list(member.endpoint.address);
+    refuseOtherConnection(member);
+    this.#own = answer;
+  }
+
+  /** Returns the voters that answer, once for each address. Their advertised addresses come after those of proxies. */
+  async reachVoters(): Promise<Member[]> {
+    const results = await Promise.allSettled(this.#callVoters());
+    return results.flatMap((result) => (result.status === 'fulfilled' ? (result.value ?? []) : []));
+  }
+
+  /** Returns the first voter that answers and is accepted, or undefined if there is none. It never rejects. */
+  findVoter(accepts: (member: Member) => Promise<boolean>): Promise<Member | undefined> {
+    const check = async (member: Member | undefined) => (member && (await accepts(member)) ? member : undefined);
+    return firstFound(this.#callVoters().map((calling) => calling.then(check)));
+  }
+
+  #callVoters(): Promise<Member | undefined>[] {
+    const own = this.#own;
+    if (own === undefined) return [];
+    const voters = own.members.filter(({ isLearner }) => !isLearner);
+    const advertised = voters.length > 1 ? voters.flatMap(({ addresses }) => addresses) : [];
+    const others = this.addresses.filter((address) => !advertised.includes(address));
+    return [...others, ...advertised].map(async (address) => {
+      const answer = await this.#list(address);
+      // A copy of the member from which `own` came has the same ids, but other members.
+      const isOwn = answer.self === own.self ? haveSameMembers(answer, own) : isSameCluster(answer, own);
+      return isOwn && voters.some(({ id }) => id === answer.self) ? this.#memberOf(answer) : undefined;
+    });
+  }
+
+  #memberOf({ self, address, connection }: Answer): Member {
+    return { id: self.toString(16), endpoint: this.#endpoint(address), connection };
+  }
+
+  async #ownAnswer(wanted: string): Promise<Answer> {
     if (this.#own !== undefined) {
       const answer = await this.#list(wanted).catch((error: unknown) => {
         // A managed member stops with every restart of its node. That must not fail calls which were not sent yet.
@@ -89,26 +148,23 @@ export class Survey {
    * Returns the first endpoint of the store's cluster that answers a linearizable read clearly faster than `current`,
    * or undefined if there is none. It never rejects.
    */
-  fasterMember(current: string): Promise<Answer | undefined> {
+  fasterMember(current: string, mayUse: (id: string) => boolean): Promise<Member | undefined> {
     const { clock } = this.#options;
     const compare = async (address: string) => {
       // This call also connects and logs in, which must not count as the member's time.
       const answer = await this.#list(address);
       if (this.#own === undefined || !haveSameMembers(answer, this.#own)) return undefined;
+      if (!mayUse(answer.self.toString(16))) return undefined;
       const startMs = clock.monotonicMs();
       const rival = Promise.allSettled([this.#readAddresses(current)]);
       await this.#readAddresses(address);
       const leadMs = clock.monotonicMs() - startMs + fasterByMs;
-      return (await settlesWithin(rival, leadMs, { clock })) ? undefined : answer;
+      return (await settlesWithin(rival, leadMs, { clock })) ? undefined : this.#memberOf(answer);
     };
-    const { promise, resolve } = Promise.withResolvers<Answer | undefined>();
-    const others = this.addresses.filter((address) => address !== current);
-    const comparisons = others.map((address) => compare(address).then((answer) => answer && resolve(answer)));
-    void Promise.allSettled(comparisons).then(() => resolve(undefined));
-    return promise;
+    return firstFound(this.addresses.filter((address) => address !== current).map(compare));
   }
 
-  async members(): Promise<DatabaseMembers> {
+  async members(damageOf: (id: string) => DatabaseMember['damage']): Promise<DatabaseMembers> {
     const endpoints = this.addresses;
     const answers = await this.#askEndpoints({ untilMajority: false });
     const own = this.#choose(answers);
@@ -116,7 +172,7 @@ export class Survey {
     await this.#remember(chosen);
     const unheard = chosen.members.filter(({ id }) => !own.some(({ self }) => self === id));
     const others = await this.#askOthers(unheard.flatMap(({ addresses }) => addresses));
-    return describeMembers(chosen, endpoints, [...answers, ...others]);
+    return describeMembers(chosen, endpoints, [...answers, ...others], damageOf);
   }
 
   close(): void {
@@ -175,7 +231,7 @@ export class Survey {
   }
 
   async #list(address: string): Promise<Answer> {
-    const endpoint = this.endpoint(address);
+    const endpoint = this.#endpoint(address);
     const { header, members } = await endpoint.call(generated(Cluster.method.memberList), {});
     const connection = endpoint.connections;
     if (members.filter(({ isLearner }) => !isLearner).length === 1)
@@ -195,7 +251,7 @@ export class Survey {
   async #test(address: string): Promise<TestedAnswer> {
     const answer = await this.#list(address);
     try {
-      return { ...answer, works: true, recorded: await this.#readAddresses(address) };
+      return { ...answer, works: true, ...(await this.#readAddresses(address)) };
     } catch (error) {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
       return { ...answer, works: false, recorded: [] };
@@ -203,20 +259,32 @@ export class Survey {
   }
 
   /** The read is linearizable, so only a member that has a leader and is up to date answers it. */
-  async #readAddresses(address: string): Promise<string[]> {
-    const request = { key: this.#options.addressesKey };
-    const { kvs } = await this.endpoint(address).call(generated(KV.method.range), request, { needsLeader: true });
-    return fromUtf8(kvs[0]?.value ?? utf8(''))?.match(/[^,]+/g) ?? [];
+  async #readAddresses(address: string): Promise<Pick<TestedAnswer, 'recorded' | 'isDamaged'>> {
+    const read = { key: this.#options.space.addresses };
+    const request = { success: [readOf(read)] };
+    const { pages, revision } = await this.#endpoint(address).call(transactionCall, request, { needsLeader: true });
+    const records = orDamage(() => verifiedRecords(read, pages[0]?.records ?? [], revision));
+    if (records instanceof CopysetError) return { recorded: [], isDamaged: true };
+    return { recorded: fromUtf8(records[0]?.value ?? utf8(''))?.match(/[^,]+/g) ?? [] };
   }
 
   /** A write that fails, for example at the quota, is repeated by the next survey. */
   async #remember(own: TestedAnswer): Promise<void> {
     this.#own = own;
+    if (own.isDamaged === true) await this.#onDamage(this.#memberOf(own));
     const addresses = addressesIn(own).join();
     if (!own.works || addresses === own.recorded.join()) return;
-    const request = { key: this.#options.addressesKey, value: utf8(addresses) };
-    await this.endpoint(own.address).call(generated(KV.method.put), request).catch(throwIfBug);
+    const request = { success: [putOf(this.#options.space.addresses, utf8(addresses))] };
+    await this.#endpoint(own.address).call(transactionCall, request).catch(throwIfBug);
   }
+}
+
+/** Resolves with the first member that a search finds, or with undefined when all have ended or failed. */
+function firstFound(searches: readonly Promise<Member | undefined>[]): Promise<Member | undefined> {
+  const { promise, resolve } = Promise.withResolvers<Member | undefined>();
+  const ended = Promise.allSettled(searches.map((search) => search.then((member) => member && resolve(member))));
+  void ended.then(() => resolve(undefined));
+  return promise;
 }
 
 /** A wrong password says more than another member that is down. */

@@ -6,29 +6,26 @@
  * becomes a nested transaction with its own comparisons. etcd evaluates all comparisons before it changes anything, and
  * allows only one write per key. No commit in a group may therefore read or write a key that another commit in the
  * group writes. All commits of a group get the same revision.
- *
- * A member that has reached its quota refuses transactions that put a key, but it does not check nested transactions.
- * Commits that free space are nested for that reason, and so is the put of the head key (see `KeySpace`).
  */
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { present } from '../../../base/assert.ts';
-import { asBuffer, concatBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
+import { concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
 import type { Commit, CommitResult, Expectation, Revision } from '../kv.ts';
+import { type Answer, orDamage, type Read, verifiedRecords, zeroKey } from './answers.ts';
 import {
   Compare_CompareResult,
   Compare_CompareTarget,
   type CompareSchema,
-  type RangeRequestSchema,
   type RequestOpSchema,
-  type TxnResponse,
 } from './generated/rpc_pb.js';
 
 type Compare = MessageInitShape<typeof CompareSchema>;
 type RequestOp = MessageInitShape<typeof RequestOpSchema>;
 
-type Transaction = {
+export type Transaction = {
   readonly compare?: Compare[];
   readonly success: RequestOp[];
   readonly failure?: RequestOp[];
@@ -39,28 +36,46 @@ type Transaction = {
  * nested transaction.
  */
 const maxOperations = 128;
+/** Every group also writes the head key and reads the marks. */
+const ownOperations = 2;
 
 /**
  * The keys of a store in etcd, below its prefix. This layout is frozen:
  * - `c`, the head key, is written by every commit, so its mod_revision is the newest revision of this store;
  * - `d` + key is an entry;
  * - `m` lists the addresses that the cluster's members had when they were last seen (own-cluster.ts);
- * - `t` is the revision to which the change log was trimmed. `c` sorts just before the entries, so that one watch
- *   covers both.
+ * - `r` exists while a client has the turn to compare the members (turn.ts);
+ * - `t` is the revision to which the change log was trimmed;
+ * - `v` + a member's id is the start time of its last process that was compared (referee.ts);
+ * - `x` is written when the change log is cut, and `x` + `ID STATE` marks a damaged member (exclusions.ts).
+ *
+ * `c` sorts just before the entries, so that one watch covers both. Every value ends with a checksum, which covers the
+ * whole key including the prefix.
  */
 export class KeySpace {
   readonly head: Uint8Array;
   readonly addresses: Uint8Array;
+  readonly turn: Uint8Array;
   readonly trimmed: Uint8Array;
+  readonly marks: Uint8Array;
+  /** The range in which every record must verify. If the store owns the cluster, it covers damaged prefixes too. */
+  readonly all: Read;
   /** End of the range of entries, exclusive. */
   readonly end: Uint8Array;
   readonly #entries: Uint8Array;
+  readonly #prefix: Uint8Array;
 
-  constructor(prefix: Uint8Array) {
+  constructor(prefix: Uint8Array, { ownsCluster = false } = {}) {
     if (prefix.byteLength === 0) throw new CopysetError('request.invalid', 'a store in etcd needs a prefix of its own');
     this.head = concatBytes(prefix, utf8('c'));
     this.addresses = concatBytes(prefix, utf8('m'));
     this.trimmed = concatBytes(prefix, utf8('t'));
+    this.turn = concatBytes(prefix, utf8('r'));
+    this.marks = concatBytes(prefix, utf8('x'));
+    this.all = ownsCluster
+      ? { key: zeroKey, rangeEnd: zeroKey }
+      : { key: prefix, rangeEnd: prefixEnd(prefix) ?? zeroKey };
+    this.#prefix = prefix;
     this.#entries = concatBytes(prefix, utf8('d'));
     this.end = prefixEnd(this.#entries) as Uint8Array;
   }
@@ -69,13 +84,15 @@ export class KeySpace {
     return concatBytes(this.#entries, key);
   }
 
-  /** Converts an etcd key to the key of an entry. Returns undefined for the head key. */
-  outside(etcdKey: Uint8Array): Uint8Array | undefined {
-    if (asBuffer(etcdKey).equals(this.head)) return undefined;
-    return this.ofEntry(etcdKey);
+  compared(id: string): Uint8Array {
+    return concatBytes(this.#prefix, utf8(`v${id}`));
   }
 
-  /** Like `outside`, for a key that is known to be that of an entry. */
+  isEntry(etcdKey: Uint8Array): boolean {
+    return equalBytes(etcdKey.subarray(0, this.#entries.byteLength), this.#entries);
+  }
+
+  /** Converts the etcd key of an entry to the entry's own key. */
   ofEntry(etcdKey: Uint8Array): Uint8Array {
     return etcdKey.subarray(this.#entries.byteLength);
   }
@@ -97,7 +114,7 @@ export function newGroup(): (commit: Commit) => boolean {
     const isIndependent =
       !writes.some((key) => written.has(key) || readKeys.has(key) || readRanges.some((range) => covers(range, key))) &&
       !reads.some((read) => (read.to === undefined ? written.has(read.from) : written.values().some(within(read))));
-    if (!isIndependent || (count > 0 && count + 2 + size > maxOperations)) return false;
+    if (!isIndependent || (count > 0 && count + 1 + ownOperations + size > maxOperations)) return false;
     count = count + 1;
     largest = size;
     for (const key of writes) written.add(key);
@@ -126,27 +143,21 @@ function within(range: Interval): (key: string) => boolean {
   return (key) => covers(range, key);
 }
 
-export type GroupOptions = {
-  /** The cluster has reached its quota. */
-  readonly isFull: boolean;
-};
-
-export function groupTransaction(commits: readonly Commit[], space: KeySpace, { isFull }: GroupOptions): Transaction {
-  const head = operation('requestPut', { key: space.head });
-  const [first, ...more] = commits;
-  if (first !== undefined && more.length === 0 && !isFull) {
-    const single = transactionOf(first, space);
-    return { ...single, success: countWrites(first) === 0 ? [] : [...single.success, head] };
-  }
-  const inner = commits.map((commit) => operation('requestTxn', transactionOf(commit, space)));
-  if (commits.every((commit) => countWrites(commit) === 0)) return { success: inner };
-  return { success: [...inner, isFull ? operation('requestTxn', { success: [head] }) : head] };
+export function groupTransaction(commits: readonly Commit[], space: KeySpace): Transaction {
+  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head)] : [];
+  const inner = commits.map((commit) => transactionOf(commit, space));
+  const [first] = inner;
+  if (first !== undefined && inner.length === 1) return { ...first, success: [...first.success, ...head] };
+  return { success: [...inner.map((value): RequestOp => ({ request: { case: 'requestTxn', value } })), ...head] };
 }
+
+/** The result of a commit, or `catalog.damaged` if its answer has a damaged record. */
+export type Outcome = CommitResult | CopysetError;
 
 type ShortTransaction = {
   readonly transaction: Transaction;
-  /** Returns undefined if a shared expectation has failed. Nothing was written; `groupTransaction` tells why. */
-  resultsOf(answer: TxnResponse): CommitResult[] | undefined;
+  /** If a shared expectation has failed, every result names it, although an earlier one may have failed too. */
+  readonly resultsOf: (answer: Answer) => Outcome[];
 };
 
 /** For a smaller group, sharing saves too little to risk a second call. */
@@ -165,16 +176,19 @@ export function transactionWithSharedChecks(commits: readonly Commit[], space: K
   if (shared.length === 0) return undefined;
   const isOwn = (own: Expectation) => !shared.some((one) => isSameValue(one, own));
   const rest = commits.map((commit) => ({ ...commit, expect: (commit.expect ?? []).filter(isOwn) }));
-  const group = { isFull: false };
-  const withOriginalIndex = (result: CommitResult, at: number): CommitResult => {
-    if (result.committed) return result;
+  const withOriginalIndex = (result: Outcome, at: number): Outcome => {
+    if (result instanceof CopysetError || result.committed) return result;
     const failed = present(rest[at]?.expect[result.failed], 'the expectation that failed');
     return { committed: false, failed: commits[at]?.expect?.indexOf(failed) as number };
   };
-  return {
-    transaction: { ...groupTransaction(rest, space, group), compare: shared.map((one) => comparison(one, space)) },
-    resultsOf: (answer) => (answer.succeeded ? groupResults(rest, answer, group).map(withOriginalIndex) : undefined),
+  const resultsOf = (answer: Answer): Outcome[] => {
+    if (answer.succeeded) return groupResults(rest, answer, space).map(withOriginalIndex);
+    const failed = orDamage(() => shared[firstFailed(shared, answer, space)] as Expectation);
+    if (failed instanceof CopysetError) return commits.map(() => failed);
+    const isFailed = (own: Expectation) => isSameValue(own, failed);
+    return commits.map(({ expect = [] }) => ({ committed: false, failed: expect.findIndex(isFailed) }));
   };
+  return { transaction: { ...transactionOf({ expect: shared }, space), ...groupTransaction(rest, space) }, resultsOf };
 }
 
 function isSameValue(left: Expectation, right: Expectation): boolean {
@@ -183,17 +197,14 @@ function isSameValue(left: Expectation, right: Expectation): boolean {
 }
 
 /** Extracts the result of each commit from the response to `groupTransaction`. */
-export function groupResults(
-  commits: readonly Commit[],
-  answer: TxnResponse,
-  { isFull }: GroupOptions,
-): CommitResult[] {
-  const revision = revisionOf(answer);
-  const isSingle = commits.length === 1 && !isFull;
-  return commits.map((commit, at) => {
-    const { response } = isSingle ? { response: undefined } : present(answer.responses[at], 'the answer to a commit');
-    const own = response?.case === 'responseTxn' ? response.value : answer;
-    return own.succeeded ? { committed: true, revision } : { committed: false, failed: firstFailed(commit, own) };
+export function groupResults(commits: readonly Commit[], answer: Answer, space: KeySpace): Outcome[] {
+  const { revision } = answer;
+  return commits.map(({ expect = [] }, at) => {
+    const own = commits.length === 1 ? answer : present(answer.nested[at], 'the answer to a commit');
+    if (own.succeeded) return { committed: true, revision };
+    return orDamage(
+      (): CommitResult => ({ committed: false, failed: firstFailed(expect, { ...own, revision }, space) }),
+    );
   });
 }
 
@@ -206,30 +217,27 @@ function transactionOf(commit: Commit, space: KeySpace): Transaction {
   return {
     compare: expectations.map((expectation) => comparison(expectation, space)),
     success: effects(commit, space),
-    failure: expectations.map((expectation) => operation('requestRange', readRequest(expectation, space))),
+    failure: expectations.map((expectation) => readOf(readRequest(expectation, space))),
   };
 }
 
 /**
  * Returns a comparison that holds if the key has not been written since `modRevision`. With 0, the key must be absent.
  */
-export function unchangedSince(key: Uint8Array, modRevision: bigint): Compare {
-  const targetUnion = { case: 'modRevision' as const, value: modRevision };
+export function unchangedSince(key: Uint8Array, modRevision: Revision): Compare {
+  const targetUnion = { case: 'modRevision' as const, value: BigInt(modRevision) };
   return { result: Compare_CompareResult.EQUAL, target: Compare_CompareTarget.MOD, key, targetUnion };
 }
 
-/** Finds the first failed expectation from the reads of a failed transaction. */
-function firstFailed({ expect = [] }: Commit, { responses }: TxnResponse): number {
-  return expect.findIndex((expectation, index) => {
-    const response = responses[index]?.response;
-    const found = response?.case === 'responseRange' ? response.value.kvs[0] : undefined;
-    if (expectation.kind !== 'value') return found !== undefined;
-    return found === undefined || !equalBytes(found.value, expectation.value);
+/** Finds the first failed expectation from the reads of a failed transaction. Throws if any of them shows damage. */
+function firstFailed(expect: readonly Expectation[], { pages, revision }: Answer, space: KeySpace): number {
+  const held = expect.map((expectation, at) => {
+    const [found] = verifiedRecords(readRequest(expectation, space), pages[at]?.records ?? [], revision);
+    if (expectation.kind !== 'value') return found === undefined;
+    return found !== undefined && equalBytes(found.value, expectation.value);
   });
-}
-
-function revisionOf({ header }: { readonly header?: { readonly revision: bigint } | undefined }): Revision {
-  return Number(header?.revision ?? 0n);
+  if (held.includes(false)) return held.indexOf(false);
+  throw new CopysetError('catalog.damaged', 'etcd refused a commit although its records are as the commit expects');
 }
 
 /**
@@ -239,13 +247,9 @@ function revisionOf({ header }: { readonly header?: { readonly revision: bigint 
 function comparison(expectation: Expectation, space: KeySpace): Compare {
   const result = Compare_CompareResult.EQUAL;
   if (expectation.kind === 'value') {
-    const { key, value } = expectation;
-    return {
-      result,
-      target: Compare_CompareTarget.VALUE,
-      key: space.inside(key),
-      targetUnion: { case: 'value', value },
-    };
+    const key = space.inside(expectation.key);
+    const value = withChecksum(key, expectation.value);
+    return { result, target: Compare_CompareTarget.VALUE, key, targetUnion: { case: 'value', value } };
   }
   const target = Compare_CompareTarget.CREATE;
   const targetUnion = { case: 'createRevision' as const, value: 0n };
@@ -254,20 +258,16 @@ function comparison(expectation: Expectation, space: KeySpace): Compare {
   return { result, target, targetUnion, key, rangeEnd };
 }
 
-/**
- * Returns the read that shows whether an expectation held. It fetches the value only if the expectation depends on it.
- */
-function readRequest(expectation: Expectation, space: KeySpace): MessageInitShape<typeof RangeRequestSchema> {
-  if (expectation.kind === 'value') return { key: space.inside(expectation.key) };
-  if (expectation.kind === 'absent') return { key: space.inside(expectation.key), keysOnly: true };
-  const [key, rangeEnd] = [space.inside(expectation.from), space.inside(expectation.to)];
-  return { key, rangeEnd, keysOnly: true, limit: 1n };
+/** Returns the read that shows whether an expectation held. */
+function readRequest(expectation: Expectation, space: KeySpace): Read {
+  if (expectation.kind !== 'empty-range') return { key: space.inside(expectation.key) };
+  return { key: space.inside(expectation.from), rangeEnd: space.inside(expectation.to), limit: 1n };
 }
 
 function effects({ put = [], delete: deletes = [] }: Commit, space: KeySpace): RequestOp[] {
   return [
-    ...put.map(({ key, value }) => operation('requestPut', { key: space.inside(key), value })),
-    ...deletes.map((key) => operation('requestDeleteRange', { key: space.inside(key) })),
+    ...put.map(({ key, value }) => putOf(space.inside(key), value)),
+    ...deletes.map((key) => deleteOf(space.inside(key))),
   ];
 }
 
@@ -276,11 +276,19 @@ function countWrites({ put = [], delete: deletes = [] }: Commit): number {
   return put.length + deletes.length;
 }
 
-type Request = NonNullable<RequestOp['request']>;
+/** These operations trim the change log up to their own revision, so that all its readers start again with a scan. */
+export function cutLog(space: KeySpace): RequestOp[] {
+  return [putOf(space.marks), deleteOf(space.trimmed), putOf(space.head)];
+}
 
-export function operation<C extends NonNullable<Request['case']>>(
-  name: C,
-  value: Extract<Request, { case?: C }>['value'],
-): RequestOp {
-  return { request: { case: name, value } as Request };
+export function readOf(read: Read): RequestOp {
+  return { request: { case: 'requestRange', value: read } };
+}
+
+export function putOf(key: Uint8Array, value = emptyBytes): RequestOp {
+  return { request: { case: 'requestPut', value: { key, value: withChecksum(key, value) } } };
+}
+
+export function deleteOf(key: Uint8Array): RequestOp {
+  return { request: { case: 'requestDeleteRange', value: { key } } };
 }

@@ -15,7 +15,7 @@ import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { LeasedKv } from '../../catalog/leased-kv.ts';
 import { findRunningNodes } from '../../catalog/nodes.ts';
-import type { SpaceUsage } from '../../kv/etcd/space.ts';
+import { roomIn, type SpaceUsage } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { openCatalogAt, type SharedKv } from './catalog-url.ts';
 import { startLocalPostgres } from './local-postgres.ts';
@@ -26,7 +26,6 @@ const checkSpaceEveryMs = 60_000;
 const recheckSpaceMs = 5_000;
 const adviseMoveAt = 0.5;
 const warnAt = 0.8;
-const fullAt = 0.99;
 
 /** An open database. `close` also stops the local PostgreSQL server, if one was started for the database. */
 export type Database = { readonly kv: SharedKv; readonly close: () => Promise<void> };
@@ -172,7 +171,7 @@ export class CatalogSpace {
   }
 
   get isFull(): boolean {
-    return this.usage !== undefined && this.usage.fileBytes >= fullAt * this.usage.quotaBytes;
+    return this.usage !== undefined && roomIn(this.usage) <= 0;
   }
 }
 
@@ -194,8 +193,9 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
 }
 
 /** A site defragments its own etcd, so the operator only has to act if the records themselves need the space. */
-function managedSpaceProblem({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): Issue | undefined {
-  const isNearlyFull = usedBytes >= warnAt * quotaBytes || fileBytes >= fullAt * quotaBytes;
+function managedSpaceProblem(usage: SpaceUsage): Issue | undefined {
+  const { usedBytes, quotaBytes } = usage;
+  const isNearlyFull = usedBytes >= warnAt * quotaBytes || roomIn(usage) <= 0;
   const isLarge = usedBytes >= adviseMoveAt * quotaBytes;
   if (!isLarge && !isNearlyFull) return undefined;
   const percent = Math.floor((100 * usedBytes) / quotaBytes);

@@ -3,6 +3,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { memberChangesKey } from '../../catalog/records/lease.ts';
 import { memberChangesCodec } from '../../catalog/records/member-changes.ts';
+import { verifiedValue } from '../../kv/checksum.ts';
 import { type Endpoint, type EtcdTls, generated } from '../../kv/etcd/endpoint.ts';
 import { type EtcdKv, openEtcdKv } from '../../kv/etcd/etcd-kv.ts';
 import { KV } from '../../kv/etcd/generated/rpc_pb.js';
@@ -44,6 +45,6 @@ export async function refuseOldCopy(endpoint: Endpoint, changeCount = 0): Promis
   if (changeCount === 0) return;
   const key = new KeySpace(prefix).inside(memberChangesKey);
   const { kvs } = await endpoint.call(generated(KV.method.range), { key }, { needsLeader: true });
-  if (kvs.some(({ value }) => memberChangesCodec.decode(value).count >= changeCount)) return;
+  if (kvs.some(({ value }) => memberChangesCodec.decode(verifiedValue(key, value)).count >= changeCount)) return;
   throw new CopysetError('kv.unreachable', `etcd at ${endpoint.address} was started from an old copy`);
 }

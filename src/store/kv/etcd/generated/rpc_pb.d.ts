@@ -1530,6 +1530,48 @@ export enum AlarmRequest_AlarmAction {
 export declare const AlarmRequest_AlarmActionSchema: GenEnum<AlarmRequest_AlarmAction>;
 
 /**
+ * @generated from message etcdserverpb.HashKVRequest
+ */
+export declare type HashKVRequest = Message<"etcdserverpb.HashKVRequest"> & {
+  /**
+   * @generated from field: int64 revision = 1;
+   */
+  revision: bigint;
+};
+
+/**
+ * Describes the message etcdserverpb.HashKVRequest.
+ * Use `create(HashKVRequestSchema)` to create a new message.
+ */
+export declare const HashKVRequestSchema: GenMessage<HashKVRequest>;
+
+/**
+ * @generated from message etcdserverpb.HashKVResponse
+ */
+export declare type HashKVResponse = Message<"etcdserverpb.HashKVResponse"> & {
+  /**
+   * @generated from field: etcdserverpb.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader | undefined;
+
+  /**
+   * @generated from field: uint32 hash = 2;
+   */
+  hash: number;
+
+  /**
+   * @generated from field: int64 compact_revision = 3;
+   */
+  compactRevision: bigint;
+};
+
+/**
+ * Describes the message etcdserverpb.HashKVResponse.
+ * Use `create(HashKVResponseSchema)` to create a new message.
+ */
+export declare const HashKVResponseSchema: GenMessage<HashKVResponse>;
+
+/**
  * @generated from enum etcdserverpb.AlarmType
  */
 export enum AlarmType {
@@ -1734,6 +1776,16 @@ export declare const Maintenance: GenService<{
     methodKind: "unary";
     input: typeof DefragmentRequestSchema;
     output: typeof DefragmentResponseSchema;
+  },
+  /**
+   * HashKV computes the hash of all MVCC keys up to a given revision.
+   *
+   * @generated from rpc etcdserverpb.Maintenance.HashKV
+   */
+  hashKV: {
+    methodKind: "unary";
+    input: typeof HashKVRequestSchema;
+    output: typeof HashKVResponseSchema;
   },
   /**
    * MoveLeader requests current leader node to transfer its leadership to transferee.

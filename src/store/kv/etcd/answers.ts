@@ -1,0 +1,139 @@
+/**
+ * Decodes and verifies etcd's answers to transactions. The generated decoder creates several objects and three BigInts
+ * for each key, which took a large part of the time of a listing. The field numbers are those in proto/.
+ */
+import { BinaryReader } from '@bufbuild/protobuf/wire';
+import { compareBytes, emptyBytes, equalBytes } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { verifiedValue } from '../checksum.ts';
+import type { Revision } from '../kv.ts';
+
+/** Reads one key of etcd, or the keys in [key, rangeEnd). */
+export type Read = {
+  readonly key: Uint8Array;
+  readonly rangeEnd?: Uint8Array;
+  readonly limit?: bigint;
+  readonly revision?: bigint;
+  readonly countOnly?: boolean;
+  readonly serializable?: boolean;
+};
+
+export type EtcdRecord = { key: Uint8Array; value: Uint8Array; revision: Revision; created: Revision };
+export type Page = { records: EtcdRecord[]; more: boolean };
+
+/** The ids are hexadecimal. A nested transaction has no header. */
+export type Header = { cluster: string; member: string; revision: Revision };
+
+/** `pages` has the answers to the reads and `nested` those to the nested transactions, both in the request's order. */
+export type Answer = Header & { succeeded: boolean; pages: Page[]; nested: Answer[] };
+
+const fields = {
+  header: { cluster: 1, member: 2, revision: 3 },
+  keyValue: { key: 1, createRevision: 2, modRevision: 3, value: 5 },
+  rangeResponse: { kvs: 2, more: 3 },
+  responseOp: { responseRange: 1, responseTxn: 4 },
+  txnResponse: { header: 1, succeeded: 2, responses: 3 },
+} as const;
+
+/** Decodes a `TxnResponse`. Keys and values are views of `bytes`, and are not verified yet. */
+export function decodeAnswer(bytes: Uint8Array): Answer {
+  return readAnswer(new BinaryReader(bytes), bytes.byteLength);
+}
+
+/** Returns the records without their checksums. Throws `catalog.damaged` unless all of them can answer the read. */
+export function verifiedRecords(read: Read, records: readonly EtcdRecord[], newest: Revision): EtcdRecord[] {
+  return records.map(({ key, value: stored, revision, created }, at) => {
+    const value = verifiedValue(key, stored);
+    const previous = records[at - 1];
+    const isAtEdge = at === 0 || at === records.length - 1;
+    if ((isAtEdge && !covers(read, key)) || (previous !== undefined && compareBytes(previous.key, key) >= 0))
+      throw new CopysetError('catalog.damaged', 'etcd returned a record of the catalog in the place of another one');
+    // etcd assigns the revisions, so the checksum cannot cover them.
+    if (created < 1 || created > revision || revision > newest)
+      throw new CopysetError('catalog.damaged', 'etcd returned a record of the catalog with an impossible revision');
+    return { key, value, revision, created };
+  });
+}
+
+/** Returns `catalog.damaged` instead of throwing it, so that it does not fail the other calls of a group. */
+export function orDamage<T>(verify: () => T): T | CopysetError {
+  try {
+    return verify();
+  } catch (error) {
+    if (isCopysetError(error, 'catalog.damaged')) return error;
+    throw error;
+  }
+}
+
+/** As the end of a range, this key means that the range has no end. */
+export const zeroKey = Uint8Array.of(0);
+
+function covers({ key: from, rangeEnd }: Read, key: Uint8Array): boolean {
+  if (rangeEnd === undefined) return equalBytes(key, from);
+  return compareBytes(key, from) >= 0 && (compareBytes(key, rangeEnd) < 0 || equalBytes(rangeEnd, zeroKey));
+}
+
+/** Reads the length of a nested message, and returns the position after that message. */
+function endOfMessage(reader: BinaryReader): number {
+  const length = reader.uint32();
+  return reader.pos + length;
+}
+
+function readAnswer(reader: BinaryReader, end: number): Answer {
+  const answer: Answer = { cluster: '', member: '', revision: 0, succeeded: false, pages: [], nested: [] };
+  while (reader.pos < end) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.txnResponse.header) readHeader(reader, answer);
+    else if (tag >>> 3 === fields.txnResponse.succeeded) answer.succeeded = reader.bool();
+    else if (tag >>> 3 === fields.txnResponse.responses) readResponse(reader, answer);
+    else reader.skip(tag & 7);
+  }
+  return answer;
+}
+
+function readHeader(reader: BinaryReader, into: Header): void {
+  for (const end = endOfMessage(reader); reader.pos < end; ) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.header.cluster) into.cluster = BigInt(reader.uint64()).toString(16);
+    else if (tag >>> 3 === fields.header.member) into.member = BigInt(reader.uint64()).toString(16);
+    else if (tag >>> 3 === fields.header.revision) into.revision = Number(reader.int64());
+    else reader.skip(tag & 7);
+  }
+}
+
+function readResponse(reader: BinaryReader, into: Answer): void {
+  for (const end = endOfMessage(reader); reader.pos < end; ) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.responseOp.responseRange) into.pages.push(readPage(reader));
+    else if (tag >>> 3 === fields.responseOp.responseTxn) into.nested.push(readAnswer(reader, endOfMessage(reader)));
+    else reader.skip(tag & 7);
+  }
+}
+
+function readPage(reader: BinaryReader): Page {
+  const page: Page = { records: [], more: false };
+  for (const end = endOfMessage(reader); reader.pos < end; ) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.rangeResponse.kvs) page.records.push(readRecord(reader));
+    else if (tag >>> 3 === fields.rangeResponse.more) page.more = reader.bool();
+    else reader.skip(tag & 7);
+  }
+  return page;
+}
+
+function readRecord(reader: BinaryReader): EtcdRecord {
+  const record: EtcdRecord = { key: emptyBytes, value: emptyBytes, revision: 0, created: 0 };
+  for (const end = endOfMessage(reader); reader.pos < end; ) {
+    // etcd passes on fields that it does not know, so a damaged tag can have a known number and another type.
+    const tag = reader.uint32();
+    if (tag === bytesTag(fields.keyValue.key)) record.key = reader.bytes();
+    else if (tag === bytesTag(fields.keyValue.value)) record.value = reader.bytes();
+    else if (tag === numberTag(fields.keyValue.modRevision)) record.revision = Number(reader.int64());
+    else if (tag === numberTag(fields.keyValue.createRevision)) record.created = Number(reader.int64());
+    else reader.skip(tag & 7);
+  }
+  return record;
+}
+
+const numberTag = (field: number) => field << 3;
+const bytesTag = (field: number) => (field << 3) | 2;

@@ -1,0 +1,205 @@
+/** Bits flip in the files of real members of etcd. */
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { flipBitInEtcd } from '../../../../test/support/etcd-damage.ts';
+import { requireLogin, startEtcd } from '../../../../tools/engines/etcd.ts';
+import { type EtcdMember, startEtcdCluster, whyNoEtcdCluster } from '../../../../tools/engines/etcd-cluster.ts';
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import { put } from '../conformance/support.conformance.ts';
+import { type EtcdKv, type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
+
+const missing = whyNoEtcdCluster();
+if (missing !== undefined) test.skip(`damage in etcd: skipped: ${missing}`);
+
+const waiting = { timeout: 30_000 };
+const [key, value] = ['the key', 'the value'];
+const asWritten = { kind: 'value', ...put(key, value) } as const;
+const damaged = { code: 'catalog.damaged' };
+
+/** The client's URL names only this member, so it begins there. */
+async function open({ endpoint }: Pick<EtcdMember, 'endpoint'>, options: Partial<EtcdKvOptions> = {}): Promise<EtcdKv> {
+  const kv = await openEtcdKv({ endpoints: [endpoint], prefix: utf8('store/'), ...options });
+  onTestFinished(() => kv.close());
+  return kv;
+}
+
+/** Writes two records, and returns their revision. */
+async function fill(kv: EtcdKv): Promise<number> {
+  await kv.commit({ put: [put(key, value), put('other', 'second value')] });
+  return (await kv.status()).revision;
+}
+
+/** The write of another store makes etcd read the damaged record from its file. */
+async function flip({ folder, endpoint }: Pick<EtcdMember, 'folder' | 'endpoint'>, bytes: string): Promise<void> {
+  await flipBitInEtcd(folder, bytes);
+  await fetch(`http://${endpoint}/v3/kv/put`, { method: 'POST', body: JSON.stringify({ key: btoa('unrelated') }) });
+}
+
+async function start() {
+  const cluster = await startEtcdCluster();
+  onTestFinished(async () => await cluster[Symbol.asyncDispose]());
+  const [first, second, third] = cluster.members;
+  const kv = await open(first);
+  return { first, second, third, kv, since: await fill(kv) };
+}
+
+const read = async (kv: EtcdKv, name = key) => fromUtf8((await kv.get(utf8(name)))?.value ?? utf8('not found'));
+const verdict = async (kv: EtcdKv) => (await kv.verify()).members.map(({ state }) => state).join(' ');
+const confirmNewPass = async (kv: EtcdKv) => kv.confirmReads((await kv.status()).revision);
+
+async function marks(kv: EtcdKv): Promise<string> {
+  await kv.damagedMembers();
+  return (await kv.members()).members.map(({ damage = 'good' }) => damage).join(' ');
+}
+
+/** Returns the first result of a call that fails while etcd elects a leader. */
+async function firstResult<T>(call: () => Promise<T>): Promise<T | undefined> {
+  const results: T[] = [];
+  await expect.poll(async () => results.push(await call()), waiting).toBe(1);
+  return results[0];
+}
+
+describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, () => {
+  test('a damaged record is read elsewhere, and its member is not used until it agrees again', async () => {
+    const { first, kv, since } = await start();
+    const bystander = await open(first);
+    await flip(first, value);
+    expect(await read(kv)).toBe(value);
+    expect((await bystander.range({ from: utf8('z'), limit: 1 })).doubtedTo).toBeGreaterThan(since);
+    for (const client of [bystander, await open(first)])
+      expect(await client.commit({ expect: [asWritten] })).toMatchObject({ committed: true });
+    await expect(bystander.changes(since, 1)).rejects.toMatchObject({ code: 'kv.compacted' });
+    await expect.poll(() => marks(bystander), waiting).toBe('outvoted good good');
+    await confirmNewPass(kv);
+
+    await flip(first, 'uhe value');
+    expect(await verdict(kv)).toBe('agrees agrees agrees');
+    expect(await marks(bystander)).toBe('good good good');
+    await expect(kv.confirmReads(since)).rejects.toMatchObject(damaged);
+  });
+
+  test.each([1, 5])('%i commits that only a damaged member refuses have an unknown outcome', async (count) => {
+    const { first, second, kv } = await start();
+    await flip(first, value);
+    const commits = Array.from({ length: count }, (_, at) => ({ expect: [asWritten], put: [put(`new ${at}`, '1')] }));
+    for (const result of await Promise.allSettled(commits.map((commit) => kv.commit(commit))))
+      expect(result).toMatchObject({ reason: { code: 'kv.unknown_outcome' } });
+    expect(await read(kv, 'new 0')).toBe('1');
+    // Now all records of the member verify, but its revision lags for ever.
+    await flip(first, 'uhe value');
+    expect(await verdict(await open(second))).toBe('outvoted agrees agrees');
+  });
+
+  test.each(['changes', 'verify'] as const)('damage in the history is found by %s', async (finder) => {
+    const { first, kv } = await start();
+    await kv.commit({ put: [put(key, 'newer')] });
+    await flip(first, value);
+    if (finder === 'verify') await kv.verify();
+    else await expect(kv.changes(0, 10)).rejects.toMatchObject({ code: 'kv.compacted' });
+    await expect.poll(() => marks(kv), waiting).toBe('outvoted good good');
+  });
+
+  test('a member that has lost a record in a restart is not used', async () => {
+    const { first, second, third } = await start();
+    await flip(first, `store/d${key}`);
+    await Promise.all([first, second, third].map((member) => member.kill()));
+    await Promise.all([first, second, third].map((member) => member.start()));
+    const kv = await open(first);
+    expect(await read(kv)).toBe(value);
+    expect(await marks(kv)).toBe('outvoted good good');
+  });
+
+  test('a member that is down stops purges only if it served the reads, or if the others differ', async () => {
+    const { first, second, third, kv } = await start();
+    const voters = [third.endpoint];
+    const moving = await open(third, { managed: { cluster: (await kv.status()).incarnation, voters: () => voters } });
+    const { revision } = await moving.status();
+    await third.kill();
+    voters.push(first.endpoint);
+    await firstResult(() => confirmNewPass(moving));
+    await expect(moving.confirmReads(revision)).rejects.toThrow('db3');
+
+    await flip(second, value);
+    await expect(confirmNewPass(kv)).rejects.toMatchObject(damaged);
+    expect(await verdict(kv)).toBe('disputed disputed absent');
+    expect(await marks(kv)).toBe('good suspected good');
+    await third.start();
+    await expect.poll(() => marks(kv), waiting).toBe('good outvoted good');
+    await confirmNewPass(kv);
+  });
+
+  test('a majority with the same damage outvotes nobody, and damage on all fails only that record', async () => {
+    const { first, second, third, kv } = await start();
+    for (const member of [first, second]) await flip(member, value);
+    expect(await read(kv)).toBe(value);
+    expect(await verdict(kv)).toBe('disputed disputed disputed');
+    expect(await marks(kv)).toBe('suspected suspected good');
+
+    await flip(third, value);
+    const results = await Promise.allSettled([read(kv), read(kv, 'other')]);
+    expect(results).toMatchObject([{ reason: damaged }, { value: 'second value' }]);
+    expect(await kv.commit({ put: [put('new', '1')] })).toMatchObject({ committed: true });
+    await expect(confirmNewPass(kv)).rejects.toMatchObject(damaged);
+  });
+
+  test('a user who may not ask for hashes compares the records', async () => {
+    const { first, second } = await start();
+    const user = { name: 'copyset', password: 'secret' };
+    await flip(second, `store/d${key}`);
+    await second.start();
+    await requireLogin(first, [user], 'store');
+    expect(await verdict(await open(first, { user }))).toBe('agrees outvoted agrees');
+  });
+
+  test('healthy members agree during commits and compactions', async () => {
+    const { kv } = await start();
+    await Promise.all(Array.from({ length: 2_500 }, (_, at) => kv.commit({ put: [put(`key ${at}`, '1')] })));
+    const churn = async () => {
+      for (let at = 0; at < 5; at++) await kv.commit({ put: [put('other', `${at}`)] });
+      await kv.trim((await kv.status()).revision);
+    };
+    for (let round = 0; round < 10; round++) {
+      const [verification] = await Promise.all([kv.verify(), churn()]);
+      expect(verification).toMatchObject({ records: 2_502, problems: [] });
+      expect(await marks(kv)).toBe('good good good');
+    }
+  });
+});
+
+describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () => {
+  async function startAlone() {
+    const etcd = await startEtcd();
+    onTestFinished(() => etcd.stop());
+    const kv = await open(etcd);
+    return { etcd, kv, since: await fill(kv) };
+  }
+
+  test('only the damaged record fails, and it is still reported after its key has moved', async () => {
+    const { etcd, kv, since } = await startAlone();
+    await flip(etcd, `d${key}`);
+    const commits = [{ expect: [{ kind: 'absent', key: utf8(key) }] }, { put: [put('new', '1')] }] as const;
+    const results = await Promise.allSettled([read(kv), read(kv, 'other'), ...commits.map((each) => kv.commit(each))]);
+    expect(results).toMatchObject([
+      { reason: damaged },
+      { value: 'second value' },
+      { reason: damaged },
+      { value: { committed: true } },
+    ]);
+    expect(await marks(kv)).toBe('good');
+    await etcd.restart();
+    expect(await firstResult(() => kv.verify())).toMatchObject({ problems: [expect.stringContaining('checksum')] });
+    await expect(kv.confirmReads(since)).rejects.toMatchObject(damaged);
+  });
+
+  test("damage in the history or in the driver's own keys starts a new change log", async () => {
+    const { etcd, kv } = await startAlone();
+    await kv.commit({ put: [put(key, 'newer')] });
+    await flip(etcd, value);
+    await expect(kv.changes(0, 10)).rejects.toMatchObject(damaged);
+    await expect(kv.changes(0, 10)).rejects.toMatchObject({ code: 'kv.compacted' });
+    const revision = await fill(kv);
+    await kv.trim(revision);
+    await flip(etcd, 'store/t');
+    expect((await kv.status()).trimmedTo).toBeGreaterThan(revision);
+    await confirmNewPass(kv);
+  });
+});

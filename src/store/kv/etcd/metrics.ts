@@ -1,0 +1,55 @@
+/** Reads the metrics of a member of etcd, which are available in all versions and without a login. */
+import { get as getHttp } from 'node:http';
+import { get as getHttps } from 'node:https';
+import { text } from 'node:stream/consumers';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline, systemClock } from '../../../base/clock.ts';
+import type { EndpointOptions } from './endpoint.ts';
+import type { Member } from './member.ts';
+
+const versionTimeoutMs = 5_000;
+
+/** Resolves with an empty text if the member does not answer. */
+export async function readMetrics(address: string, options: EndpointOptions, call: CallOptions): Promise<string> {
+  const { tls, clock, callTimeoutMs } = options;
+  using limit = deadline(clock, callTimeoutMs, 'the metrics of etcd', call);
+  const { promise, resolve, reject } = Promise.withResolvers<string>();
+  const pem = (bytes: Uint8Array | undefined) => (bytes === undefined ? undefined : Buffer.from(bytes));
+  const secure = { ca: pem(tls?.ca), cert: pem(tls?.certificate), key: pem(tls?.key), servername: tls?.serverName };
+  const request =
+    tls === undefined
+      ? getHttp(`http://${address}/metrics`, { signal: limit.signal })
+      : getHttps(`https://${address}/metrics`, { signal: limit.signal, ...secure });
+  request.on('response', (response) => resolve(text(response)));
+  request.on('error', reject);
+  return await promise.catch(() => '');
+}
+
+export function metricIn(metrics: string, name: string): string | undefined {
+  return new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1];
+}
+
+/** Returns a text that changes with each start of the member's process, or undefined if the member does not tell. */
+export async function readStartTime(
+  { id, endpoint }: Member,
+  options: EndpointOptions,
+  call: CallOptions,
+): Promise<string | undefined> {
+  const metrics = await readMetrics(endpoint.address, options, call);
+  // Behind a proxy, the metrics can be those of another process.
+  const isOwn = metricIn(metrics, `etcd_server_id\\{server_id="${id}"\\}`) !== undefined;
+  return isOwn ? metricIn(metrics, 'process_start_time_seconds') : undefined;
+}
+
+/** Returns the version, such as `3.7.4`, of each member that answers. */
+export async function readVersions(
+  { endpoints, tls }: Pick<EndpointOptions, 'tls'> & { readonly endpoints: readonly string[] },
+  call: CallOptions,
+): Promise<{ readonly endpoint: string; readonly version: string }[]> {
+  const ask = async (endpoint: string) => {
+    const metrics = await readMetrics(endpoint, { tls, clock: systemClock, callTimeoutMs: versionTimeoutMs }, call);
+    const version = /^etcd_server_version\{server_version="([\d.]+)/m.exec(metrics)?.[1];
+    return version === undefined ? [] : [{ endpoint, version }];
+  };
+  return (await Promise.all(endpoints.map(ask))).flat();
+}
