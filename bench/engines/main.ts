@@ -29,7 +29,7 @@ const loads: readonly Load[] = [
 const quickShare = 1 / 16;
 
 async function place(admin: AdminService, bucket: string, kind: string): Promise<void> {
-  for await (const { state, error } of admin.placeBucket({ bucket, placement: `${kind}=1`, copies: 1 }))
+  for await (const { state, error } of admin.placeBucket({ bucket, placement: `${kind}=1`, copies: 1, force: true }))
     if (state === 'failed') throw new Error(error);
 }
 

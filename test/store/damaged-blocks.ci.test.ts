@@ -37,7 +37,7 @@ afterEach(async () => {
 });
 
 test('a bucket moves to another kind of volume except for the damaged object, which is named', async () => {
-  const { code, out } = await run('bucket', 'placement', 'models', 'nvme=1', '--copies', '1');
+  const { code, out } = await run('bucket', 'placement', 'models', 'nvme=1', '--copies', '1', '--force');
   expect(code, out).toBe(3);
   const last = JSON.parse(out.trim().split('\n').at(-1) ?? '') as unknown;
   expect(last).toMatchObject({
@@ -49,7 +49,7 @@ test('a bucket moves to another kind of volume except for the damaged object, wh
   expect(moved.size).toBe(9);
 
   await client.put('models', `${damaged}`, bodyOf(damaged));
-  expect((await run('bucket', 'placement', 'models', 'nvme=1', '--copies', '1')).code).toBe(0);
+  expect((await run('bucket', 'placement', 'models', 'nvme=1', '--copies', '1', '--force')).code).toBe(0);
 });
 
 test('a scrub that cannot repair everything says how many blocks are left, and fails', async () => {

@@ -19,7 +19,7 @@ test('a bucket moves between kinds of storage while it is in use', async () => {
   await using _dev = dev;
   const admin = connectAdmin(join(folder, 'store'));
   const place = (placement: string, copies?: number) =>
-    Array.fromAsync(admin.placeBucket({ bucket: 'models', placement, ...(copies && { copies }) }));
+    Array.fromAsync(admin.placeBucket({ bucket: 'models', placement, ...(copies && { copies, force: true }) }));
   const locations = (key: string) => Array.fromAsync(admin.objectLocations({ bucket: 'models', key }));
   using client = new S3Client(dev.ready);
   await client.createBucket('models');

@@ -23,7 +23,6 @@ import type { DatabaseMembers } from '../../store/kv/members.ts';
 import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
 import { scrub } from '../../store/maintenance/scrubber.ts';
-import { findIncomplete } from '../../store/replica/stored-slots.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
 import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -55,7 +54,7 @@ import { judgeSafety } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
 import { clonedNodes, nodeStatuses } from './site-status.ts';
-import { servingNodes, siteSurvival } from './survival.ts';
+import { currentQuestion, siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
 import { blocksHeld, estimateOfflineBlocks, volumeStatuses } from './volume-status.ts';
@@ -143,9 +142,9 @@ async function storeStatus(
   const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
   const catalogStatus = withJournalSurvival(await catalog.status(), volumes);
   const buckets = await listBuckets(storage.context.kv, options);
-  const lost = await losses.current(options);
-  const restored = reports.flatMap((report) => report.restored);
-  const { site, question } = await siteStatus(parts, { volumes, members, restored, reports: byNode }, options);
+  const question = await currentQuestion(parts, byNode, options);
+  const lost = await losses.current({ ...options, holdings: question.holdings });
+  const site = await siteStatus(parts, { volumes, members, question, reports: byNode }, options);
   const measured = { lost, volumes, catalog: catalogStatus, ...site };
   const classes = await classStatuses(storage, { ...measured, buckets, question, space }, options);
   const features = await joinReports(parts.features, buckets, options);
@@ -154,7 +153,7 @@ async function storeStatus(
     ...measured,
     buckets,
     classes,
-    restored,
+    restored: reports.flatMap((report) => report.restored),
     readOnly: catalog.readOnlyIssue(),
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     backupUrl: features.fields.backups?.url,
@@ -251,24 +250,21 @@ function sharesOneDisk(volumes: readonly VolumeStatus[], site: SiteStatus | unde
 }
 
 type SiteFacts = {
-  readonly restored: readonly string[];
+  readonly question: SurvivalQuestion;
   readonly volumes: readonly VolumeStatus[];
   readonly members: DatabaseMembers | undefined;
   readonly reports: Map<string, NodeReport>;
 };
 
-/** Also returns the facts from which survival is calculated. A store on one machine has only those. */
 async function siteStatus(
   parts: ServiceParts,
-  { volumes, members, restored, reports }: SiteFacts,
+  { volumes, members, question, reports }: SiteFacts,
   options: CallOptions,
-): Promise<{ readonly site?: SiteStatus; readonly question: SurvivalQuestion }> {
+): Promise<SiteStatus | undefined> {
   const { cluster, storage } = parts;
-  const incomplete = await findIncomplete(storage, options);
-  if (cluster === undefined) return { question: { serving: [], restored, incomplete } };
+  if (cluster === undefined) return undefined;
   const nodes = nodeStatuses(cluster, reports, volumes);
-  const question = { serving: servingNodes(nodes, cluster.clocks), restored, incomplete };
-  const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
+  const isRebalancing = question.holdings.layouts.some(({ moving }) => moving.size > 0);
   const database =
     members &&
     (await locateMembers(members, {
@@ -277,7 +273,7 @@ async function siteStatus(
       reports: withOwnReport(parts, reports),
     }));
   const survives = withCatalog(await siteSurvival(storage, question, options), { database, nodes });
-  return { site: { node: cluster.name, nodes, database, survives, isRebalancing }, question };
+  return { node: cluster.name, nodes, database, survives, isRebalancing };
 }
 
 function siteIssues(
@@ -319,6 +315,7 @@ async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubReques
   await repairAll(parts.storage, uncounted);
   // A member that a majority has outvoted is only a finding, like a copy that can be repaired.
   if (verification?.problems[0] !== undefined) requireIntact(verification, parts.directory.catalog);
+  await gatherReports(parts, job);
   const lost = await countLost(parts.storage, uncounted);
   if (lost.objects === 0) return;
   const advice =

@@ -1,21 +1,27 @@
 /** Chooses the placement class of a bucket: its copies or its erasure code, and the kinds of volumes that store it. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { storageKind } from '../../base/config/value.ts';
-import { counted } from '../../base/counted.ts';
-import { codeOfClass, type ErasureCode, isCodedClass, parseCode } from '../../base/erasure-code.ts';
+import {
+  codedClassId,
+  codeOfClass,
+  type ErasureCode,
+  fragmentCount,
+  isCodedClass,
+  parseCode,
+} from '../../base/erasure-code.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
 import { type BucketPlacement, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
+import { readPlacement } from '../../store/catalog/placement.ts';
 import { type BucketRecord, bucketKey, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf, type VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
-import { type ClassLayout, type PlacementRule, parseRule, printRule } from '../../store/layout/layout.ts';
+import { type ClassLayout, type PlacementRule, parseRule, printClass, printRule } from '../../store/layout/layout.ts';
 import { startMove } from '../../store/maintenance/move-buckets.ts';
 import { codedPlacement, defaultQuorum } from '../../store/object/buckets.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
-import { classWithRule } from '../../store/replica/change-volumes.ts';
-import type { CodedClass } from '../../store/replica/core/code-fit.ts';
-import { settledSlots, slotsNeeded, spare } from '../../store/replica/core/spare.ts';
+import { classWithRule, type PlacementClass, previewClass } from '../../store/replica/change-volumes.ts';
+import { type CodedClass, requireFit } from '../../store/replica/core/code-fit.ts';
+import { weakening } from '../../store/replica/core/may-fail.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -71,20 +77,11 @@ export async function* changePlacement(
   const { kv, stamps } = storage.context;
   const { record } = await findBucket(kv, request.bucket, options);
   const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
-  const before = survivedNodes(storage, await storage.layouts.current(classOf(record), options));
-  const after = survivedNodes(storage, await storage.layouts.refresh(classOf(placement), options));
-  const warning = `Bucket ${record.name} will survive the loss of ${counted(after, 'node')} instead of ${before}.`;
+  await storage.layouts.refresh(classOf(placement), options);
   if (classOf(placement) !== classOf(record))
     await placeBucket(kv, record.name, { placement, stamp: stamps.next().stamp }, options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
-    yield { ...progress, usableBytes, ...(after < before && { warning }) };
-}
-
-/** How many nodes a complete block of the class can lose. */
-function survivedNodes({ registry }: Storage, { classId, copysets }: ClassLayout): number {
-  const domainOf = (id: VolumeId) => registry.get(id)?.entry.domain.slice(0, -1).join('/') ?? id;
-  const question = { needed: slotsNeeded(classId), domainOf };
-  return Math.max(0, Math.min(...copysets.map((copyset) => spare(settledSlots(copyset), question))));
+    yield { ...progress, usableBytes };
 }
 
 async function prepareClass(
@@ -102,7 +99,8 @@ async function prepareClass(
     // A repeated command only watches the conversion, which must also work after the loss of a disk.
     const { data, parity } = codeOfClass(current) ?? {};
     if (data === code.data && parity === code.parity && coded?.kind === kind) return codedPlacement(current);
-    refuseWeakening(bucket, code.parity, request);
+    const wanted = { classId: codedClassId(code), copies: fragmentCount(code), coded: { kind } };
+    if (request.force !== true) await refuseWeakerClass(storage, bucket, wanted, options);
     const { classId, usableBytes } = await parts.prepareCode({ code, kind }, options);
     return { ...codedPlacement(classId), usableBytes };
   }
@@ -111,7 +109,8 @@ async function prepareClass(
   const keepsKind = wasCoded && request.placement === undefined && placement !== 'any';
   const rule = keepsKind ? [{ kind: placement, copies }] : parseRule(placement);
   checkPlacement(storage, { copies, rule });
-  if (wasCoded) refuseWeakening(bucket, copies - 1, request);
+  const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
+  if (request.force !== true) await refuseWeakerClass(storage, bucket, wanted, options);
   const classId = await classWithRule(storage.context.kv, { copies, rule }, options);
   return { classId, copies, writeQuorum: copies === bucket.copies ? bucket.writeQuorum : defaultQuorum(copies) };
 }
@@ -125,10 +124,22 @@ function parseKind(placement: string): string | undefined {
   );
 }
 
-function refuseWeakening({ name, copies }: BucketRecord, survivedDisks: number, { force }: NewPlacement): void {
-  if (survivedDisks >= copies - 1 || force === true) return;
-  const loss = `Bucket ${name} would survive the loss of ${counted(survivedDisks, 'disk')} instead of ${copies - 1}.`;
-  throw needsForce([loss]);
+/** Judges a preview of the class, because a store has room for only a few classes and never removes one. */
+async function refuseWeakerClass(
+  { context, layouts }: Storage,
+  bucket: BucketRecord,
+  wanted: PlacementClass,
+  options: CallOptions,
+): Promise<void> {
+  const placement = await readPlacement(context.kv, options);
+  const volumes = placement.volumes.map(({ record }) => record);
+  const code = codeOfClass(wanted.classId);
+  if (code !== undefined) requireFit(volumes, { code, kind: wanted.coded?.kind });
+  const current = await layouts.refresh(classOf(bucket), options);
+  const after = await previewClass(placement, wanted, options);
+  if (after.layouts.every((layout) => printClass(layout) === printClass(current))) return;
+  const loss = weakening({ volumes, layouts: [current] }, after);
+  if (loss !== undefined) throw needsForce([`Bucket ${bucket.name} ${loss}.`]);
 }
 
 type PlacementRequest = { readonly copies: number; readonly rule: PlacementRule };

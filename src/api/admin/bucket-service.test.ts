@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { startPlacedStorage } from '../../../test/support/placed-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -79,7 +80,9 @@ test('a move to full volumes ends after a while and names them; the same command
     const service = bucketService({ store: memory.store, storage, prepareCode, jobs: new Jobs(clock) });
     const volumes = storage.registry.all().map(({ volume }) => volume as MemoryVolume);
     const place = async () =>
-      (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2 }))).at(-1);
+      (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2, force: true }))).at(
+        -1,
+      );
     await storage.store.createBucket('models');
     await storage.store.put('models', 'a', { body: bodyOf(Buffer.from('weights')), headers: noHeaders });
 
@@ -109,6 +112,27 @@ test('the command of a conversion can be repeated after a disk was lost', async 
   await changeVolumes(memory.kv, (volumes) => volumes.slice(0, 1).map((entry) => ({ ...entry, state: 'lost' })));
   expect((await convert('models')).at(-1)).toMatchObject({ state: 'done' });
   await expect(convert('other')).rejects.toThrow('needs 4 disks');
+});
+
+test.each([
+  ['xra xrb xrc yrd yre yrf', { erasure: '4+2' }, '0 zones instead of 1'],
+  ['xra xrb xsc xsd xte xtf', { erasure: '4+2' }, '1 rack instead of 2'],
+  ['xra xra xrb xrb xrc xrc', { erasure: '3+3' }, '1 node instead of 2'],
+  ['xra xra xra', { copies: 2 }, '1 disk instead of 2'],
+])('on the disks %s, a change from three copies to %j needs --force', async (places, change, loss) => {
+  const storage = await startPlacedStorage(places);
+  const service = bucketService({
+    store: storage.store,
+    storage,
+    prepareCode: async (wanted) => ({ classId: await classWithCode(storage.kv, wanted), usableBytes: 0 }),
+    jobs: new Jobs(systemClock),
+  });
+  await storage.store.createBucket('models');
+  const convert = (force: boolean) => Array.fromAsync(service.placeBucket({ bucket: 'models', ...change, force }));
+  const before = await storage.kv.status();
+  await expect(convert(false)).rejects.toThrow(`Bucket models would survive the loss of ${loss}. Nothing has changed`);
+  expect(await storage.kv.status()).toEqual(before);
+  for (const force of [true, false]) expect((await convert(force)).at(-1)).toMatchObject({ state: 'done' });
 });
 
 test('a node with a wrong clock neither creates nor removes a bucket', async () => {

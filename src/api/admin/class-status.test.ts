@@ -3,19 +3,17 @@ import { status, volume } from '../../../test/support/admin-data.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { parseCode } from '../../base/erasure-code.ts';
-import { Jobs } from '../../base/jobs/jobs.ts';
 import { listBuckets, placeBucket } from '../../store/catalog/buckets.ts';
 import { moveKey } from '../../store/catalog/records/move.ts';
 import { enqueueRepairs } from '../../store/catalog/repair-queue.ts';
 import { classesInUse } from '../../store/maintenance/removal-plan.ts';
 import { changeVolumes } from '../../store/replica/change-volumes.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
-import { hasLastCopies } from '../../store/replica/core/last-copies.ts';
-import { volumeFacts } from '../../store/replica/readability.ts';
-import { findIncomplete } from '../../store/replica/stored-slots.ts';
+import { haveLastCopies, withoutVolumes } from '../../store/replica/core/may-fail.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
-import { changePlacement } from './bucket-placement.ts';
+import type { Storage } from '../../store/startup/storage.ts';
 import { StoredSpace } from './class-space.ts';
 import { classStatuses, withJournalSurvival } from './class-status.ts';
 import { codeProblems, dependsOnOneNode } from './code-problems.ts';
@@ -40,7 +38,7 @@ async function startCoded(code: string, nodes: string) {
   const classId = await classWithCode(storage.kv, { code: parseCode(code) });
   await storage.store.createBucket('models', { classId });
   const serving = [...new Set(nodes)].map((node) => ({ name: node, cannotReach: [] }));
-  const ask = async () => ({ serving, incomplete: await findIncomplete(storage, {}) });
+  const ask = async () => ({ serving, holdings: await readHoldings(storage, {}) });
   const survival = async (more: Partial<SurvivalQuestion> = {}) =>
     siteSurvival(storage, { ...(await ask()), ...more }, {});
   const report = async (journalCount = 0) => {
@@ -56,6 +54,12 @@ async function startCoded(code: string, nodes: string) {
   return { storage, disks, entries, classId, survival, report };
 }
 
+async function lose({ repair, layouts }: Storage, disks: readonly RegisteredVolume[]): Promise<void> {
+  for (const disk of disks) disk.entry = { ...disk.entry, state: 'lost' };
+  await changeVolumes(repair.kv, () => disks.map(({ entry }) => entry));
+  await layouts.refreshAll();
+}
+
 describe('three nodes with 5+4', () => {
   test('can spare one node, but none while a block lacks the fragments of another', async () => {
     const { storage, disks, classId, survival, report } = await startCoded('5+4', 'aaabbbccc');
@@ -68,8 +72,9 @@ describe('three nodes with 5+4', () => {
   });
 
   test('count no restored volume for reads, and no full one for writes', async () => {
-    const { disks, survival } = await startCoded('5+4', 'aaabbbccc');
-    expect(await survival({ restored: idsOf(disks.slice(0, 2)) })).toMatchObject({ nodesForReads: 0, volumes: 2 });
+    const { storage, disks, survival } = await startCoded('5+4', 'aaabbbccc');
+    const holdings = withoutVolumes(await readHoldings(storage, {}), idsOf(disks.slice(0, 2)));
+    expect(await survival({ holdings })).toMatchObject({ nodesForReads: 0, volumes: 2 });
     for (const [at, nodesForWrites] of [0, -1].entries()) {
       (disks[at] as RegisteredVolume).isFull = true;
       expect(await survival()).toMatchObject({ nodesForReads: 1, nodesForWrites });
@@ -79,12 +84,12 @@ describe('three nodes with 5+4', () => {
 
 describe('six disks with 4+2', () => {
   test('survive two failures, and the third disk is not given up', async () => {
-    const { storage, disks, entries, classId, report } = await startCoded('4+2', 'aaaaaa');
+    const { storage, disks, classId, report } = await startCoded('4+2', 'aaaaaa');
     const layouts = [await storage.layouts.current(classId)];
     for (const [at, disk] of disks.slice(0, 3).entries()) {
       disk.isOffline = true;
       expect((await report()).classes).toMatchObject([{ survives: { volumes: 1 - at } }]);
-      expect(hasLastCopies(disk.entry.id, layouts, volumeFacts(storage, entries, []))).toBe(at === 2);
+      expect(haveLastCopies({ ...(await readHoldings(storage, {})), layouts }, [disk.entry.id])).toBe(at === 2);
     }
   });
 
@@ -135,7 +140,7 @@ test.each([
 ])('3+3 on the disks %s after the loss of node c: %s', async (nodes, text) => {
   const { storage, disks, report } = await startCoded('3+3', nodes);
   const { classes } = await report();
-  for (const disk of disks.slice(-2)) disk.entry = { ...disk.entry, state: 'lost' };
+  await lose(storage, disks.slice(-2));
   const { summary } = judgeSafety({
     lost: { blocks: 0, objects: 0, examples: [] },
     underReplicatedBlocks: 0,
@@ -153,16 +158,6 @@ test.each([
 test('missing disks are not taken for a crowded node', async () => {
   const { storage, disks, report } = await startCoded('2+2', 'abcd');
   const { classes } = await report();
-  for (const disk of disks.slice(-1)) disk.entry = { ...disk.entry, state: 'lost' };
+  await lose(storage, disks.slice(-1));
   expect(dependsOnOneNode(storage, classes)).toBe(false);
-});
-
-test('a conversion says if the bucket then survives fewer nodes', async () => {
-  const { storage, classId } = await startCoded('5+4', 'aaabbbccc');
-  const prepareCode = async () => ({ classId, usableBytes: 0 });
-  const parts = { storage, prepareCode, jobs: new Jobs(storage.repair.clock) };
-  const warningOf = async (change: object) =>
-    (await Array.fromAsync(changePlacement(parts, { bucket: 'models', ...change }, {})))[0]?.warning;
-  expect(await warningOf({ copies: 3, force: true })).toBeUndefined();
-  expect(await warningOf({ erasure: '5+4' })).toBe('Bucket models will survive the loss of 1 node instead of 2.');
 });

@@ -30,8 +30,8 @@ export async function classStatuses(storage: Storage, facts: ClassFacts, call: C
     const layout = await storage.layouts.current(classId, call);
     const code = codeOfClass(classId);
     const buckets = records.map(({ name }) => name);
-    const survives = await survivalOfClass(storage, { classId, buckets }, facts, call);
-    const incompleteBlocks = facts.question.incomplete.get(classId)?.count ?? 0;
+    const survives = survivalOfClass(storage, { classId, buckets }, facts);
+    const incompleteBlocks = facts.question.holdings.queued.get(classId)?.blocks ?? 0;
     const waiting = `${counted(incompleteBlocks, 'block lacks', 'blocks lack')} ${code ? 'fragments' : 'copies'}.`;
     statuses.push({
       classId,
@@ -50,13 +50,12 @@ export async function classStatuses(storage: Storage, facts: ClassFacts, call: C
   return statuses;
 }
 
-async function survivalOfClass(
+function survivalOfClass(
   storage: Storage,
   { classId, buckets }: Pick<ClassStatus, 'classId' | 'buckets'>,
   { question, catalog, lost, nodes, database }: ClassFacts,
-  call: CallOptions,
-): Promise<ClassStatus['survives']> {
-  const ofData = await survivalOf(storage, { ...question, classes: [{ classId }] }, call);
+): ClassStatus['survives'] {
+  const ofData = survivalOf(storage.registry, question, [{ classId }]);
   // The layouts no longer show a loss once its volumes have been given up.
   const limit = bucketsOf(lost?.examples ?? []).some((name) => buckets.includes(name)) ? -1 : Infinity;
   // Without a majority of its journals, a running store still serves reads.

@@ -5,6 +5,7 @@ import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import { disksPerNode, mostOnOneNode } from '../../store/replica/core/code-fit.ts';
+import { domainsAt, mayFail, whenSettled } from '../../store/replica/core/may-fail.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
 export function codeProblems(storage: Storage, classes: readonly ClassStatus[], catalog: CatalogStatus): Issue[] {
@@ -16,13 +17,11 @@ export function codeProblems(storage: Storage, classes: readonly ClassStatus[], 
 
 /** Whether the site has several nodes, and one of them has more fragments of a block than its code can spare. */
 export function dependsOnOneNode(storage: Storage, classes: readonly ClassStatus[]): boolean {
-  return classes.some(({ classId }) => {
-    const code = codeOfClass(classId);
-    const { nodes } = disksOfClass(storage, classId);
-    if (code === undefined || nodes.length <= 1) return false;
-    // With too few disks, each of them has a fragment.
-    return Math.min(mostOnOneNode(code, nodes), Math.max(...nodes)) > code.parity;
-  });
+  const volumes = storage.registry.all().map(({ entry }) => entry);
+  const layouts = classes
+    .filter(({ classId, erasure }) => erasure !== undefined && disksOfClass(storage, classId).nodes.length > 1)
+    .flatMap(({ classId }) => storage.layouts.known(classId) ?? []);
+  return mayFail(whenSettled({ volumes, layouts }), { domainOf: domainsAt(volumes, 'node') }) < 1;
 }
 
 function disksOfClass({ registry, layouts }: Storage, classId: number) {

@@ -14,14 +14,15 @@ import { mostCopies } from '../../store/layout/layout.ts';
 import { findLostObjects } from '../../store/maintenance/loss-search.ts';
 import { classesInUse, planRemoval, type RemovalPlan } from '../../store/maintenance/removal-plan.ts';
 import { codeObstacle } from '../../store/replica/core/code-fit.ts';
-import { haveLastCopies } from '../../store/replica/core/last-copies.ts';
-import { volumeFacts } from '../../store/replica/readability.ts';
+import { type Holdings, haveLastCopies, inClasses } from '../../store/replica/core/may-fail.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { locateMembers } from './catalog-machines.ts';
 import { whyCatalogStops } from './catalog-survival.ts';
-import { gatherReports, withOwnReport } from './node-reports.ts';
+import { gatherReports, silentNodes, withOwnReport } from './node-reports.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { refuseWeakening } from './survival.ts';
 
 export type NodeChange = {
   /** `drain`, `replace` or `forget`. */
@@ -29,7 +30,7 @@ export type NodeChange = {
   readonly node: string;
   readonly by?: string;
   readonly undo?: boolean;
-  /** Whether to go ahead although the catalog would stop without the node's machine, or a disk seems unmounted. */
+  /** Whether to go ahead although the catalog needs the node, data would survive less, or a disk seems unmounted. */
   readonly force?: boolean | undefined;
 };
 
@@ -46,6 +47,9 @@ export type CheckedChange = FoundNode &
     /** The placement classes in use, and the most copies that one of them has. */
     readonly classes: ReadonlySet<number>;
     readonly copies: number;
+    readonly holdings: Holdings;
+    /** The commit must repeat this check, because another node may be drained at the same time. */
+    readonly check: ReturnType<typeof refuseWeakening> | undefined;
   };
 
 const refusal = (message: string) => new CopysetError('precondition_failed', message);
@@ -128,9 +132,10 @@ export async function checkNodeChange(
   const ids = disks.map(({ entry }) => entry.id);
   const classes = await classesInUse(storage, call);
   const volumes = storage.registry.all().map(({ entry }) => entry);
-  const placed = { volumes, layouts: await storage.layouts.loadAll(call) };
-  refuseLastCopies(storage, { node: found.name, ids, classes }, placed);
-  if (disks.some(({ entry }) => !storage.registry.isAvailable(entry.id))) await refuseWhileDataIsMissing(parts, call);
+  const holdings = await readHoldings(storage, call);
+  const placed = { volumes, layouts: holdings.layouts };
+  refuseLastCopies(storage, { node: found.name, ids, classes }, holdings);
+  if (ids.some((id) => !storage.registry.isAvailable(id))) await refuseWhileDataIsMissing(parts, found.name, call);
   const plan = await planRemoval(storage, ids, { ...call, returns: change.undo });
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active')) {
     refuseTooFewForCodes(storage, { ...change, ids, classes }, placed);
@@ -146,8 +151,12 @@ export async function checkNodeChange(
           `${found.name}. Add a node or delete data first.`,
       );
   }
+  // Giving up disks that have failed takes nothing away.
+  const mayWeaken = change.undo !== true && ids.some((id) => storage.registry.isAvailable(id));
+  const check = mayWeaken && change.force !== true ? refuseWeakening(classes) : undefined;
+  check?.(placed, { volumes, layouts: plan.layouts });
   const copies = mostCopies(plan.layouts);
-  return { ...found, disks, classes, copies, incoming: plan.incoming };
+  return { ...found, disks, classes, copies, holdings, check, incoming: plan.incoming };
 }
 
 function affectedDisks(
@@ -193,30 +202,34 @@ function affectedDisks(
 }
 
 /** The layouts do not show that a block was written while one of its other nodes was down, but this search does. */
-async function refuseWhileDataIsMissing(parts: ServiceParts, call: CallOptions): Promise<void> {
-  await gatherReports(parts, call);
+async function refuseWhileDataIsMissing(parts: ServiceParts, node: string, call: CallOptions): Promise<void> {
+  const reports = await gatherReports(parts, call);
   for await (const { object } of findLostObjects(parts.storage, call))
     throw refusal(
       `Some objects of bucket ${object.bucket} have no copy on the available disks, so the disks that ` +
         'are offline may have the last one. Start the nodes that are down. If they are really gone, delete the ' +
         'objects that `copyset object lost` lists, and run this command again.',
     );
+  const silent = silentNodes(parts, reports).find((name) => name !== node);
+  if (silent === undefined) return;
+  throw new CopysetError(
+    'node.unreachable',
+    `Node ${silent} does not answer, so its copies are in doubt. Run this command again when it is up or down.`,
+  );
 }
 
 type Leaving = { readonly node: string; readonly ids: readonly VolumeId[]; readonly classes: ReadonlySet<number> };
 type Placed = { readonly volumes: readonly VolumeEntry[]; readonly layouts: readonly ClassLayout[] };
 
-/** Only disks that are offline can endanger data. The others serve their copies until those have moved. */
-export function refuseLastCopies(
-  storage: Storage,
-  { node, ids, classes }: Leaving,
-  { volumes, layouts }: Placed,
-): void {
-  const offline = volumes.flatMap(({ id, state }) =>
-    ids.includes(id) && state !== 'lost' && state !== 'retired' && !storage.registry.isAvailable(id) ? id : [],
+/**
+ * Only disks that are offline can endanger data. The others serve their copies until those have moved. The blocks in
+ * the repair queue are left to `refuseWhileDataIsMissing`, which also knows whether an object still needs them.
+ */
+export function refuseLastCopies({ registry }: Storage, { node, ids, classes }: Leaving, holdings: Holdings): void {
+  const offline = ids.filter((id) => registry.isSilent(id));
+  const endangered = inClasses(holdings, classes).layouts.find((layout) =>
+    haveLastCopies({ ...holdings, layouts: [layout], queued: new Map() }, offline),
   );
-  const facts = volumeFacts(storage, volumes, offline);
-  const endangered = layouts.find((layout) => classes.has(layout.classId) && haveLastCopies(offline, [layout], facts));
   if (endangered === undefined) return;
   const why = endangered.copies === 1 ? 'some buckets have only one copy' : 'other nodes or disks are offline too';
   throw refusal(

@@ -36,14 +36,19 @@ export function ownReport(parts: ServiceParts): NodeReport {
 
 /** The reports of the other nodes that answer, by name. It also records which blocks they cannot read. */
 export async function gatherReports(
-  { cluster, storage }: ServiceParts,
+  { cluster }: ServiceParts,
   options?: CallOptions,
 ): Promise<Map<string, NodeReport>> {
   const reports = new Map(await cluster?.reports(options));
-  storage.unreadable.elsewhere = new Set([...reports.values()].flatMap(({ unreadable = [] }) => unreadable));
   for (const [node, report] of reports)
     reports.set(node, { ...report, jobs: report.jobs.map((job) => ({ ...job, node })) });
   return reports;
+}
+
+/** The other nodes that hold their lease, but have no report among `reports`. */
+export function silentNodes({ cluster }: ServiceParts, reports: ReadonlyMap<string, NodeReport>): string[] {
+  const live = cluster?.nodes.flatMap(({ name, isLive }) => (isLive ? name : [])) ?? [];
+  return live.filter((name) => name !== cluster?.name && !reports.has(name));
 }
 
 /** Adds the report of this node to those of the others. */

@@ -10,9 +10,8 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { Finding, JobKind } from '../../clients/admin/contract.ts';
 import type { MoveEstimate, NodeService } from '../../clients/admin/node-service.ts';
-import type { Survival } from '../../clients/admin/site-status.ts';
 import { raiseFormatLevel, readAvailableLevel, readFormatLevel } from '../../store/catalog/format-level.ts';
-import { removeNode, setMaintenance } from '../../store/catalog/nodes.ts';
+import { removeNode } from '../../store/catalog/nodes.ts';
 import { endAdmission } from '../../store/catalog/records/site.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
@@ -20,31 +19,26 @@ import type { NewDisks } from '../../store/cluster/node-calls.ts';
 import { isDiskUnmounted } from '../../store/maintenance/adopt.ts';
 import { asLost } from '../../store/maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../../store/replica/change-volumes.ts';
-import { findIncomplete } from '../../store/replica/stored-slots.ts';
+import { atCommit } from '../../store/replica/holdings.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
-import { withCatalog } from './catalog-survival.ts';
 import { giveUpOwnDisks } from './gone-disks.ts';
 import {
   checkNodeChange,
   clusterOf,
-  findDatabase,
   findNode,
   hasDisksUp,
   type NodeChange,
   refuseLastCopies,
   refuseTooFew,
   refuseTooFewForCodes,
-  whyCatalogNeeds,
 } from './node-checks.ts';
-import { ownReport } from './node-reports.ts';
+import { changeMaintenance, checkStop } from './node-stops.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { listBackends, nodePlaces, nodeStatuses } from './site-status.ts';
-import { servingNodes, siteSurvival } from './survival.ts';
+import { listBackends } from './site-status.ts';
 import { operatorReason, register } from './volume-service.ts';
-import { checkFreeSpace } from './volume-status.ts';
 import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
 /** A hard disk can receive about this much while it also serves clients. */
@@ -70,6 +64,7 @@ export function nodeService(parts: ServiceParts): NodeService {
     forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
     estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
     setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
+    checkStop: (_, options = {}) => checkStop(parts, options),
     listBackends: async () => listBackends(parts),
     formatLevel: async ({ enable = false }, options = {}) => {
       const { kv } = parts.storage.repair;
@@ -81,7 +76,7 @@ export function nodeService(parts: ServiceParts): NodeService {
 
 async function changeNode(parts: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {
   const { storage } = parts;
-  const { disks, classes, copies, record } = await checkNodeChange(parts, change, job);
+  const { disks, classes, copies, record, holdings, check } = await checkNodeChange(parts, change, job);
   const ids = disks.map(({ entry }) => entry.id);
   if (change.by === change.node) await createVolumes(parts, change, ids, job);
   const leaving = record === undefined ? [...new Set([...ids, ...disksLostInRecovery(parts)])] : ids;
@@ -97,7 +92,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   await changeManyVolumes(
     storage.repair.kv,
     (volumes, layouts) => {
-      refuseLastCopies(storage, { node: change.node, ids: leaving, classes }, { volumes, layouts });
+      refuseLastCopies(storage, { node: change.node, ids: leaving, classes }, atCommit(holdings, volumes, layouts));
       const changing = volumes.filter((entry) => leaving.includes(entry.id) && update(entry) !== entry);
       // Another node may have been drained since the first check.
       const staying = volumes.flatMap(({ id, state }) => (state === 'active' && !leaving.includes(id) ? id : []));
@@ -107,7 +102,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
       }
       return changing.map(update);
     },
-    job,
+    { signal: job.signal, check },
   );
   const voters = change.undo === true || change.by === change.node ? undefined : parts.voters;
   await voters?.markLeaving(change.node, job);
@@ -221,53 +216,4 @@ async function estimate(parts: ServiceParts, change: NodeChange, options: CallOp
     durationMs: Math.round(1000 * Math.max(0, ...seconds)),
     bytesPerSecond,
   };
-}
-
-async function changeMaintenance(
-  parts: ServiceParts,
-  { node, isOn = false, force = false }: Parameters<NodeService['setMaintenance']>[0],
-  options: CallOptions,
-) {
-  const { storage } = parts;
-  const cluster = clusterOf(parts);
-  await cluster.refresh(options);
-  const names = node === undefined ? cluster.nodes.map(({ name }) => name) : [findNode(parts, node).name];
-  const before = node === undefined ? undefined : findNode(parts, node).record;
-  const mark = async (isMarked: boolean) => {
-    for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, options);
-    await cluster.refresh(options);
-  };
-  await checkFreeSpace(storage, options);
-  const [surveyed, reports] = await Promise.all([findDatabase(parts, options), cluster.reports(options)]);
-  // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's.
-  await mark(isOn);
-  // The site may have decided to remove or defragment a voter before it saw the flag.
-  const database = parts.voters === undefined ? surveyed : await findDatabase(parts, options);
-  const without = cluster.nodes.flatMap(({ name, isInMaintenance }) =>
-    isInMaintenance && node !== undefined ? name : [],
-  );
-  const serving = servingNodes(nodeStatuses(cluster, reports, []), cluster.clocks);
-  const restored = [ownReport(parts), ...reports.values()].flatMap((report) => report.restored);
-  const incomplete = await findIncomplete(storage, options);
-  const survival = await siteSurvival(storage, { serving, without, restored, incomplete }, options);
-  const refusal =
-    isOn && node !== undefined
-      ? ((before?.isLive === true ? whyDataNeeds(node, survival) : undefined) ??
-        (force ? undefined : whyCatalogNeeds(node, database, without)))
-      : undefined;
-  if (refusal !== undefined) {
-    await mark(before?.isInMaintenance ?? false);
-    throw new CopysetError('precondition_failed', refusal);
-  }
-  return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
-}
-
-function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival): string | undefined {
-  if (Math.min(nodesForReads, nodesForWrites) >= 0) return undefined;
-  return (
-    `Without node ${node}, ${nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
-    'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
-    'no volume is full, and `copyset status` says that the data is safe. To stop it anyway, run ' +
-    '`copyset node maintenance on` for the whole site.'
-  );
 }

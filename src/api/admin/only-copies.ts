@@ -6,6 +6,7 @@ import type { JobControl } from '../../base/jobs/jobs.ts';
 import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';
 import { allVersions, type Content, versionCodec } from '../../store/catalog/records/version.ts';
+import { findRepair, scanRepairQueue } from '../../store/catalog/repair-queue.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
 import { blocksIn } from '../../store/maintenance/missing-copies.ts';
 import { isOnlyOn } from '../../store/replica/readability.ts';
@@ -50,20 +51,14 @@ async function findOnlyCopies(
   options: CallOptions,
 ): Promise<void> {
   const { kv } = storage.repair;
+  const hasQueue = (await scanRepairQueue(kv, options).next()).done !== true;
   const check = async ({ record }: { readonly record: Content & { readonly key: string } }) => {
-    if (await needsVolume(storage, leaving, record, options)) onFound(record.key);
+    for await (const address of blocksIn(storage, record, options)) {
+      const queued = hasQueue ? await findRepair(kv, address, options) : undefined;
+      const call = { signal: options.signal, lacking: queued?.volumes ?? [] };
+      if (await isOnlyOn(storage, leaving, address, call)) return onFound(record.key);
+    }
   };
   await eachBounded(scanRecords(kv, partCodec, allParts, options), bounds, check, options);
   await eachBounded(scanRecords(kv, versionCodec, allVersions, options), bounds, check, options);
-}
-
-async function needsVolume(
-  storage: Storage,
-  leaving: readonly RegisteredVolume[],
-  content: Content,
-  options: CallOptions,
-): Promise<boolean> {
-  for await (const address of blocksIn(storage, content, options))
-    if (await isOnlyOn(storage, leaving, address, options)) return true;
-  return false;
 }

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
 import { remedyByHand } from '../../../test/support/advice.ts';
+import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import type { JournalStatus } from '../../clients/admin/contract.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
-import { LossSearch } from '../../store/maintenance/loss-search.ts';
+import { countLost, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { setVolumeState } from '../../store/replica/change-volumes.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import { storeProblems } from './problems.ts';
@@ -100,4 +101,17 @@ test('a search that found no loss stays valid until another block is unreadable'
   expect(await lostWith('3 first')).toMatchObject({ objects: 0 });
   expect(await lostWith('3 first', '3 third')).toBeUndefined();
   slowSearch.resolve();
+});
+
+test('a search does not overlook a loss because a report drops out while it runs', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  await memory.store.createBucket('models');
+  await memory.store.put('models', 'lost', { body: bodyOf(Buffer.alloc(10_000)), headers: { metadata: {} } });
+  const blocks = await Array.fromAsync(memory.repair.inventory.scan({ from: 0, to: 1024 }));
+  storage.unreadable.elsewhere = new Set(blocks.map(({ address }) => `3 ${address.name}`));
+  const advance = () => {
+    storage.unreadable.elsewhere = new Set();
+  };
+  expect(await countLost(storage, { advance })).toMatchObject({ objects: 1 });
 });

@@ -21,7 +21,16 @@ export type SafetyFacts = Pick<
   readonly featureDegradation?: string | undefined;
 };
 
-export function judgeSafety(facts: SafetyFacts): { readonly summary: string; readonly safety: Safety } {
+type Judgment = { readonly summary: string; readonly safety: Safety };
+
+export function judgeSafety(facts: SafetyFacts): Judgment {
+  const { safety, summary } = judge(facts);
+  if (facts.lost?.ageMs === undefined) return { safety, summary };
+  const age = counted(Math.round(facts.lost.ageMs / 60_000), 'minute');
+  return { safety, summary: `${summary} The last search for lost data began ${age} ago.` };
+}
+
+function judge(facts: SafetyFacts): Judgment {
   const { lost, volumes } = facts;
   const offline = volumes.filter(({ state }) => state === 'gone' || state === 'suspect');
   if (lost === undefined)
@@ -64,7 +73,9 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
     ({ classId, survives }) =>
       survives.volumes < Math.min(codeOfClass(classId)?.parity ?? 0, catalog.survivesVolumes ?? Infinity),
   );
-  return short && `blocks with the code ${short.name} may lack fragments`;
+  if (short !== undefined) return `blocks with the code ${short.name} may lack fragments`;
+  const isInDoubt = facts.volumes.length > 0 && facts.classes.some(({ survives }) => survives.volumes < 0);
+  return isInDoubt ? 'the copies of some blocks are not confirmed yet' : undefined;
 }
 
 function codedClasses({ classes }: SafetyFacts): ClassStatus[] {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import { servingNodes, siteSurvival } from './survival.ts';
 
 type Trouble = {
@@ -27,7 +28,8 @@ async function survivalWith({ cuts = [], wrongClocks = [], states = {}, without 
     cannotReach: names.filter((other) => cuts.includes(name + other) || cuts.includes(other + name)),
   }));
   const serving = servingNodes(nodes, { isWrong: (name) => wrongClocks.includes(name) });
-  return siteSurvival({ ...storage, layouts: storage.repair.layouts }, { serving, without, incomplete: new Map() }, {});
+  const state = { ...storage, layouts: storage.repair.layouts };
+  return siteSurvival(state, { serving, without, holdings: await readHoldings(state, {}) }, {});
 }
 
 test.each<[Trouble, number, number]>([

@@ -2,13 +2,21 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
+import { needsForce } from '../../base/errors.ts';
 import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
-import { type ServingNode, type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
+import { disksByNode } from '../../store/cluster/lost-nodes.ts';
+import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import { type Placed, weakenedClasses, withoutVolumes } from '../../store/replica/core/may-fail.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
+import { type ServingNode, type SurvivalQuestion, survivalOf, type UsedClass } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/startup/failure-domain.ts';
 import type { Storage } from '../../store/startup/storage.ts';
+import { silentNodes } from './node-reports.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { nodeStatuses } from './site-status.ts';
 
 /**
  * Returns the nodes that clients can use. A node with a wrong clock is not among them, but the others use its disks.
@@ -24,19 +32,50 @@ export function servingNodes(
     .map(({ name, cannotReach }) => ({ name, cannotReach: [...new Set([...cannotReach, ...silent])] }));
 }
 
-/** Calculates the survival for the placement classes and write quorums of all buckets. */
+/**
+ * Gathers the current facts. `reports` has the other nodes that have just answered. A node without a report may have
+ * failed, so its disks do not count.
+ */
+export async function currentQuestion(
+  parts: ServiceParts,
+  reports: ReadonlyMap<string, NodeReport>,
+  call: CallOptions,
+): Promise<SurvivalQuestion> {
+  const { storage, cluster, positions } = parts;
+  const disks = disksByNode(storage.registry);
+  const silent = silentNodes(parts, reports).flatMap((node) => disks.get(node)?.map(({ entry }) => entry.id) ?? []);
+  // A catalog that is full or read-only has not recorded these volumes.
+  const restored = [positions, ...reports.values()].flatMap((report) => report.restored);
+  return {
+    serving: cluster === undefined ? [] : servingNodes(nodeStatuses(cluster, reports, []), cluster.clocks),
+    holdings: withoutVolumes(await readHoldings(storage, call), [...silent, ...restored]),
+  };
+}
+
+/** The placement classes and write quorums of all buckets, or the default ones if there are no buckets. */
+export async function usedClasses({ context }: Storage, call: CallOptions): Promise<UsedClass[]> {
+  const buckets = await listBuckets(context.kv, call);
+  const { copies, writeQuorum } = context.bucketDefaults;
+  if (buckets.length === 0) return [{ classId: copies, writeQuorum }];
+  return [...(await bucketsByClass(context.kv, buckets, call))].flatMap(([classId, users]): UsedClass[] => {
+    const quorums = new Set(users.filter((each) => classOf(each) === classId).map((each) => each.writeQuorum));
+    return quorums.size === 0 ? [{ classId }] : [...quorums].map((quorum) => ({ classId, writeQuorum: quorum }));
+  });
+}
+
 export async function siteSurvival(storage: Storage, question: SurvivalQuestion, call: CallOptions): Promise<Survival> {
-  const buckets = await listBuckets(storage.context.kv, call);
-  const { copies, writeQuorum } = storage.context.bucketDefaults;
-  const used = buckets.map((bucket) => ({ classId: classOf(bucket), writeQuorum: bucket.writeQuorum }));
-  const withData = [...(await bucketsByClass(storage.context.kv, buckets, call)).keys()].map((classId) => ({
-    classId,
-  }));
-  const classes = used.length > 0 ? [...used, ...withData] : [{ classId: copies, writeQuorum }];
-  const spare = await survivalOf(storage, { ...question, classes }, call);
+  const spare = survivalOf(storage.registry, question, await usedClasses(storage, call));
   const hasRacks = storage.registry.holding().some(({ entry }) => namedLevel(entry.domain, 'rack') !== undefined);
   const numbers = { ...spare, racksForReads: hasRacks ? spare.racksForReads : undefined };
   return { ...numbers, summary: describeSurvival(numbers) };
+}
+
+/** Returns a check for a change of the volumes, which asks for --force if one of the classes would survive less. */
+export function refuseWeakening(classes: ReadonlySet<number>): (before: Placed, after: Placed) => void {
+  return (before, after) => {
+    const losses = weakenedClasses(before, after, classes);
+    if (losses.length > 0) throw needsForce(losses);
+  };
 }
 
 export function describeSurvival(survival: Omit<Survival, 'summary'>): string {

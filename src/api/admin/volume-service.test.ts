@@ -2,11 +2,15 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { startPlacedStorage } from '../../../test/support/placed-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
+import { silentLog } from '../../base/observe/log.ts';
 import { enqueueRepairs } from '../../store/catalog/repair-queue.ts';
 import { repairRound } from '../../store/maintenance/repair.ts';
+import { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
 import type { BlockStat } from '../../store/volume/volume.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { volumeService } from './volume-service.ts';
@@ -16,8 +20,11 @@ function serviceOf(memory: MemoryStorage) {
   const remove = async ({ entry }: RegisteredVolume) => memory.registry.delete(entry.id);
   const jobs = new Jobs(systemClock);
   const wakeRepair = () => void repairRound(storage, jobs, new AbortController().signal);
+  const rule = { goneGraceMs: 600_000, silentGraceMs: 600_000 };
+  const onLost = async () => undefined;
   const parts = {
     storage,
+    volumeMonitor: new VolumeMonitor({ storage, log: silentLog, rule, onLayoutChange: wakeRepair, onLost }),
     jobs,
     wakeRepair,
     remove,
@@ -65,4 +72,39 @@ test.each(['is offline', 'fails'])('a volume with the last copy is not forgotten
   const progress = await Array.fromAsync(serviceOf(memory).forgetVolume({ volume: leaving.entry.id }));
   expect(JSON.stringify(progress.at(-1))).toContain('1 object has blocks that no other volume has');
   expect(memory.registry.get(leaving.entry.id)).toBe(leaving);
+});
+
+test('the last volume of a zone is drained only with --force', async () => {
+  const storage = await startPlacedStorage('xra yrb yrc yrd');
+  const [{ entry }] = storage.registry.all() as [RegisteredVolume];
+  const drain = (force: boolean) => Array.fromAsync(serviceOf(storage).drainVolume({ volume: entry.id, force }));
+  expect((await drain(false)).at(-1)?.error).toContain('3 copies would survive the loss of 0 zones instead of 1');
+  expect((await drain(true)).at(-1)).toMatchObject({ state: 'done' });
+});
+
+test('a volume is not forgotten while the only other copy of a block is known to be bad', async () => {
+  const memory = await startMemoryStorage({ volumes: 3, bucketDefaults: { copies: 2 } });
+  await memory.store.createBucket('models');
+  await memory.store.put('models', 'only', { body: bodyOf(Buffer.alloc(10_000)), headers: { metadata: {} } });
+  const holders = memory.registry.all().filter(({ volume }) => volume?.blocks === 1);
+  const [leaving, other] = holders as [RegisteredVolume, RegisteredVolume];
+  const [{ address }] = (await (other.volume as MemoryVolume).list({ limit: 1 })) as [BlockStat];
+  (other.volume as MemoryVolume).corrupt(address, (stored) => stored.fill(7, 200, 210));
+  await enqueueRepairs(memory.kv, [{ ...address, volumes: [other.entry.id] }], 0);
+  leaving.entry = { ...leaving.entry, state: 'lost' };
+  leaving.volume = undefined;
+  const progress = await Array.fromAsync(serviceOf(memory).forgetVolume({ volume: leaving.entry.id }));
+  expect(progress.at(-1)?.error).toContain('1 object has blocks that no other volume has');
+});
+
+test.each([
+  [1, 'lost'],
+  [2, 'retired'],
+])('with %i copies, an offline volume that is retired at once is %s', async (copies, state) => {
+  const memory = await startMemoryStorage({ volumes: 3, bucketDefaults: { copies, writeQuorum: 1 } });
+  const [leaving] = memory.registry.all() as [RegisteredVolume];
+  leaving.volume = undefined;
+  await Array.fromAsync(serviceOf(memory).retireVolume({ volume: leaving.entry.id }));
+  // Only a lost volume can be added again with its data.
+  expect(leaving.entry.state).toBe(state);
 });

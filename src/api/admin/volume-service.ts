@@ -1,20 +1,24 @@
 /** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
 
-import type { CallOptions } from '../../base/async/abort.ts';
+import { dirname } from 'node:path';
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { diskNamesOf } from '../../base/mounts.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
 import type {
   AddedVolume,
+  Forcing,
   NewVolume,
   VolumeService,
   VolumeSettings,
   VolumeStatus,
 } from '../../clients/admin/volume-service.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
+import { readPlacement } from '../../store/catalog/placement.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../../store/layout/layout.ts';
@@ -23,17 +27,21 @@ import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';
 import {
   changeVolumes,
   type NewMember,
+  previewLayouts,
   registerVolume,
   setVolumeState,
   type VolumeChange,
 } from '../../store/replica/change-volumes.ts';
 import { codeObstacle, type Shrinking } from '../../store/replica/core/code-fit.ts';
+import { inClasses, mayFail, storedOn } from '../../store/replica/core/may-fail.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { refuseWeakening } from './survival.ts';
 import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
@@ -51,12 +59,12 @@ export function volumeService(parts: ServiceParts): VolumeService {
     addVolume: (input, options = {}) => addVolume(parts, input, options),
     setVolume: (input, options = {}) => setVolume(parts, input, options),
     reweightVolumes: ({ volume }, options = {}) => reweightVolumes(parts, volume, options),
-    drainVolume: ({ volume }, options) =>
-      follow('drain', volume, (job) => emptyVolume(parts, { volume, state: 'draining' }, job), options),
-    retireVolume: ({ volume }, options) =>
-      follow('retire', volume, (job) => emptyVolume(parts, { volume, state: 'retired' }, job), options),
-    replaceVolume: ({ volume, path }, options) =>
-      follow('replace', volume, (job) => replaceVolume(parts, { volume, path }, job), options),
+    drainVolume: ({ volume, force }, options) =>
+      follow('drain', volume, (job) => emptyVolume(parts, { volume, force, state: 'draining' }, job), options),
+    retireVolume: ({ volume, force }, options) =>
+      follow('retire', volume, (job) => emptyVolume(parts, { volume, force, state: 'retired' }, job), options),
+    replaceVolume: ({ volume, path, force }, options) =>
+      follow('replace', volume, (job) => replaceVolume(parts, { volume, path, force }, job), options),
     forgetVolume: ({ volume }, options) =>
       follow('forget', volume, (job) => forgetVolume(parts, findRegistered(parts.storage, volume), job), options),
   };
@@ -86,7 +94,7 @@ async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOpt
 
 async function setVolume(
   parts: ServiceParts,
-  { volume, kind, weight }: VolumeSettings,
+  { volume, kind, weight, force }: VolumeSettings,
   options: CallOptions,
 ): Promise<VolumeStatus> {
   if (kind === undefined && weight === undefined)
@@ -94,21 +102,21 @@ async function setVolume(
   const registered = findRegistered(parts.storage, volume);
   const { id } = registered.entry;
   const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
-  await changeVolume(parts.storage, id, to, options);
+  await changeVolume(parts.storage, id, to, { ...options, force });
   registered.entry = { ...registered.entry, ...to };
   await refreshLayouts(parts, options);
   return volumeStatus(parts.storage, parts.volumeMonitor, registered);
 }
 
 /**
- * Changes the entry of a volume, unless that takes a working disk from an erasure code that needs it. The check is part
- * of the commit, so that two drains cannot both take the last spare disk.
+ * Changes the entry of a volume, unless that takes a working disk from an erasure code that needs it, or makes data
+ * survive less. The checks are part of the commit, so that two drains cannot both take the last spare disk.
  */
 async function changeVolume(
   storage: Storage,
   id: VolumeId,
   to: Partial<VolumeEntry>,
-  options: CallOptions,
+  { force, ...options }: CallOptions & Forcing,
 ): Promise<void> {
   const classes = await classesInUse(storage, options);
   const change: VolumeChange = (before, layouts) => {
@@ -120,7 +128,10 @@ async function changeVolume(
     if (changed.length === 0) throw new CopysetError('not_found', `there is no volume ${id}`);
     return changed;
   };
-  await changeVolumes(storage.repair.kv, change, options);
+  // Taking out a disk that has failed takes nothing away.
+  const mayWeaken = to.state === undefined || storage.registry.isAvailable(id);
+  const check = mayWeaken && force !== true ? refuseWeakening(classes) : undefined;
+  await changeVolumes(storage.repair.kv, change, { ...options, check });
 }
 
 function refuseIfCodeNeeds(id: VolumeId, inUse: readonly ClassLayout[], volumes: Omit<Shrinking, 'crowding'>): void {
@@ -160,20 +171,24 @@ async function refreshLayouts({ storage, wakeRepair }: ServiceParts, options: Ca
   wakeRepair();
 }
 
-type EmptyRequest = { readonly volume: string; readonly state: Extract<VolumeState, 'draining' | 'retired'> };
+type EmptyRequest = Forcing & { readonly volume: string; readonly state: Extract<VolumeState, 'draining' | 'retired'> };
 
 /** Takes the volume out of all layouts and waits until its blocks are on other volumes. */
-async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest, job: JobControl): Promise<void> {
+async function emptyVolume(
+  parts: ServiceParts,
+  { volume, state, force }: EmptyRequest,
+  job: JobControl,
+): Promise<void> {
   const { storage, volumeMonitor } = parts;
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
     await refuseIfTooFew(storage, registered, job);
     const to = {
-      state: state === 'retired' ? retiredState(parts, registered) : state,
+      state: state === 'retired' ? await retiredState(parts, registered, job) : state,
       reason: operatorReason,
       cause: undefined,
     };
-    await changeVolume(storage, registered.entry.id, to, job);
+    await changeVolume(storage, registered.entry.id, to, { signal: job.signal, force });
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
@@ -187,20 +202,21 @@ async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest,
   await waitUntilEmpty(parts, [registered.entry.id], job);
 }
 
-function waitsForLastCopies({ volumeMonitor }: ServiceParts, { entry }: RegisteredVolume): boolean {
-  return volumeMonitor.outageOf(entry.id)?.hasLastCopies === true;
-}
-
 /**
  * Chooses the state for a volume that an operator retires. A volume that may have last copies is marked lost instead of
  * retired, because only a lost volume can be added again with its data. With an erasure code, that applies to every
  * offline volume, because its fragments are needed as soon as enough others are missing too.
  */
-function retiredState(parts: ServiceParts, registered: RegisteredVolume): 'retired' | 'lost' {
-  const { layouts, registry } = parts.storage;
-  const hasCodes = layouts.allCached().some(({ classId }) => isCodedClass(classId));
-  const mayBeNeeded = hasCodes && !registry.isAvailable(registered.entry.id);
-  return mayBeNeeded || waitsForLastCopies(parts, registered) ? 'lost' : 'retired';
+async function retiredState(
+  { storage }: ServiceParts,
+  registered: RegisteredVolume,
+  job: JobControl,
+): Promise<'retired' | 'lost'> {
+  const { id } = registered.entry;
+  if (storage.registry.isAvailable(id)) return 'retired';
+  const holdings = inClasses(await readHoldings(storage, job), await classesInUse(storage, job));
+  const hasCodes = storage.layouts.allCached().some(({ classId }) => isCodedClass(classId));
+  return hasCodes || mayFail(holdings, { only: storedOn([id]) }) < 0 ? 'lost' : 'retired';
 }
 
 /**
@@ -224,7 +240,7 @@ async function refuseIfTooFew(storage: Storage, leaving: RegisteredVolume, optio
   throw new CopysetError(
     'precondition_failed',
     `${without} for the ${wide.copies} copies of bucket ${wide.name}. ${next} ` +
-      `To keep fewer copies instead, run \`copyset bucket placement ${wide.name} any --copies ${domains}\`.`,
+      `To keep fewer copies instead, run \`copyset bucket placement ${wide.name} any --copies ${domains} --force\`.`,
   );
 }
 
@@ -232,10 +248,41 @@ function activeEntries({ registry }: Storage): VolumeEntry[] {
   return registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
 }
 
-type Replacement = { readonly volume: string; readonly path: string | undefined };
+/** A directory on the disk of another volume joins that volume's failure domain, so it adds no disk. */
+async function refuseUsedDisk(
+  parts: ServiceParts,
+  old: RegisteredVolume,
+  path: string,
+  job: JobControl,
+): Promise<void> {
+  const { storage, volumeMonitor } = parts;
+  // The directory may not exist yet. If its parent is missing too, creating the volume reports that.
+  const naming = diskNamesOf(path).catch(() => diskNamesOf(dirname(path)).catch((): string[] => []));
+  const names = await raceAbort(naming, job.signal);
+  const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
+  const sharing = (await volumeStatuses(storage, volumeMonitor, own))
+    .filter(({ disks }) => disks?.some((disk) => names.includes(disk)))
+    .map(({ id }) => findRegistered(storage, id));
+  const [neighbor] = sharing;
+  if (neighbor === undefined || sharing.includes(old) || !storage.registry.isAvailable(old.entry.id)) return;
+  const placement = await readPlacement(storage.repair.kv, job);
+  const volumes = placement.volumes.map(({ record }) => record);
+  const moved = { ...old.entry, domain: neighbor.entry.domain };
+  const check = refuseWeakening(await classesInUse(storage, job));
+  check(
+    { volumes, layouts: placement.layouts.map(({ record }) => record) },
+    { volumes: [...volumes, moved], layouts: await previewLayouts(placement, [moved], { signal: job.signal }) },
+  );
+}
+
+type Replacement = Forcing & { readonly volume: string; readonly path: string | undefined };
 
 /** Replaces a volume. If an earlier call was interrupted, this continues with the new volume that was already added. */
-async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement, job: JobControl): Promise<void> {
+async function replaceVolume(
+  parts: ServiceParts,
+  { volume, path, force }: Replacement,
+  job: JobControl,
+): Promise<void> {
   const { storage, volumeMonitor } = parts;
   const old = findRegistered(storage, volume);
   const target = path ?? old.entry.path;
@@ -245,6 +292,7 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
   const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));
   if (!isDone || old.entry.state === 'active') {
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
+    else if (force !== true) await refuseUsedDisk(parts, old, target, job);
     const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
     const replaced = {
       ...old.entry,
@@ -267,10 +315,10 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
  * Chooses the state of a replaced volume. A volume that still works is drained, so that it serves its copies until the
  * new volume has them.
  */
-async function stateAfter(parts: ServiceParts, old: RegisteredVolume, { signal }: JobControl) {
+async function stateAfter(parts: ServiceParts, old: RegisteredVolume, job: JobControl) {
   if (old.entry.state !== 'active') return { state: old.entry.state };
-  const { state } = await parts.volumeMonitor.look(old, signal);
-  return { state: state === 'ok' ? 'draining' : retiredState(parts, old) } as const;
+  const { state } = await parts.volumeMonitor.look(old, job.signal);
+  return { state: state === 'ok' ? 'draining' : await retiredState(parts, old, job) } as const;
 }
 
 async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {

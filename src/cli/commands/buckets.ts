@@ -62,7 +62,6 @@ async function* withNotes(job: AsyncIterable<PlacementProgress>, output: Output)
   let isFirst = true;
   for await (const progress of job) {
     if (isFirst) noteUsableSpace(output, progress);
-    if (isFirst && progress.warning !== undefined && !output.lines) output.note(progress.warning);
     isFirst = false;
     yield progress;
   }

@@ -7,7 +7,8 @@ import { deadline, systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { describeMember } from '../../clients/admin/catalog-database.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { AdminService, StoreStatus } from '../../clients/admin/contract.ts';
+import type { StopCheck } from '../../clients/admin/node-service.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 
 const pauseMs = 1_000;
@@ -18,27 +19,27 @@ export const nodeWait = defineCommand({
   name: 'node wait',
   text: 'wait until the other nodes are up and have their copies, before you restart this one',
   arguments: [],
-  options: ['waitTimeoutMs', 'dir', 'json'],
-  run: async ({ options: { dir, waitTimeoutMs = Number.POSITIVE_INFINITY } }, { connect, output }) => {
+  options: ['waitTimeoutMs', 'force', 'dir', 'json'],
+  run: async ({ options: { dir, force, waitTimeoutMs = Number.POSITIVE_INFINITY } }, { connect, output }) => {
     const startedMs = systemClock.monotonicMs();
     const waitedMs = () => Math.round(systemClock.monotonicMs() - startedMs);
     let answeredMs = 0;
     for (let shown: string | undefined; ; await systemClock.sleep(pauseMs)) {
-      let obstacle: string | undefined;
-      try {
-        using limit = deadline(systemClock, maxOutageMs, 'asking the node for its status');
-        const status = await connect(dir).status({}, { signal: limit.signal });
-        answeredMs = waitedMs();
-        obstacle = whatIsPending(status);
-        if (obstacle === undefined) {
-          const { node, survives, summary } = status;
-          output.value({ node, survives, waitedMs: answeredMs }, () => `${survives?.summary ?? summary}\n`);
-          return exitCodes.ok;
-        }
-      } catch (error) {
+      const {
+        status,
+        waitFor: obstacle,
+        refusal,
+      } = await ask(() => connect(dir)).catch((error: unknown): Answer => {
         throwIfBug(error);
         if (waitedMs() - answeredMs >= maxOutageMs) throw error;
-        obstacle = toCopysetError(error).message;
+        return { waitFor: toCopysetError(error).message };
+      });
+      if (status !== undefined) answeredMs = waitedMs();
+      if (refusal !== undefined && !force) throw new CopysetError('precondition_failed', refusal);
+      if (status !== undefined && obstacle === undefined) {
+        const { node, survives, summary } = status;
+        output.value({ node, survives, waitedMs: answeredMs }, () => `${survives?.summary ?? summary}\n`);
+        return exitCodes.ok;
       }
       if (waitedMs() >= waitTimeoutMs) throw new CopysetError('timeout', `Do not stop this node yet: ${obstacle}`);
       if (obstacle !== shown) output.note(`waiting: ${obstacle}`);
@@ -47,8 +48,19 @@ export const nodeWait = defineCommand({
   },
 });
 
+type Answer = StopCheck & { readonly status?: StoreStatus };
+
+async function ask(connect: () => AdminService): Promise<Answer> {
+  using limit = deadline(systemClock, maxOutageMs, 'asking the node for its status');
+  const call = { signal: limit.signal };
+  const status = await connect().status({}, call);
+  const waitFor = whatIsPending(status);
+  return { status, ...(waitFor === undefined ? await connect().checkStop({}, call) : { waitFor }) };
+}
+
 /**
- * Says what the rest of the site still lacks. The node's own faults do not count, since a restart may be their cure.
+ * Says what the rest of the site still lacks, even if it could do without this node. The node's own faults do not
+ * count, since a restart may be their cure.
  */
 function whatIsPending(status: StoreStatus): string | undefined {
   const { node: self = '', nodes = [], volumes, database, underReplicatedBlocks } = status;
@@ -66,7 +78,7 @@ function whatIsPending(status: StoreStatus): string | undefined {
   const offline = volumes.filter(({ state, isLost }) => !isLost && (state === 'gone' || state === 'suspect'));
   const elsewhere = offline.find(({ node = '' }) => node !== self);
   if (elsewhere !== undefined) return `volume ${elsewhere.name} is offline`;
-  // Blocks lack copies for as long as one of this node's volumes is offline.
+  // Blocks lack copies for as long as one of this node's volumes is offline. `checkStop` judges that case.
   if (offline.length > 0 || underReplicatedBlocks === 0) return undefined;
   return `${counted(underReplicatedBlocks, 'block waits', 'blocks wait')} for repair`;
 }

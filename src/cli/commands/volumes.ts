@@ -56,11 +56,12 @@ const volumeDrain = defineCommand({
   name: 'volume drain',
   text: 'move all blocks of a volume to other volumes, so that it can be removed',
   arguments: [{ name: 'volume', text: 'name from `volume ls`, path or id' }],
-  options: ['dir', 'json'],
+  options: ['force', 'dir', 'json'],
   run: async ({ args: [volume = ''], options }, context) => {
     const service = context.connect(options.dir);
     const { id, volumes } = await findVolume(service, volume);
-    return followProgress(service.drainVolume({ volume: id }), context, volumes);
+    const input = { volume: id, ...(options.force && { force: true }) };
+    return followProgress(service.drainVolume(input), context, volumes);
   },
 });
 
@@ -68,14 +69,21 @@ const volumeSet = defineCommand({
   name: 'volume set',
   text: 'change the weight of a volume, or its kind, which placement rules refer to',
   arguments: [{ name: 'volume', text: 'name from `volume ls`, path or id' }],
-  options: ['weight', 'kind', 'dir', 'json'],
-  run: async ({ args: [volume = ''], options: { dir, weight, kind } }, { connect, output }) => {
+  options: ['weight', 'kind', 'force', 'dir', 'json'],
+  run: async ({ args: [volume = ''], options: { dir, weight, kind, force } }, { connect, output }) => {
     if (kind === undefined && weight === undefined)
       throw new CopysetError('request.invalid', 'nothing to change: use --weight or --kind');
     const service = connect(dir);
     const { id } = await findVolume(service, volume);
     output.rows(
-      [await service.setVolume({ volume: id, ...(weight && { weight }), ...(kind && { kind }) })],
+      [
+        await service.setVolume({
+          volume: id,
+          ...(weight && { weight }),
+          ...(kind && { kind }),
+          ...(force && { force }),
+        }),
+      ],
       volumeColumns,
     );
     return exitCodes.ok;
@@ -99,11 +107,12 @@ const volumeRetire = defineCommand({
   name: 'volume retire',
   text: 'stop using a broken volume and re-replicate its blocks to other volumes',
   arguments: [{ name: 'volume', text: 'name from `volume ls`, path or id' }],
-  options: ['dir', 'json'],
+  options: ['force', 'dir', 'json'],
   run: async ({ args: [volume = ''], options }, context) => {
     const service = context.connect(options.dir);
     const { id, volumes } = await findVolume(service, volume);
-    return followProgress(service.retireVolume({ volume: id }), context, volumes);
+    const input = { volume: id, ...(options.force && { force: true }) };
+    return followProgress(service.retireVolume(input), context, volumes);
   },
 });
 
@@ -114,12 +123,12 @@ const volumeReplace = defineCommand({
     { name: 'volume', text: 'name, path or id of the old volume' },
     { name: 'path', text: 'an empty directory on the new disk; by default the path of the old volume', optional: true },
   ],
-  options: ['dir', 'json'],
+  options: ['force', 'dir', 'json'],
   run: async ({ args: [volume = '', path], options }, context) => {
     const service = context.connect(options.dir);
     const { id, volumes } = await findVolume(service, volume, { isLeaving: true });
     const input = { volume: id, ...(path === undefined ? {} : { path: locationOnServer(path, context) }) };
-    return followProgress(service.replaceVolume(input), context, volumes);
+    return followProgress(service.replaceVolume({ ...input, ...(options.force && { force: true }) }), context, volumes);
   },
 });
 

@@ -254,11 +254,7 @@ export type NewPlacement = Pick<NewBucket, 'bucket' | 'copies' | 'erasure'> & {
 /** With an erasure code: how much more data its class can hold. The smallest disk or node may set that limit. */
 export type UsableSpace = { readonly usableBytes?: number | undefined };
 
-export type PlacementProgress = JobProgress &
-  UsableSpace & {
-    /** Says that the bucket survives fewer failed nodes than before. */
-    readonly warning?: string | undefined;
-  };
+export type PlacementProgress = JobProgress & UsableSpace;
 
 export type BucketService = HubService & {
   /** Settings that are not given get the store's defaults. */

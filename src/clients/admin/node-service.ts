@@ -6,7 +6,7 @@ import type { Backend, Survival } from './site-status.ts';
 /** `by` is the node that takes over. It can be the same node, if that has new, empty disks. */
 export type NodeReplacement = { readonly node: string; readonly by: string } & Forcing;
 
-/** With `force`, an operation goes ahead although the catalog would stop without the node's machine. */
+/** With `force`, an operation goes ahead although the catalog needs the node's machine, or data would survive less. */
 type Forcing = { readonly force?: boolean };
 
 /** An estimate says what a change would move. The sizes come from a sample. */
@@ -29,6 +29,14 @@ export type BalancedNode = {
   readonly backend?: Backend | undefined;
   /** Whether the node is in maintenance, or all its disks are being drained or were drained. */
   readonly isLeaving: boolean;
+};
+
+/** The node may be stopped if neither field is present. Each has full sentences. */
+export type StopCheck = {
+  /** Why requests would fail without the node for the time being. */
+  readonly waitFor?: string | undefined;
+  /** Why they would fail even after all repairs, as with a bucket that has one copy. */
+  readonly refusal?: string | undefined;
 };
 
 export type FormatLevels = {
@@ -66,6 +74,8 @@ export type NodeService = {
     input: { readonly node?: string; readonly isOn?: boolean } & Forcing,
     options?: CallOptions,
   ): Promise<Survival>;
+  /** Makes the check of `setMaintenance` for a restart of the node that is asked, and changes nothing. */
+  checkStop(input: Record<never, never>, options?: CallOptions): Promise<StopCheck>;
   /**
    * Lists the nodes, or the only server, for load balancers. Unlike `status`, it answers from memory, so it stays quick
    * under load. Rejects with `not_serving` if the node has lost the catalog, because its list may be outdated.

@@ -75,4 +75,6 @@ export type LostData = {
   readonly objects: number;
   /** The first few objects; `lostObjects` lists all of them. */
   readonly examples: readonly LostObject[];
+  /** The age of the search, if it is more than a minute old and the catalog has changed since. */
+  readonly ageMs?: number;
 };

@@ -120,19 +120,23 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   setVolume: {
     ...change,
     summary: 'Change the weight or the kind of storage of a volume',
-    input: { volume, kind: v.optional(kind), weight },
+    input: { volume, kind: v.optional(kind), weight, force: flag },
   },
   reweightVolumes: {
     ...change,
     summary: 'Make the weights of the volumes proportional to their capacities',
     input: { volume: v.optional(volume) },
   },
-  drainVolume: { ...job, summary: 'Move all blocks of a volume to other volumes', input: { volume } },
-  retireVolume: { ...job, summary: 'Stop using a volume, and restore its blocks from other copies', input: { volume } },
+  drainVolume: { ...job, summary: 'Move all blocks of a volume to other volumes', input: { volume, force: flag } },
+  retireVolume: {
+    ...job,
+    summary: 'Stop using a volume, and restore its blocks from other copies',
+    input: { volume, force: flag },
+  },
   replaceVolume: {
     ...job,
     summary: 'Replace a volume with a new one',
-    input: { volume, path: v.optional(path) },
+    input: { volume, path: v.optional(path), force: flag },
     needsAdministrator: ['path'],
   },
   forgetVolume: { ...job, summary: 'Remove a drained, retired or lost volume', input: { volume } },
@@ -153,6 +157,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'Keep the site from giving up nodes',
     input: { node: maybeText, isOn: flag, force: flag },
   },
+  checkStop: { ...read, summary: 'Say whether the site can do without this node now', input: {} },
   listBackends: { ...read, summary: 'List the nodes with the addresses and weights for load balancers', input: {} },
   formatLevel: { ...change, summary: 'Show or raise the format level', input: { enable: flag } },
 

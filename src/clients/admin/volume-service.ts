@@ -60,7 +60,10 @@ export type NewVolume = {
   readonly allowUnbalanced?: boolean;
 };
 
-export type VolumeSettings = { readonly volume: string; readonly kind?: string; readonly weight?: number };
+/** Without `force`, an operation is refused if data would survive fewer failed disks, nodes, racks or zones. */
+export type Forcing = { readonly force?: boolean | undefined };
+
+export type VolumeSettings = Forcing & { readonly volume: string; readonly kind?: string; readonly weight?: number };
 
 export type VolumeService = {
   /**
@@ -79,15 +82,15 @@ export type VolumeService = {
    */
   reweightVolumes(input: { readonly volume?: string }, options?: CallOptions): Promise<readonly VolumeStatus[]>;
   /** Moves all blocks to other volumes. The volume continues to serve reads in the meantime. */
-  drainVolume(input: { readonly volume: string }, options?: CallOptions): AsyncIterable<JobProgress>;
+  drainVolume(input: { readonly volume: string } & Forcing, options?: CallOptions): AsyncIterable<JobProgress>;
   /** Stops writing to the volume and re-replicates its blocks from the other copies. */
-  retireVolume(input: { readonly volume: string }, options?: CallOptions): AsyncIterable<JobProgress>;
+  retireVolume(input: { readonly volume: string } & Forcing, options?: CallOptions): AsyncIterable<JobProgress>;
   /**
    * Replaces a volume with a new one that has the same failure domain, then forgets the old one. Without
    * `path`, the new disk must be mounted at the path of the old one.
    */
   replaceVolume(
-    input: { readonly volume: string; readonly path?: string },
+    input: { readonly volume: string; readonly path?: string } & Forcing,
     options?: CallOptions,
   ): AsyncIterable<JobProgress>;
   /** Removes a drained, retired or lost volume from the store. Fails while it may hold the only copy of a block. */

@@ -52,14 +52,16 @@ function newPass(bucket: Stored<BucketRecord>, beginsMs: number, earlier: Pass['
   return { bucket, beginsMs, earlier, seen: new Map(), seenCount: 0, workedMs: 0, summary };
 }
 
+type PassOptions = LifecycleOptions & Pick<Pruning, 'requireReadable'>;
+
 export class CheckpointPasses {
-  readonly #options: LifecycleOptions;
+  readonly #options: PassOptions;
   readonly #startedMs: number;
   readonly #confirmation: RecentConfirmation;
   readonly #countDeleted: (count: number) => void;
   #passes = new Map<BucketId, Pass>();
 
-  constructor(options: LifecycleOptions) {
+  constructor(options: PassOptions) {
     this.#options = options;
     this.#confirmation = new RecentConfirmation(options.context);
     this.#startedMs = options.context.clock.monotonicMs();
@@ -100,7 +102,7 @@ export class CheckpointPasses {
 
   /** Resolves with whether the pass has reached the end of the bucket. */
   async #advance(pass: Pass, { signal }: CallOptions): Promise<boolean> {
-    const { context, sliceMs = defaultSliceMs } = this.#options;
+    const { context, requireReadable, sliceMs = defaultSliceMs } = this.#options;
     const { kv, clock, stamps, random } = context;
     const { bucket } = pass;
     const onDeleted = (verdict: Verdict) => this.#reportDeleted(bucket.record, verdict);
@@ -108,7 +110,8 @@ export class CheckpointPasses {
     const beganMs = clock.monotonicMs();
     try {
       for await (const folder of findRuns(kv, bucket.record, { after: pass.after, signal })) {
-        await visitRun({ kv, clock, stamps, random, bucket, onDeleted, confirmation, signal }, pass, folder);
+        const pruning = { kv, clock, stamps, random, bucket, requireReadable, onDeleted, confirmation, signal };
+        await visitRun(pruning, pass, folder);
         pass.after = folder;
         if (clock.monotonicMs() - beganMs >= sliceMs) return false;
       }

@@ -10,12 +10,14 @@ import { deleteCheckpoint } from './delete-checkpoint.ts';
 import { Grace, type Sightings } from './grace.ts';
 import { type Checkpoint, judgeRun, type Run, requiredSites, type Verdict } from './judge.ts';
 import { readRun } from './read-run.ts';
+import type { RequireReadable } from './readable.ts';
 
 export type Pruning = Expiry & {
   readonly kv: Kv;
   readonly clock: Clock;
   /** Undefined once the catalog has been confirmed for this run. */
   readonly confirmation: RecentConfirmation | undefined;
+  readonly requireReadable?: RequireReadable | undefined;
   readonly onDeleted: (verdict: Verdict) => void;
 };
 
@@ -49,9 +51,12 @@ export async function pruneRun(pruning: Pruning, { folder, earlier, remember }: 
     return await pruneRun({ ...pruning, confirmation: undefined }, { folder, earlier, remember });
   }
   remember(grace.sightings);
+  const due = ripe.filter(({ isDue }) => isDue);
+  const successors = new Set(due.flatMap((verdict) => verdict.successors.map(({ path }) => path)));
+  if (successors.size > 0) await pruning.requireReadable?.(bucket.record, successors, { signal });
   const deleted = new Set<string>();
   // The lowest step goes first, because a successor may itself be due.
-  for (const verdict of ripe.filter(({ isDue }) => isDue)) {
+  for (const verdict of due) {
     // A replica that has begun a scan, or any change of the run, makes all the verdicts doubtful.
     if ((await readReached(pruning)).some((revision, at) => revision < (reached[at] ?? 0))) break;
     if (!(await deleteCheckpoint({ ...pruning, folder, run }, verdict))) break;

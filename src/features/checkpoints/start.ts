@@ -5,13 +5,14 @@ import type { JobRules } from '../../base/jobs/runner.ts';
 import { dayMs } from '../../base/units.ts';
 import { checkpointHealth } from './health.ts';
 import { CheckpointPasses } from './passes.ts';
+import { type ReadableParts, readabilityCheck } from './readable.ts';
 
 const roundPauseMs = { withRules: 500, withoutRules: 3_000 };
 
-export function startCheckpoints(host: Pick<Host, 'stack' | 'storage' | 'runner' | 'log' | 'metrics'>): Feature {
+export function startCheckpoints(host: ReadableParts & Pick<Host, 'stack' | 'runner' | 'log' | 'metrics'>): Feature {
   const { stack, storage, runner, log, metrics } = host;
   const { context } = storage;
-  const passes = new CheckpointPasses({ context, log, metrics });
+  const passes = new CheckpointPasses({ context, log, metrics, requireReadable: readabilityCheck(host) });
   const rules: JobRules = {
     on: 'coordinator',
     // An old copy of the catalog may have rules that were removed since.

@@ -74,6 +74,8 @@ export class Cluster {
   readonly #options: ClusterOptions;
   readonly #membership: Membership;
   readonly #connections: NodeConnections;
+  /** The blocks that each of the other nodes has last reported as unreadable. */
+  #unreadable = new Map<string, readonly string[]>();
   #started: { readonly storage: Storage; readonly volumes: ClusterVolumes } | undefined;
   /** Runs while other nodes may use this node's volumes. */
   #balancing: BackgroundJob | undefined;
@@ -274,7 +276,13 @@ export class Cluster {
       const report = await this.#connections.ask(node, reportCall, undefined, call);
       return report === undefined ? [] : [[node.name, report] as const];
     };
-    return new Map((await Promise.all(this.#membership.otherNodes.map(ask))).flat());
+    const others = this.#membership.otherNodes;
+    const reports = new Map((await Promise.all(others.map(ask))).flat());
+    // What a node could not read stays unreadable while that node is silent, or a missed report would hide a loss.
+    const unreadableOn = (name: string) => reports.get(name)?.unreadable ?? this.#unreadable.get(name) ?? [];
+    this.#unreadable = new Map(others.map(({ name }) => [name, unreadableOn(name)]));
+    if (this.#started) this.#started.storage.unreadable.elsewhere = new Set([...this.#unreadable.values()].flat());
+    return reports;
   }
 
   /** Stops serving volumes. Call this before they are closed. */

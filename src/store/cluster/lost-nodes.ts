@@ -21,9 +21,9 @@ import { classesInUse, planRemoval } from '../maintenance/removal-plan.ts';
 import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
 import { codeObstacle } from '../replica/core/code-fit.ts';
-import { haveLastCopies } from '../replica/core/last-copies.ts';
+import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
+import { atCommit, readHoldings } from '../replica/holdings.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
-import { volumeFacts } from '../replica/readability.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
 import type { NodeParts } from './node-parts.ts';
@@ -146,16 +146,16 @@ export class LostNodes {
     const planning = { ...call, planner: new LayoutPlanner() };
     if ((await planRemoval(storage, ids, planning)).overfull.length > 0)
       return 'the other nodes lack the space for its data';
+    const holdings = await readHoldings(storage, call);
     const { nodes } = await membership.refresh(call);
     if (nodes.some(({ name, isLive, isInMaintenance }) => name === node && (isLive || isInMaintenance)))
       return undefined;
     const change: VolumeChange = (volumes, layouts) => {
-      const inUse = layouts.filter(({ classId }) => classes.has(classId));
       const holding = volumes.filter(
         ({ id, state }) => ids.includes(id) && (state === 'active' || state === 'draining'),
       );
       const leaving = holding.map(({ id }) => id);
-      if (haveLastCopies(leaving, inUse, volumeFacts(storage, volumes, ids))) throw lastCopiesError;
+      if (haveLastCopies(inClasses(atCommit(holdings, volumes, layouts), classes), leaving)) throw lastCopiesError;
       return this.#isUp(node) ? [] : holding.map(asLost);
     };
     try {

@@ -14,6 +14,8 @@ import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
 import { drainObstacle, type VolumeSpace } from '../replica/core/drain-safety.ts';
 import { areGrowing, areRecurring } from '../replica/core/error-history.ts';
+import { type Placed, weakenedClasses } from '../replica/core/may-fail.ts';
+import { LayoutPlanner } from '../replica/layout-planner.ts';
 import { type RegisteredVolume, withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
 import type { DiskErrors } from './disk-errors.ts';
@@ -32,6 +34,8 @@ export function wasDrainedForErrors({ state, cause }: VolumeEntry): boolean {
 
 export class FailingDisks {
   readonly #options: FailingDisksOptions;
+  /** A drain that is refused in every round is planned only once. */
+  readonly #planner = new LayoutPlanner();
   #obstacles = new Map<VolumeId, string>();
 
   constructor(options: FailingDisksOptions) {
@@ -96,8 +100,13 @@ export class FailingDisks {
       if (entry === undefined || obstacle !== undefined) throw new CopysetError('precondition_failed', 'no drain');
       return [{ ...entry, ...to }];
     };
+    const check = (before: Placed, after: Placed) => {
+      if (weakenedClasses(before, after, classes).length === 0) return;
+      obstacle = 'too few failure domains would remain for some bucket';
+      throw new CopysetError('precondition_failed', 'no drain');
+    };
     try {
-      await changeVolumes(storage.repair.kv, change, call);
+      await changeVolumes(storage.repair.kv, change, { ...call, check, planner: this.#planner });
     } catch (error) {
       if (obstacle === undefined) throw error;
       return obstacle;

@@ -2,9 +2,9 @@
  * Finds the objects that cannot be read, because one of their blocks has no intact copy or too few fragments.
  *
  * Repair works from the volumes' lists of blocks, so it never sees a block whose volumes are all gone. Only the catalog
- * knows that block. Reading the whole catalog is expensive, so the search runs only while a loss is possible: when at
- * least as many volumes, on as many nodes, are unavailable as some bucket has copies (m+1 with a code), when repair has
- * found a block that it cannot read, or when the catalog is an old copy.
+ * knows that block. Reading the whole catalog is expensive, so the search runs only while a loss is possible: when
+ * the volumes that are unavailable may hold too much of a block, when repair has found a block that it cannot read, or
+ * when the catalog is an old copy.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -19,6 +19,8 @@ import { type Content, versionCodec, versionsIn } from '../catalog/records/versi
 import { versionIdOf } from '../catalog/stamps.ts';
 import { collectRecords, scanRecords } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
+import type { Holdings } from '../replica/core/may-fail.ts';
+import { readHoldings } from '../replica/holdings.ts';
 import { classesAtRisk, countUnreadable, seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { blocksIn } from './missing-copies.ts';
@@ -26,21 +28,30 @@ import { blocksIn } from './missing-copies.ts';
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
 
-export async function* findLostObjects(
+type Search = CallOptions & Partial<Pick<JobControl, 'advance'>>;
+
+export async function* findLostObjects(storage: Storage, options: Search = {}): AsyncGenerator<LostObjectBlocks> {
+  // Reports and passes of the repair replace these sets, and a block must not slip through between two of them.
+  const steady = { ...storage, unreadable: { ...storage.unreadable } };
+  for (const bucket of await bucketsAtRisk(steady, { signal: options.signal }))
+    yield* findLostIn(steady, bucket, options);
+}
+
+/** Looks up every block of the versions in a bucket, or of those whose keys start with `prefix`. */
+export async function* findLostIn(
   storage: Storage,
-  options: CallOptions & Partial<Pick<JobControl, 'advance'>> = {},
+  bucket: BucketRecord,
+  options: Search & { readonly prefix?: string },
 ): AsyncGenerator<LostObjectBlocks> {
-  const { kv } = storage.repair;
   const call = { signal: options.signal };
-  for (const bucket of await bucketsAtRisk(storage, call)) {
-    const hasVersions = (bucket.versioning ?? 'never') !== 'never';
-    for await (const { record } of scanRecords(kv, versionCodec, versionsIn(bucket.id), call)) {
-      options.advance?.(1);
-      const blocks = await lostBlocksOf(storage, record, call);
-      if (blocks.length === 0) continue;
-      const version = hasVersions ? { versionId: versionIdOf(record) } : {};
-      yield { object: { bucket: bucket.name, key: record.key, ...version, bytes: record.bytes }, blocks };
-    }
+  const hasVersions = (bucket.versioning ?? 'never') !== 'never';
+  const range = versionsIn(bucket.id, options.prefix);
+  for await (const { record } of scanRecords(storage.repair.kv, versionCodec, range, call)) {
+    options.advance?.(1);
+    const blocks = await lostBlocksOf(storage, record, call);
+    if (blocks.length === 0) continue;
+    const version = hasVersions ? { versionId: versionIdOf(record) } : {};
+    yield { object: { bucket: bucket.name, key: record.key, ...version, bytes: record.bytes }, blocks };
   }
 }
 
@@ -51,17 +62,23 @@ async function lostBlocksOf(storage: Storage, content: Content, options: CallOpt
   return lost;
 }
 
+/** A caller that has just read the holdings passes them, which saves a pass over the repair queue. */
+type RiskOptions = CallOptions & { readonly holdings?: Holdings };
+
 /**
  * Returns the buckets that may have lost objects. A bucket that is being moved counts regardless of its number of
  * copies, because some of its objects may still have fewer.
  */
-async function bucketsAtRisk(storage: Storage, options: CallOptions): Promise<readonly BucketRecord[]> {
+export async function bucketsAtRisk(
+  storage: Storage,
+  { holdings, ...options }: RiskOptions,
+): Promise<readonly BucketRecord[]> {
   if (storage.history?.isOld === true) return listBuckets(storage.repair.kv, options);
   const away = volumesAway(storage);
   if (away.length === 0 && countUnreadable(storage) === 0) return [];
   const { kv } = storage.repair;
   const moving = new Set((await collectRecords(kv, moveCodec, allMoves, options)).map(({ bucket }) => bucket));
-  const atRisk = await classesAtRisk(storage, away, options);
+  const atRisk = classesAtRisk(holdings ?? (await readHoldings(storage, options)), away);
   return (await listBuckets(kv, options)).filter(
     (bucket) => countUnreadable(storage) > 0 || moving.has(bucket.name) || atRisk.has(classOf(bucket)),
   );
@@ -72,7 +89,7 @@ const maxExamples = 5;
 /** A block that several objects use is counted once, but only this many blocks are remembered to detect duplicates. */
 const maxDistinctBlocks = 200_000;
 
-export async function countLost(storage: Storage, job: JobControl): Promise<LostData> {
+export async function countLost(storage: Storage, job: Search): Promise<LostData> {
   const distinct = new Set<string>();
   const examples: LostObject[] = [];
   let [blocks, objects] = [0, 0];
@@ -94,6 +111,7 @@ const waitMs = 2_000;
  * time.
  */
 const restFactor = 10;
+const minShownAgeMs = 60_000;
 
 /** The reasons why data may be lost. */
 type Cause = {
@@ -107,6 +125,7 @@ type Result = {
   /** The cause when the search began. */
   readonly cause: Cause;
   readonly revision: Revision;
+  readonly beganMs: number;
   readonly validUntilMs: number;
 };
 
@@ -122,7 +141,7 @@ export class LossSearch {
   }
 
   /** Returns the lost data, or undefined if the search has not finished yet. */
-  async current(options: CallOptions = {}): Promise<LostData | undefined> {
+  async current(options: RiskOptions = {}): Promise<LostData | undefined> {
     const { kv, clock } = this.#storage.repair;
     if ((await bucketsAtRisk(this.#storage, options)).length === 0) return nothingLost;
     const last = this.#applicable();
@@ -134,7 +153,10 @@ export class LossSearch {
       // After a timeout, the search continues in the background. After a failure, the next caller repeats it.
       await this.#jobs.finished(id, limit).catch(throwIfBug);
     }
-    return this.#applicable()?.lost;
+    const result = this.#applicable();
+    if (result === undefined) return undefined;
+    const ageMs = Math.round(clock.monotonicMs() - result.beganMs);
+    return result.revision === revision || ageMs < minShownAgeMs ? result.lost : { ...result.lost, ageMs };
   }
 
   /**
@@ -149,16 +171,26 @@ export class LossSearch {
   }
 
   #cause(): Cause {
-    const { unreadable, history } = this.#storage;
-    const state = `${volumesAway(this.#storage).join()} ${history?.isOld}`;
-    return { state, unreadable: unreadable.own.union(unreadable.elsewhere) };
+    const { own, elsewhere } = this.#storage.unreadable;
+    return { state: this.#state(), unreadable: own.union(elsewhere) };
   }
 
+  #state(): string {
+    return `${volumesAway(this.#storage).join()} ${this.#storage.history?.isOld}`;
+  }
+
+  /** The result is dropped if a volume came or went meanwhile, even if all is as before in the end. */
   async #search(job: JobControl): Promise<void> {
     const { kv, clock } = this.#storage.repair;
-    const [cause, beganMs, { revision }] = [this.#cause(), clock.monotonicMs(), await kv.status(job)];
-    const lost = await countLost(this.#storage, job);
+    const { revision } = await kv.status(job);
+    const [cause, beganMs] = [this.#cause(), clock.monotonicMs()];
+    let isSteady = true;
+    const advance = (records: number) => {
+      isSteady &&= this.#state() === cause.state;
+      job.advance(records);
+    };
+    const lost = await countLost(this.#storage, { signal: job.signal, advance });
     const validUntilMs = beganMs + restFactor * (clock.monotonicMs() - beganMs);
-    this.#last = { lost, cause, revision, validUntilMs };
+    if (isSteady && this.#state() === cause.state) this.#last = { lost, cause, revision, beganMs, validUntilMs };
   }
 }

@@ -18,15 +18,15 @@ import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Change, Revision } from '../kv/kv.ts';
-import { type ClassLayout, copysetOf, copysetOfPartition, holdersOfSlot } from '../layout/layout.ts';
+import { type ClassLayout, copysetOf, copysetOfPartition } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark-phase.ts';
 import { walkContent } from '../object/content/manifest.ts';
 import type { ComparisonScope } from '../replica/compare-partitions.ts';
-import { slotsNeeded, spare } from '../replica/core/spare.ts';
+import { inClasses, mayFail, storedOn } from '../replica/core/may-fail.ts';
+import { slotsNeeded } from '../replica/core/spare.ts';
 import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
 import { hasCopy, isStored } from '../replica/readability.ts';
 import { isVolumeUnavailable } from '../replica/scrub.ts';
-import { completeRows, type Row } from '../replica/stored-slots.ts';
 import type { Storage } from '../startup/storage.ts';
 
 const changesPerPage = 500;
@@ -115,13 +115,11 @@ export async function mayHaveLostBlocks(
   const trusted = new Set(registry.holding().map(({ entry }) => entry.id)).difference(volumes);
   for await (const { record } of scanRecords(kv, volumePositionCodec, allVolumePositions, options))
     if (record.isBehind === true) trusted.delete(record.volume);
-  for (const classId of (await bucketsByClass(kv, await listBuckets(kv, options), options)).keys()) {
-    const question = { needed: slotsNeeded(classId), counts: (id: VolumeId) => trusted.has(id) };
-    const isOwn = (row: Row) => row.flatMap(holdersOfSlot).some((id) => volumes.has(id));
-    const rows = completeRows(await layouts.current(classId, options));
-    if (rows.some((row) => isOwn(row) && spare(row, question) < 0)) return true;
-  }
-  return false;
+  const classes = await bucketsByClass(kv, await listBuckets(kv, options), options);
+  const placed = { volumes: registry.all().map(({ entry }) => entry), layouts: await layouts.loadAll(options) };
+  // A block in the repair queue has left a trace there.
+  const holdings = { ...inClasses(placed, classes.keys()), trusted, queued: new Map() };
+  return mayFail(holdings, { only: storedOn([...volumes]) }) < 0;
 }
 
 /** Whether any layout was written after this revision. */

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { findMissing } from '../../../test/support/compare-copies.ts';
 import { block, PlacedFragments } from '../../../test/support/placed-fragments.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
-import { findIncomplete } from '../replica/stored-slots.ts';
-import { survivalOf } from '../replica/survival.ts';
+import { inClasses, mayFail } from '../replica/core/may-fail.ts';
+import { readHoldings } from '../replica/holdings.ts';
 
 test.each([
   ['b1 c2 d3 e4 f5', 1],
@@ -15,6 +15,5 @@ test.each([
   await site.store(places);
   await site.plan('gbcdef');
   await enqueueRepairs(storage.kv, await findMissing(storage.repair), 0);
-  const question = { classes: [block], serving: [], incomplete: await findIncomplete(storage, {}) };
-  expect((await survivalOf(storage, question, {})).volumes).toBe(spare);
+  expect(mayFail(inClasses(await readHoldings(storage, {}), [block.classId]))).toBe(spare);
 });

@@ -1,13 +1,17 @@
 import { describe, expect, it } from 'vitest';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
+import type { BlockName } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
+import { repairKey } from '../catalog/records/repair-entry.ts';
+import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { withKvFaults } from '../kv/faults/faulty-kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { copysetOf } from '../layout/layout.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
 import { movePartitions } from '../replica/move-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
@@ -186,6 +190,20 @@ describe('volumes that are offline for too long', () => {
       });
     }
   });
+
+  it('are kept while the other copies of one of their blocks wait for repair', () =>
+    keep(async ({ storage, pass }) => {
+      const block = { name: `${'ab'.repeat(32)}1e` as BlockName, classId: 3 };
+      const [last, ...lacking] = copysetOf(await storage.repair.layouts.current(3), block.name) as [VolumeId];
+      await enqueueRepairs(storage.kv, [{ ...block, volumes: lacking }], 0);
+      failAll([storage.registry.get(last) as RegisteredVolume], gone);
+      await pass(1_000);
+      await pass(6_000);
+      expect(statesOf(storage)).toEqual(allActive);
+      await storage.kv.commit({ delete: [repairKey(block)] });
+      await pass(1_000);
+      expect(statesOf(storage)).toContain('lost');
+    }));
 
   it('are kept for a bucket with one copy, unless they have copies of a replicated bucket', () =>
     keep(async ({ storage, first, fail, pass }) => {

@@ -16,9 +16,9 @@ import { type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/vol
 import { readRecord } from '../catalog/stored.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes, setVolumeState } from '../replica/change-volumes.ts';
-import { hasLastCopies } from '../replica/core/last-copies.ts';
+import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
 import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from '../replica/core/volume-health.ts';
-import { volumeFacts } from '../replica/readability.ts';
+import { atCommit, readHoldings } from '../replica/holdings.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -47,6 +47,8 @@ const recheckTimeoutMs = 500;
 const engineTimeoutMs = 15_000;
 /** The checks of other volumes and `status` wait only this long for an engine. Until it answers, its state stays. */
 const engineWaitMs = 1_500;
+/** A volume that is kept is judged again and again. With a long repair queue, that takes a tenth of the time. */
+const restAfterReading = { factor: 9, minMs: 200 };
 const neverLost: HealthRule = { goneGraceMs: Number.POSITIVE_INFINITY, silentGraceMs: Number.POSITIVE_INFINITY };
 
 /** Why the store gives up a volume by itself. The cause is removed when an operator replaces the volume. */
@@ -108,6 +110,7 @@ export class VolumeMonitor {
   /** The volumes that have answered their last check, and to which no call has failed since. */
   readonly #answering = new WeakSet<Volume>();
   readonly #engineChecks: SlowCalls<Volume, CheckResult | 'pending'>;
+  #restUntilMs = 0;
 
   constructor(options: VolumeMonitorOptions) {
     this.#options = options;
@@ -309,12 +312,17 @@ export class VolumeMonitor {
    */
   async #recordLoss(id: VolumeId, loss: Loss, signal: AbortSignal): Promise<readonly ClassLayout[]> {
     const { storage } = this.#options;
+    const { clock } = storage.repair;
+    const startedMs = clock.monotonicMs();
+    if (this.#withLastCopies.has(id) && startedMs < this.#restUntilMs) throw lastCopiesError;
     const classes = await classesInUse(storage, { signal });
+    const holdings = await readHoldings(storage, { signal });
+    const tookMs = clock.monotonicMs() - startedMs;
+    if (tookMs >= restAfterReading.minMs) this.#restUntilMs = clock.monotonicMs() + restAfterReading.factor * tookMs;
     const change = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]): VolumeEntry[] => {
       const entry = volumes.find((volume) => volume.id === id);
       if (entry === undefined || entry.state === 'lost') return [];
-      const inUse = layouts.filter(({ classId }) => classes.has(classId));
-      if (hasLastCopies(id, inUse, volumeFacts(storage, volumes, [id]))) throw lastCopiesError;
+      if (haveLastCopies(inClasses(atCommit(holdings, volumes, layouts), classes), [id])) throw lastCopiesError;
       return [{ ...entry, state: 'lost', ...loss }];
     };
     return await changeVolumes(storage.repair.kv, change, { signal });

@@ -5,12 +5,14 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
 import { present } from '../../base/assert.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
 import { countQueuedRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
+import { readHoldings } from '../replica/holdings.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../volume/volume.ts';
 import { partitionsMovingTo } from './missing-copies.ts';
@@ -44,6 +46,10 @@ async function restart(): Promise<VolumePositions> {
   await positions.opened(volumes);
   await positions.round(signal);
   return positions;
+}
+
+async function isTrusted(id: VolumeId): Promise<boolean> {
+  return (await readHoldings({ ...storage, layouts: storage.repair.layouts }, {})).trusted.has(id);
 }
 
 function watchLists() {
@@ -176,9 +182,11 @@ describe('among many volumes', () => {
     expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)).difference(namesOf(shared)));
     expect(await site.listedDuring(() => positions.round(signal))).toEqual(new Set());
     expect(positions.restored).toEqual([site.id(0)]);
+    expect(await isTrusted(site.id(0))).toBe(false);
     site.registered(1).isOffline = false;
     if (when === 'later') await positions.round(signal);
     else positions = await restart();
+    expect(await isTrusted(site.id(0))).toBe(true);
     expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
     expect([positions.restored, positions.missing]).toEqual([[], 0]);
   });

@@ -136,7 +136,7 @@ export class VolumePositions {
     const volumes = registry.local().filter(({ id }) => ids.includes(id));
     for (const { id, position } of volumes) this.#schedule(id, { missing: 1, isOnlyMarked: position === undefined });
     await this.#write(
-      volumes.map((volume) => ({ ...positionOf(volume, status), isBehind: true })),
+      volumes.map((volume) => ({ ...positionOf(volume, status), isBehind: true, hasReturned: true })),
       options,
     );
   }

@@ -15,6 +15,7 @@ import { type ClassLayout, type CodedSlots, type PlacementRule, printClass, prin
 import type { PlanLayoutInput } from '../layout/plan-layout.ts';
 import type { Volume } from '../volume/volume.ts';
 import { takesFragments } from './core/code-fit.ts';
+import type { Placed } from './core/may-fail.ts';
 import { LayoutPlanner } from './layout-planner.ts';
 import type { RegisteredVolume, VolumeRegistry } from './volume-registry.ts';
 
@@ -41,6 +42,11 @@ export type VolumeChange = (volumes: readonly VolumeEntry[], layouts: readonly C
 /** With the `planner` of a preview, the same change is not planned a second time. */
 export type PlanOptions = CallOptions & { readonly planner?: LayoutPlanner | undefined };
 
+type ChangeOptions = PlanOptions & {
+  /** Sees the new layouts before they are committed, and may throw. */
+  readonly check?: ((before: Placed, after: Placed) => void) | undefined;
+};
+
 /**
  * Adds or replaces the volume entries that `change` returns, and resolves with the new layouts. If `change` throws,
  * nothing is committed.
@@ -48,15 +54,16 @@ export type PlanOptions = CallOptions & { readonly planner?: LayoutPlanner | und
 export function changeVolumes(
   kv: Kv,
   change: VolumeChange,
-  { planner = new LayoutPlanner(), ...options }: PlanOptions = {},
+  { planner = new LayoutPlanner(), check, ...options }: ChangeOptions = {},
 ): Promise<readonly ClassLayout[]> {
   return retryOnConflict(async () => {
     const before = await readPlacement(kv, options);
-    const changed = change(
-      before.volumes.map(({ record }) => record),
-      before.layouts.map(({ record }) => record),
-    );
-    const layouts = successors(before, await planner.plan(planInputs(before, changed), options));
+    const entries = before.volumes.map(({ record }) => record);
+    const known = before.layouts.map(({ record }) => record);
+    const changed = change(entries, known);
+    const planned = await planner.plan(planInputs(before, changed), options);
+    check?.({ volumes: entries, layouts: known }, { volumes: [...entries, ...changed], layouts: planned });
+    const layouts = successors(before, planned);
     const volumes = changed.map((after) => ({ before: storedOf(before, after.id), after }));
     return (await changePlacement(kv, { volumes, layouts }, options)) ? layouts.map(({ after }) => after) : undefined;
   });
@@ -71,11 +78,20 @@ export function previewLayouts(
   return planner.plan(planInputs(before, changed), options);
 }
 
+/** Returns the layout that a new class would get, without creating the class. */
+export async function previewClass(before: Placement, added: PlacementClass, options: CallOptions): Promise<Placed> {
+  const layouts = await new LayoutPlanner().plan(
+    planInputs({ ...before, layouts: [] }, [], [added]).slice(-1),
+    options,
+  );
+  return { volumes: before.volumes.map(({ record }) => record), layouts };
+}
+
 /**
  * Changes any number of volumes, with as few layout changes as the size of a commit allows. `change` returns the
  * entries that still have to be changed, so it must return none in the end.
  */
-export async function changeManyVolumes(kv: Kv, change: VolumeChange, options: PlanOptions = {}): Promise<void> {
+export async function changeManyVolumes(kv: Kv, change: VolumeChange, options: ChangeOptions = {}): Promise<void> {
   const done = new CopysetError('already_exists', 'no volume has to be changed');
   const nextBatch: VolumeChange = (volumes, layouts) => {
     const changed = change(volumes, layouts);
@@ -159,7 +175,7 @@ async function retryOnConflict<T>(change: () => Promise<T | undefined>): Promise
 }
 
 type PlannedLayout = { readonly before: Stored<ClassLayout> | undefined; readonly after: ClassLayout };
-type PlacementClass = Pick<ClassLayout, 'classId' | 'copies' | 'rule'> & {
+export type PlacementClass = Pick<ClassLayout, 'classId' | 'copies' | 'rule'> & {
   readonly coded?: Pick<CodedSlots, 'kind'> | undefined;
 };
 

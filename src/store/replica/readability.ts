@@ -1,6 +1,6 @@
 /**
  * Answers whether a block can be read, now or without certain volumes. Callers need not know whether that takes one
- * copy or k fragments. survival.ts answers what may still fail.
+ * copy or k fragments. core/may-fail.ts answers what may still fail.
  */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
@@ -8,14 +8,12 @@ import type { BlockAddress } from '../../base/block-address.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
-import { type ClassLayout, copysetOf, holdersOf, type Slot } from '../layout/layout.ts';
+import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
 import { rebuildFragments } from './coded/check-block.ts';
 import { findFragments, seemsDecodable } from './coded/find-fragments.ts';
-import type { VolumeFacts } from './core/last-copies.ts';
 import { areEnough, type StoredAt } from './core/listed-block.ts';
-import { settledSlots, slotsNeeded, spare } from './core/spare.ts';
+import { domainsAt, type Gap, type Holdings, mayFail, whenSettled } from './core/may-fail.ts';
 import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import type { ScrubContext } from './scrub.ts';
@@ -111,19 +109,19 @@ export async function hasCopy(volume: Volume, address: BlockAddress, options: Ca
 
 /**
  * Whether `leaving` has the only copies of the block, or fragments that it cannot do without. A volume there that does
- * not answer is assumed to have one.
+ * not answer is assumed to have one. What the `lacking` volumes have is known to be bad.
  */
 export async function isOnlyOn(
   state: ReplicaState,
   leaving: readonly RegisteredVolume[],
   address: BlockAddress,
-  options: CallOptions,
+  { lacking = [], ...options }: CallOptions & Partial<Pick<Gap, 'lacking'>>,
 ): Promise<boolean> {
-  if (isCodedClass(address.classId)) return hasNeededFragments(state, leaving, address, options);
+  if (isCodedClass(address.classId)) return hasNeededFragments(state, leaving, address, { ...options, lacking });
   const copyset = copysetOf(await state.layouts.current(address.classId, options), address.name);
   const holding = state.registry.holding().map(({ entry }) => entry.id);
   for (const id of new Set([...copyset, ...holding])) {
-    if (leaving.some(({ entry }) => entry.id === id)) continue;
+    if (lacking.includes(id) || leaving.some(({ entry }) => entry.id === id)) continue;
     if ((await lookUp(state, state.registry.get(id), address, options)) === 'present') return false;
   }
   for (const each of leaving) if ((await lookUp(state, each, address, options)) !== 'absent') return true;
@@ -134,11 +132,11 @@ async function hasNeededFragments(
   state: ReplicaState,
   leaving: readonly RegisteredVolume[],
   block: BlockAddress,
-  { signal }: CallOptions,
+  { signal, lacking }: CallOptions & Pick<Gap, 'lacking'>,
 ): Promise<boolean> {
   const { registry, read } = state.repair;
   const isAmong = (list: readonly RegisteredVolume[], { id }: Volume) => list.some(({ entry }) => entry.id === id);
-  const holding = registry.holding();
+  const holding = registry.holding().filter(({ entry }) => !lacking.includes(entry.id));
   const staying = registry.answering().filter((volume) => isAmong(holding, volume) && !isAmong(leaving, volume));
   const left = (await fragmentsOn(state, staying, block, { signal })).filter(({ isDamaged }) => !isDamaged);
   if (areEnough(left)) return false;
@@ -176,39 +174,17 @@ export function volumesAway({ registry }: ReplicaState): VolumeId[] {
   return registry.all().flatMap(({ entry, volume, isOffline }) => (volume === undefined || isOffline ? entry.id : []));
 }
 
-/** Returns the placement classes in which some block may be unreadable without the volumes that are `away`. */
-export async function classesAtRisk(
-  state: ReplicaState,
-  away: readonly VolumeId[],
-  options: CallOptions,
-): Promise<ReadonlySet<number>> {
-  const { nodeOf = String } = state.registry;
-  const countNodes = (ids: readonly VolumeId[]) => new Set(ids.map(nodeOf)).size;
-  const nodesAway = countNodes(away);
-  const mayLackFragments = (slots: readonly Slot[], needed: number) => {
-    if (spare(slots, { needed, counts: (id) => !away.includes(id) }) < 0) return true;
-    // Lost volumes have left the layout, so any of them may have had a slot here.
-    const settled = settledSlots(slots.flatMap(({ volume }) => volume ?? []));
-    return away.length > slots.length - needed && nodesAway > spare(settled, { needed, domainOf: nodeOf });
+/**
+ * Returns the placement classes in which some block may be unreadable. Lost volumes have left the layouts, so a class
+ * is also at risk if the volumes that are `away` could have held too much of any one block.
+ */
+export function classesAtRisk(holdings: Holdings, away: readonly VolumeId[]): ReadonlySet<number> {
+  const nodeOf = domainsAt(holdings.volumes, 'node');
+  const isAtRisk = (layout: ClassLayout) => {
+    const ofClass = { ...holdings, layouts: [layout] };
+    if (mayFail(ofClass) < 0) return true;
+    const planned = whenSettled(ofClass);
+    return away.length > mayFail(planned) && new Set(away.map(nodeOf)).size > mayFail(planned, { domainOf: nodeOf });
   };
-  const mayBeAway = (layout: ClassLayout) => {
-    if (layout.coded !== undefined)
-      return layout.coded.slots.some((slots) => mayLackFragments(slots, slotsNeeded(layout.classId)));
-    const holders = [...layout.copysets, ...layout.moving.values()];
-    return (layout.copysets[0]?.length ?? 0) <= away.length && holders.some((ids) => countNodes(ids) <= nodesAway);
-  };
-  return new Set((await state.layouts.loadAll(options)).filter(mayBeAway).map(({ classId }) => classId));
-}
-
-/** What `hasLastCopies` needs to know, for these entries of the catalog. The `leaving` volumes count as unreadable. */
-export function volumeFacts(
-  { registry }: ReplicaState,
-  volumes: readonly VolumeEntry[],
-  leaving: readonly VolumeId[],
-): VolumeFacts {
-  const entries = new Map(volumes.map((volume) => [volume.id, volume]));
-  return {
-    domainOf: (id) => entries.get(id)?.domain,
-    isReadable: (id) => entries.get(id)?.state !== 'lost' && registry.isAvailable(id) && !leaving.includes(id),
-  };
+  return new Set(holdings.layouts.filter(isAtRisk).map(({ classId }) => classId));
 }

@@ -1,22 +1,25 @@
-/** Calculates how many nodes, volumes, racks and zones may still fail, from what a site has really stored. */
+/** Adds to core/may-fail.ts what a site needs besides its copies: a node that reaches them, and a write quorum. */
 
-import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { type Copyset, domainLevels } from '../layout/layout.ts';
+import type { Copyset } from '../layout/layout.ts';
+import {
+  type DomainOf,
+  domainsAt,
+  type Holdings,
+  inClasses,
+  type Level,
+  mayFail,
+  withoutVolumes,
+} from './core/may-fail.ts';
 import { settledSlots, slotsNeeded, spare } from './core/spare.ts';
 import { isQuorum, startWriteSet } from './core/write-set.ts';
-import type { ReplicaState } from './readability.ts';
-import { completeRows, type IncompleteBlocks, type Row } from './stored-slots.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
 /** A placement class that some bucket uses. It has no write quorum if only reads matter. */
-type UsedClass = { readonly classId: number; readonly writeQuorum?: number };
+export type UsedClass = { readonly classId: number; readonly writeQuorum?: number };
 type WriteTarget = Required<UsedClass> & { readonly copyset: Copyset };
-type DomainOf = (id: VolumeId) => string | undefined;
-
-type Level = (typeof domainLevels)[number];
 
 /** A node that accepts the requests of clients. It cannot use the disks of the nodes that it does not reach. */
 export type ServingNode = { readonly name: string; readonly cannotReach: readonly string[] };
@@ -25,45 +28,34 @@ export type SurvivalQuestion = {
   readonly serving: readonly ServingNode[];
   /** Nodes that count as down although they may be up. */
   readonly without?: readonly string[];
-  /** Volumes that were restored from an old copy. Their fragments count again when the missing ones are known. */
-  readonly restored?: readonly string[];
-  readonly incomplete: IncompleteBlocks;
+  readonly holdings: Holdings;
 };
 
 /** A count is negative if too much has failed already, and undefined if the site has only one such domain. */
-export async function survivalOf(
-  state: ReplicaState,
-  question: SurvivalQuestion & { readonly classes: readonly UsedClass[] },
-  call: CallOptions,
-) {
-  const { classes, serving, incomplete, without = [], restored = [] } = question;
-  const { registry, layouts } = state;
+export function survivalOf(registry: VolumeRegistry, question: SurvivalQuestion, classes: readonly UsedClass[]) {
+  const { serving, without = [] } = question;
+  const holdings = inClasses(
+    question.holdings,
+    classes.map(({ classId }) => classId),
+  );
   // A volume in S3 or HDFS survives the failure of the node that has it open.
   const nodeOf = (id: VolumeId) => (isUrl(registry.get(id)?.entry.path ?? '') ? undefined : registry.get(id)?.node);
   const reaches = (missed: readonly string[]) => (id: VolumeId) =>
-    registry.isAvailable(id) && !missed.includes(nodeOf(id) ?? '');
+    (holdings.trusted.has(id) || registry.isAvailable(id)) && !missed.includes(nodeOf(id) ?? '');
   const holding = registry.holding().map(({ entry }) => entry.id);
-  const trusted = new Set(holding.filter((id) => !restored.includes(id)));
-  const stored = new Map<number, readonly Row[]>();
-  const targets: WriteTarget[] = [];
-  for (const { classId, writeQuorum } of new Map(classes.map((each) => [JSON.stringify(each), each])).values()) {
-    const layout = await layouts.current(classId, call);
-    if (!stored.has(classId)) stored.set(classId, completeRows(layout).concat(incomplete.get(classId)?.rows ?? []));
-    if (writeQuorum === undefined) continue;
-    for (const copyset of distinct(layout.copysets)) targets.push({ classId, copyset, writeQuorum });
-  }
+  const targets = classes.flatMap(({ classId, writeQuorum }): WriteTarget[] => {
+    const copysets = holdings.layouts.find((layout) => layout.classId === classId)?.copysets ?? [];
+    return writeQuorum === undefined ? [] : distinct(copysets).map((copyset) => ({ classId, copyset, writeQuorum }));
+  });
   const spareForReads = (domainOf: DomainOf, missed: readonly string[]) => {
-    const isReached = reaches(missed);
-    return least([...stored], ([classId, rows]) => {
-      const counts = (id: VolumeId) => isReached(id) && (trusted.has(id) || !isCodedClass(classId));
-      return least(rows, (row) => spare(row, { needed: slotsNeeded(classId), counts, domainOf }));
-    });
+    const unreached = holding.filter((id) => !reaches(missed)(id));
+    return mayFail(withoutVolumes(holdings, unreached), { domainOf });
   };
   const staying = serving
     .filter(({ name }) => !without.includes(name))
     .map(({ name, cannotReach }) => ({ name, cannotReach: [...cannotReach, ...without] }));
   const spareAt = (level: Level) => {
-    const domainOf = domainsAt(registry, level);
+    const domainOf = domainsAt(holdings.volumes, level);
     if (new Set(holding.map(domainOf)).size <= 1) return undefined;
     const places = new Map(holding.map((id) => [nodeOf(id), domainOf(id)]));
     return spareOfSite(
@@ -77,7 +69,7 @@ export async function survivalOf(
     nodesForWrites: spareOfSite(staying, (missed) =>
       least(targets, (target) => spareForWrites(registry, target, target.copyset.filter(reaches(missed)), nodeOf)),
     ),
-    volumes: spareForReads(domainsAt(registry, 'disk'), without),
+    volumes: spareForReads(domainsAt(holdings.volumes, 'disk'), without),
     racksForReads: spareAt('rack'),
     zonesForReads: spareAt('zone'),
   };
@@ -110,12 +102,6 @@ function least<Item>(items: readonly Item[], spareOf: (item: Item) => number): n
 
 function distinct(copysets: readonly Copyset[]): Copyset[] {
   return [...new Map(copysets.map((copyset) => [copyset.toSorted().join(), copyset])).values()];
-}
-
-function domainsAt(registry: VolumeRegistry, level: Level): DomainOf {
-  const depth = domainLevels.indexOf(level) + 1;
-  const domains = new Map(registry.all().map(({ entry }) => [entry.id, entry.domain.slice(0, depth).join('/')]));
-  return (id) => domains.get(id);
 }
 
 /** Returns how many nodes can fail so that writes to the copyset succeed. `working` has its volumes that answer. */

@@ -164,7 +164,7 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
 /** Each site chooses the code for its own copy of a bucket. */
 async function applyCodes(site: Site): Promise<void> {
   for (const [bucket, code] of Object.entries(site.plan.codes ?? {}))
-    await operate(firstNode(site), `bucket placement ${bucket} --erasure ${code}`);
+    await operate(firstNode(site), `bucket placement ${bucket} --erasure ${code} --force`);
 }
 
 async function startBalancer(deployment: Deployment, site: Site): Promise<void> {

@@ -2,9 +2,12 @@ import { describe, expect, test } from 'vitest';
 import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
+import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { describeCheckpointRules } from '../../../src/clients/terminal/describe-checkpoint-rules.ts';
 import { checkpointHealth } from '../../../src/features/checkpoints/health.ts';
+import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
+import { readabilityCheck } from '../../../src/features/checkpoints/readable.ts';
 import { allCheckpointPasses } from '../../../src/features/checkpoints/records.ts';
 import { changeBucket, listBuckets } from '../../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
@@ -265,4 +268,20 @@ test('a checkpoint stays if the record with its tag is hidden', async () => {
   await passAfter();
   await repair();
   expect(await keys()).toEqual(whole(1, 2));
+});
+
+test('a checkpoint is kept while its successor cannot be read', async () => {
+  let wallMs = systemClock.wallMs();
+  const memory = await startMemoryStorage({ volumes: 3, clock: { ...systemClock, wallMs: () => wallMs++ } });
+  const { store, context, registry } = memory;
+  const requireReadable = readabilityCheck({ storage: { ...memory, layouts: memory.repair.layouts } });
+  await store.createBucket('runs');
+  await putRule(store, {});
+  await putFiles(store, [...filesOf(1), ...filesOf(2)], 10_000);
+  for (const isOffline of [true, false]) {
+    for (const volume of registry.all()) volume.isOffline = isOffline;
+    await new CheckpointPasses({ context, log: silentLog, requireReadable }).round();
+    const { objects } = await store.list('runs', everything);
+    expect(objects.map(({ key }) => key)).toEqual(isOffline ? whole(1, 2) : whole(2));
+  }
 });

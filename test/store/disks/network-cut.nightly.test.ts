@@ -25,7 +25,7 @@ test('volumes with the last copies are kept, others are given up, and all are us
       await admin.addVolume({ path: urlOf(`v${at}`).replace(`:${port}`, `:${relay.port}`), allowUnbalanced: true });
     const objects = new StoredObjects();
     await objects.write(dev, 1);
-    await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=2', copies: 2 }));
+    await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=2', copies: 2, force: true }));
     await objects.write(dev, 30);
     const remote = async () => (await dev.status()).volumes.filter(({ kind }) => kind === 's3');
     const expectRecovery = async () => {

@@ -26,6 +26,9 @@ test.skipIf(!canMount)('six directories on two file systems are two disks for co
       sharing.reduce((sum, { blocks }) => sum + blocks, 0),
     );
   await expect.poll(blocksByDisk, waiting).toEqual([20, 20, 20]);
+
+  const { out, err } = await run(`volume replace ${folder}/d2/g ${folder}/d0/h`);
+  expect((out + err).replaceAll(/\s+/g, ' ')).toContain('would survive the loss of 1 disk instead of 2');
 });
 
 test.skipIf(!canMount)('a trial on one disk accepts coded writes, and promises nothing about disks', async () => {

@@ -24,7 +24,7 @@ test('volumes in one storage engine are one failure domain, and are used again a
     const urlOf = await volumesIn(engine.ready, folder);
     for (const name of ['v1', 'v2']) await admin.addVolume({ path: urlOf(name), allowUnbalanced: true });
     const place = (placement: string, copies: number) =>
-      Array.fromAsync(admin.placeBucket({ bucket: 'models', placement, copies }));
+      Array.fromAsync(admin.placeBucket({ bucket: 'models', placement, copies, force: true }));
     using client = new S3Client(dev.ready);
     await client.createBucket('models');
     await expect(place('s3=2', 2)).rejects.toThrow('failure domains');

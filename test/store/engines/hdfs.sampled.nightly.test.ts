@@ -61,11 +61,11 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
       allowUnbalanced: true,
     });
     let isMoving = true;
-    const move = Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 'hdfs=1', copies: 1 })).finally(
-      () => {
-        isMoving = false;
-      },
-    );
+    const move = Array.fromAsync(
+      admin.placeBucket({ bucket: 'models', placement: 'hdfs=1', copies: 1, force: true }),
+    ).finally(() => {
+      isMoving = false;
+    });
     do {
       await check('check', '--download');
       await Promise.race([move, sleep(1_000)]);

@@ -47,7 +47,7 @@ for (const { service, conditionalPut } of services) {
         const path = `s3://copyset/store?endpoint=${server().endpoint}&credentials=${credentials}`;
         await admin.addVolume({ path, allowUnbalanced: true });
         await admin.createBucket({ bucket: 'models' });
-        await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=1', copies: 1 }));
+        await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=1', copies: 1, force: true }));
 
         using client = new S3Client(first.ready);
         const load = new Load({ seed: 1, writers: 4, keysPerWriter: 20, multipartPerMille: 10 }, 'models');

@@ -51,7 +51,7 @@ describe.skipIf(missing !== undefined)(
       await add(`&ca=${authorities}&token-file=${token}`);
 
       await client.createBucket('models');
-      await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 'hdfs=1', copies: 1 }));
+      await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 'hdfs=1', copies: 1, force: true }));
       const bytes = Buffer.alloc(3_000_000, 'weights');
       await client.put('models', 'weights', bytes);
       expect((await client.get('models', 'weights'))?.body.equals(bytes)).toBe(true);

@@ -63,7 +63,7 @@ describe.skipIf(missing !== undefined)('a store with volumes on a disk, in HDFS 
   async function createBucket(bucket: string, placement: string): Promise<void> {
     await admin().createBucket({ bucket });
     const copies = placement.split(',').length;
-    const [last] = (await Array.fromAsync(admin().placeBucket({ bucket, placement, copies }))).slice(-1);
+    const [last] = (await Array.fromAsync(admin().placeBucket({ bucket, placement, copies, force: true }))).slice(-1);
     expect(last).toMatchObject({ state: 'done' });
   }
 

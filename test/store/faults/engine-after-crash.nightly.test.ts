@@ -22,7 +22,7 @@ test.runIf(process.platform === 'linux')('a bucket in another S3 service is soon
     using client = new S3Client(before.ready);
     await client.createBucket('models');
     await admin.addVolume({ path: (await volumesIn(other.ready, folder))('v1') });
-    await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=1', copies: 1 }));
+    await Array.fromAsync(admin.placeBucket({ bucket: 'models', placement: 's3=1', copies: 1, force: true }));
     await client.put('models', 'weights', Buffer.from('before'));
   } finally {
     await before.end('SIGKILL');

@@ -27,6 +27,8 @@ const fields = {
   fingerprint: optional(9, uintField),
   /** With `isBehind`: the volume lacks blocks. Later writes can reuse their sequence numbers, and so hide that. */
   hasLostBlocks: optional(10, flagField),
+  /** With `isBehind`: the volume had been given up or removed, so nothing is known about its blocks. */
+  hasReturned: optional(11, flagField),
 };
 
 export type VolumePosition = RecordOf<typeof fields>;

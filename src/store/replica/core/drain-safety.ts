@@ -1,9 +1,11 @@
-/** Decides whether the store may drain a failing disk by itself, without I/O. It must never make things worse. */
+/**
+ * Decides whether the store may drain a failing disk by itself, without I/O. It must never make things worse, so the
+ * caller also asks may-fail.ts about the new layouts.
+ */
 
 import type { VolumeId } from '../../../base/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
-import { type ClassLayout, domainLevels, type LayoutVolume } from '../../layout/layout.ts';
-import { domainAt } from '../../layout/spread-tree.ts';
+import type { ClassLayout, LayoutVolume } from '../../layout/layout.ts';
 import { sharesOf } from './class-shares.ts';
 import { codeObstacle } from './code-fit.ts';
 
@@ -42,28 +44,24 @@ export function drainObstacle(id: VolumeId, facts: DrainFacts): string | undefin
   const after = before.filter((volume) => volume.id !== id);
   const ofCodes = codeObstacle(layouts, { before, after, crowding: 'none' });
   if (ofCodes !== undefined) return ofCodes;
-  if (!layouts.every((layout) => keepsSpread(layout, before, after)))
-    return 'too few failure domains or volumes of its kind would remain for the copies of some bucket';
+  if (!layouts.every((layout) => keepsRule(layout, before, after)))
+    return 'too few volumes of its kind would remain for the placement rule of some bucket';
   const overfull = findOverfull(id, { before, after }, facts);
   return overfull && `volume ${overfull} would be more than ${100 * maxFill}% full`;
 }
 
-/** Whether the copies can still be spread over as many domains at each level, also within each kind of the rule. */
-function keepsSpread({ copies, rule = [] }: ClassLayout, before: LayoutVolume[], after: LayoutVolume[]): boolean {
+/** Whether each kind of the rule keeps enough disks for its copies. */
+function keepsRule({ copies, rule }: ClassLayout, before: LayoutVolume[], after: LayoutVolume[]): boolean {
+  if (rule === undefined) return true;
   const isUnruled = ({ kind }: LayoutVolume) => !rule.some((term) => term.kind === kind);
   const groups = [
-    { copies, has: () => true },
     { copies: copies - rule.reduce((sum, term) => sum + term.copies, 0), has: isUnruled },
     ...rule.map((term) => ({ copies: term.copies, has: ({ kind }: LayoutVolume) => kind === term.kind })),
   ];
-  // The level after the last one counts the volumes themselves.
-  const levels = Array.from({ length: domainLevels.length + 1 }, (_, level) => level);
-  return groups.every((group) =>
-    levels.every((level) => {
-      const count = (all: LayoutVolume[]) => new Set(all.filter(group.has).map((each) => domainAt(each, level))).size;
-      return count(after) >= Math.min(group.copies, count(before));
-    }),
-  );
+  return groups.every((group) => {
+    const count = (all: LayoutVolume[]) => new Set(all.filter(group.has).map(({ domain }) => domain.join('/'))).size;
+    return count(after) >= Math.min(group.copies, count(before));
+  });
 }
 
 /** It is not known how much data each class has, so each volume is assumed to get its largest share in any class. */

@@ -46,7 +46,9 @@ test('a bucket gets the volumes that it needs', async () => {
   const path = await testFolder();
   await using site = await startWithObject({ volumes: 2 });
   await site.admin.addVolume({ path: path('fast'), kind: 'flash' });
-  await Array.fromAsync(site.admin.placeBucket({ bucket: Bucket, placement: 'flash=1,disk=1', copies: 2 }));
+  await Array.fromAsync(
+    site.admin.placeBucket({ bucket: Bucket, placement: 'flash=1,disk=1', copies: 2, force: true }),
+  );
   await site.admin.createBucket({ bucket: 'wide', copies: 3 });
   await site.client().putObject({ Bucket: 'wide', Key: 'weights', Body });
   await rename(path('fast'), path('away'));

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { LayoutVolume } from '../../layout/layout.ts';
 import { planLayout } from '../../layout/plan-layout.ts';
-import { hasLastCopies } from './last-copies.ts';
+import { haveLastCopies, mayFail, whenSettled, withoutVolumes } from './may-fail.ts';
 
 /** Gives up the volumes of the failed nodes one by one, without any repair in between, and returns how many. */
 function countGivenUp({ nodes, copies, failedNodes }: Record<'nodes' | 'copies' | 'failedNodes', number>): number {
@@ -11,14 +11,11 @@ function countGivenUp({ nodes, copies, failedNodes }: Record<'nodes' | 'copies' 
     return { id, weight: 1, domain: ['site', 'zone', 'rack', `node${Math.floor(at / 4)}`, `disk${at % 4}`] };
   });
   const failed = all.slice(0, 4 * failedNodes).map(({ id }) => id);
-  const facts = {
-    isReadable: (id: VolumeId) => !failed.includes(id),
-    domainOf: (id: VolumeId) => all[Number.parseInt(id, 16)]?.domain,
-  };
+  const holdings = withoutVolumes(whenSettled({ volumes: all, layouts: [] }), failed);
   let volumes = all;
   let layout = planLayout({ classId: copies, copies, volumes, epoch: 1 });
   for (const id of failed) {
-    if (hasLastCopies(id, [layout], facts)) continue;
+    if (haveLastCopies({ ...holdings, layouts: [layout] }, [id])) continue;
     volumes = volumes.filter((volume) => volume.id !== id);
     layout = planLayout({ classId: copies, copies, volumes, epoch: layout.epoch + 1, previous: layout });
   }
@@ -38,3 +35,13 @@ test.each([
     expect(countGivenUp(storage)).toBe(givenUp);
   },
 );
+
+test('a second move does not hide that blocks are still on the volumes from before the first', () => {
+  const volumes = ['a', 'b', 'c', 'd'].map(
+    (id): LayoutVolume => ({ id: id as VolumeId, weight: 1, domain: ['', '', '', '', id] }),
+  );
+  const step = (at: number) => ({ classId: 2, copies: 2, epoch: at + 1, volumes: volumes.slice(at, at + 2) });
+  const layout = planLayout({ ...step(2), previous: planLayout({ ...step(1), previous: planLayout(step(0)) }) });
+  const holdings = { ...whenSettled({ volumes, layouts: [] }), layouts: [layout] };
+  expect([mayFail(holdings), mayFail(withoutVolumes(holdings, ['a' as VolumeId]))]).toEqual([1, 0]);
+});

@@ -1,0 +1,110 @@
+/** Decides whether a node may be stopped now. `node maintenance on` and `node wait` ask the same question. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { NodeService, StopCheck } from '../../clients/admin/node-service.ts';
+import type { Survival } from '../../clients/admin/site-status.ts';
+import { setMaintenance } from '../../store/catalog/nodes.ts';
+import { whenSettled } from '../../store/replica/core/may-fail.ts';
+import { type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
+import { whyCatalogStops, withCatalog } from './catalog-survival.ts';
+import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
+import { gatherReports } from './node-reports.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { nodePlaces } from './site-status.ts';
+import { currentQuestion, siteSurvival, usedClasses } from './survival.ts';
+import { checkFreeSpace } from './volume-status.ts';
+
+/** Asks every node and every volume, and returns what the site survives without the given nodes. */
+async function surveyWithout(parts: ServiceParts, without: readonly string[], call: CallOptions) {
+  const { storage, volumeMonitor } = parts;
+  const { signal = new AbortController().signal } = call;
+  const [database, reports] = await Promise.all([
+    findDatabase(parts, call),
+    gatherReports(parts, call),
+    checkFreeSpace(storage, call),
+    ...storage.registry.holding().map((registered) => volumeMonitor.look(registered, signal)),
+  ]);
+  const question = { ...(await currentQuestion(parts, reports, call)), without };
+  return { database, question, survival: await siteSurvival(storage, question, call) };
+}
+
+function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival): string | undefined {
+  if (Math.min(nodesForReads, nodesForWrites) >= 0) return undefined;
+  return `Without node ${node}, ${nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}.`;
+}
+
+const waitingAdvice =
+  'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
+  'no volume is full, and `copyset status` says that the data is safe.';
+
+function nodesInMaintenance(parts: ServiceParts): string[] {
+  return clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+}
+
+export async function changeMaintenance(
+  parts: ServiceParts,
+  { node, isOn = false, force = false }: Parameters<NodeService['setMaintenance']>[0],
+  options: CallOptions,
+): Promise<Survival> {
+  const { storage } = parts;
+  const cluster = clusterOf(parts);
+  await cluster.refresh(options);
+  const names = node === undefined ? cluster.nodes.map(({ name }) => name) : [findNode(parts, node).name];
+  const before = node === undefined ? undefined : findNode(parts, node).record;
+  const mark = async (isMarked: boolean, call: CallOptions) => {
+    for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, call);
+    await cluster.refresh(call);
+  };
+  // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's, and
+  // the check sees a voter that the site had decided to remove or defragment.
+  await mark(isOn, options);
+  const isChecked = isOn && node !== undefined;
+  try {
+    const without = node === undefined ? [] : nodesInMaintenance(parts);
+    const { database, survival } = await surveyWithout(parts, without, options);
+    const ofData = isChecked && before?.isLive === true ? whyDataNeeds(node, survival) : undefined;
+    const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
+    if (ofData !== undefined) throw new CopysetError('precondition_failed', `${ofData} ${waitingAdvice} ${anyway}`);
+    const ofCatalog = isChecked && !force ? whyCatalogNeeds(node, database, without) : undefined;
+    if (ofCatalog !== undefined) throw new CopysetError('precondition_failed', ofCatalog);
+    return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
+  } catch (error) {
+    // The flag must also go if the caller has given up.
+    if (isChecked) await mark(before?.isInMaintenance ?? false, {});
+    throw error;
+  }
+}
+
+/** Implements the operation of the same name. */
+export async function checkStop(parts: ServiceParts, call: CallOptions): Promise<StopCheck> {
+  const { cluster } = parts;
+  if (cluster === undefined) return {};
+  await cluster.refresh(call);
+  const { name, nodes } = cluster;
+  const marked = nodesInMaintenance(parts);
+  // If all nodes are marked, the marks do not say which of them are about to stop.
+  const without = [...new Set([name, ...(marked.length < nodes.length ? marked : [])])];
+  const { database, question, survival } = await surveyWithout(parts, without, call);
+  const ofData = whyDataNeeds(name, survival);
+  if (ofData !== undefined && (await helpsToWait(parts, question, call)))
+    return { waitFor: `${ofData} ${waitingAdvice}` };
+  // A restart of the node does not stop the servers of an external database.
+  const ofCatalog = database?.managed && whyCatalogNeeds(name, database, without);
+  if (ofCatalog !== undefined && (database?.managed?.voters ?? 0) > 1)
+    return { waitFor: whyCatalogStops(database, without) };
+  const lasting = 'Waiting does not help, because copies, nodes or space are missing. To stop it anyway, add --force.';
+  return { refusal: ofData === undefined ? ofCatalog : `${ofData} ${lasting}` };
+}
+
+/** Whether some class needs this node now, but would not need it if all nodes were up and all repairs had ended. */
+async function helpsToWait(parts: ServiceParts, question: SurvivalQuestion, call: CallOptions): Promise<boolean> {
+  const { storage } = parts;
+  const { name: self, nodes } = clusterOf(parts);
+  const serving = nodes.map(({ name }) => ({ name, cannotReach: [] }));
+  const ideal = { holdings: whenSettled(question.holdings), serving, without: [self] };
+  return (await usedClasses(storage, call)).some((used) => {
+    const now = survivalOf(storage.registry, question, [used]);
+    const later = survivalOf(storage.registry, ideal, [used]);
+    return (now.nodesForReads < 0 && later.nodesForReads >= 0) || (now.nodesForWrites < 0 && later.nodesForWrites >= 0);
+  });
+}
