@@ -3,6 +3,7 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { freePorts, kill } from './child.ts';
 import { installIfPossible } from './debian.ts';
@@ -17,6 +18,8 @@ export type EtcdMember = {
   kill(): Promise<void>;
   /** Starts the member again, with its own data. */
   start(): Promise<void>;
+  /** Removes the member through another one, and adds it again without data. */
+  replace(other: EtcdMember): Promise<void>;
   /**
    * Makes the member a cluster of its own at the same address. After `snapshot` it has another cluster id, and after
    * `force-new-cluster` the same one. `start` undoes this.
@@ -89,5 +92,26 @@ function memberAt({ name, host, endpoint, peerUrl }: Place, cluster: string, dat
     await launch(`--data-dir=${copy}`, apart, ...(how === 'snapshot' ? [] : ['--force-new-cluster']));
   };
   const start = () => launch(`--data-dir=${data}`, `--listen-peer-urls=${peerUrl}`);
-  return { host, endpoint, folder: data, kill: stop, start, restoreAlone };
+  const replace: EtcdMember['replace'] = async (other) => {
+    const member = (...args: readonly string[]) => run('etcdctl', [`--endpoints=${other.endpoint}`, 'member', ...args]);
+    const [, id = ''] = new RegExp(`^(\\w+), started, ${name},`, 'm').exec((await member('list')).stdout) ?? [];
+    await stop();
+    await whenAccepted(() => member('remove', id));
+    await rm(data, { recursive: true });
+    await whenAccepted(() => member('add', name, `--peer-urls=${peerUrl}`));
+    await launch(`--data-dir=${data}`, `--listen-peer-urls=${peerUrl}`, '--initial-cluster-state=existing');
+  };
+  return { host, endpoint, folder: data, kill: stop, start, replace, restoreAlone };
+}
+
+/** etcd refuses to change its members while it elects a leader. */
+async function whenAccepted(change: () => Promise<unknown>): Promise<unknown> {
+  for (let attemptsLeft = 20; ; attemptsLeft--) {
+    try {
+      return await change();
+    } catch (error) {
+      if (attemptsLeft === 0) throw error;
+      await sleep(1_000);
+    }
+  }
 }

@@ -30,8 +30,10 @@ const toolAdvice =
 export function withCatalog(survival: Survival, { database, nodes, without = [] }: CatalogQuestion): Survival {
   if (database === undefined) return survival;
   const needs = needsOf(database, without);
+  // A damaged member protects nothing, but its vote keeps the catalog running.
+  const floor = without.length === 0 && database.members.some(({ damage }) => damage !== undefined) ? 0 : -1;
   const spareAt = (domainOf: (node: string) => string | undefined) =>
-    Math.min(...needs.map((need) => spareDomains(need, domainOf)));
+    Math.max(floor, Math.min(...needs.map((need) => spareDomains(need, domainOf))));
   const limit = (count: number | undefined, placeOf: (node: CatalogQuestion['nodes'][number]) => string) => {
     const places = new Map(nodes.map((node) => [node.name, placeOf(node)]));
     const spare = spareAt((node) => places.get(node));
@@ -145,7 +147,7 @@ function describeDatabase(database: CatalogDatabase, without: readonly string[])
   if (database.redundancy === 'unknown')
     return `The site needs the primary of PostgreSQL${spare === 0 ? ' and its synchronous standby' : ''}.`;
   if (database.engine === 'PostgreSQL') return 'The site stops if PostgreSQL fails.';
-  if (spare === 0) return 'The site stops if a member of etcd fails.';
+  if (spare <= 0) return 'The site stops if a member of etcd fails.';
   const members = spare === 1 ? 'any one member of etcd fails' : `any ${counted(spare, 'member')} of etcd fail`;
   const short = others.flatMap((need) => (spareOf(need) < spare ? (need.node ?? []) : []));
   if (short.length === 0) return `The catalog continues if ${members}.`;

@@ -81,7 +81,7 @@ function damagedMembers({ members, managed }: Database): Issue[] {
     const text =
       damage === 'outvoted'
         ? `differs from the majority, and is not used. ${memberRemedy({ isManaged: managed !== undefined })}`
-        : 'has returned a damaged record, and is not used. Start all other members, so that a majority can decide.';
+        : 'may have damaged records. No blocks are deleted until a majority decides, so start all members.';
     return issue('catalog.member_damaged', { member: name }, `Member ${name} of etcd ${text}`);
   });
 }

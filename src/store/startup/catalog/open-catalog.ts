@@ -296,7 +296,7 @@ export async function verifyCatalog(
 
 function summaryOf([first, ...others]: readonly Finding[]): string {
   const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
-  return `${first?.where}: ${first?.problem}${more}`;
+  return `${first?.where}: ${first?.problem}${more}. \`copyset catalog recover\` names the remedy.`;
 }
 
 /**

@@ -130,7 +130,12 @@ function watchingForDamage(inner: Kv): Pick<OpenCatalog, 'kv' | 'takeDamage'> {
     range: (query, options) => inner.range(query, options).catch(note),
     commit: (commit, options) => inner.commit(commit, options).catch(note),
     changes: (after, limit, options) => inner.changes(after, limit, options).catch(note),
-    confirmReads: (since, options) => inner.confirmReads(since, options).catch(note),
+    confirmReads: (since, options) =>
+      inner.confirmReads(since, options).catch(async (error: unknown) => {
+        // Reads from a member that has been outvoted since are refused too, but that damage is already resolved.
+        if (isCopysetError(error, 'catalog.damaged') && (await inner.verify(options)).problems.length > 0) note(error);
+        throw error;
+      }),
     // These calls read no records, or have the damage in their result.
     trim: inner.trim.bind(inner),
     status: inner.status.bind(inner),

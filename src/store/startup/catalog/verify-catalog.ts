@@ -22,6 +22,9 @@ export async function surveyCatalog(kv: Kv, job: JobControl): Promise<Verificati
   };
   const found = await kv.verify({ signal: job.signal, onProgress });
   onProgress(found.records);
+  // A comparison that has failed is no reason to restore anything.
+  const isUndisputed = found.members.length > 0 && found.members.every(({ state }) => state !== 'disputed');
+  if (isUndisputed && found.problems.length > 0) throw new CopysetError('kv.unreachable', found.problems.join(' '));
   for (const problem of found.problems) job.find({ where: 'catalog', problem });
   for (const { name, state } of found.members)
     if (state !== 'agrees') job.find({ where: `member ${name} of etcd`, problem: memberFindings[state] });
