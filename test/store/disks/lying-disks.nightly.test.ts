@@ -74,12 +74,16 @@ test('a copy that was verified recently is not sent once a scrub has found it da
   await client.put('models', 'key', body);
   expect([await download(), await download()]).toEqual(['right', 'right']);
   const segment = `/proc/${dev.ready.pid}/root${volumeOf(1)}/segments/00000001.seg`;
-  execFileSync('dd', [`if=${segment}`, 'iflag=nocache', 'count=0', 'status=none']);
   await using image = await open(imageOf(1), 'r+');
   const at = (await image.readFile()).indexOf(body.subarray(700_000, 700_016));
   await image.write(Buffer.of(body.readUInt8(700_000) ^ 1), 0, 1, at);
-  // Another program loads the pages, so the server cannot notice that they were evicted.
-  await readFile(segment);
+  // Another program loads the pages, so the server cannot notice that they were evicted. A socket may still hold some.
+  const reload = async () => {
+    execFileSync('dd', [`if=${segment}`, 'iflag=nocache', 'count=0', 'status=none']);
+    await client.get('models', 'missing');
+    return (await readFile(segment)).includes(body.subarray(700_000, 700_016));
+  };
+  await expect.poll(reload, { timeout: 60_000 }).toBe(false);
   expect((await run('scrub')).out).toContain('1 block has no intact copy');
   expect(await download()).toBe('refused');
   await client.put('models', 'again', body);
