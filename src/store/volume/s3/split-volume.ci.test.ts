@@ -13,6 +13,7 @@ import type { S3Client } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { type SealedBlock, sealBlock } from '../stored-form.ts';
+import type { Volume } from '../volume.ts';
 import { createS3Volume, type OpenS3Volume, openS3Volume, type S3Volume } from './open-s3-volume.ts';
 import { placeVolume, type VolumePlace } from './place.ts';
 
@@ -133,7 +134,7 @@ describe('after damage at the endpoint', () => {
   ])('the volume opens, and its fingerprint shows any loss, if %s', async (_, isVictim, end, left) => {
     const volume = await open();
     for (const block of blocks.slice(0, 3)) await volume.put(block);
-    const { sequence = 0, fingerprint } = volume.contents?.summary() ?? {};
+    const { sequence = 0, fingerprint } = (volume as Volume).contents?.summary() ?? {};
     await volume.close();
     await (await open()).close();
     const path = { bucket: 'bucket', key: (await keysIn('packs/')).findLast(isVictim) as string };
@@ -141,7 +142,7 @@ describe('after damage at the endpoint', () => {
     else await place.client.put(path, (await place.client.getBytes(path, { maxBytes: 10_000 })).subarray(0, end));
     const again = await open();
     await expectAll(again, blocks.slice(0, left));
-    expect(again.contents?.fingerprintAt(sequence) === fingerprint).toBe(left === 3);
+    expect((again as Volume).contents?.fingerprintAt(sequence) === fingerprint).toBe(left === 3);
   });
 });
 
