@@ -27,6 +27,8 @@ const hashTimeoutMs = 5 * 60_000;
 export class Comparison {
   /** The revision at which the members were last compared. */
   revision: Revision = 0;
+  /** The longest time that a member needed to hash its file. */
+  slowestHashMs = 0;
   readonly #options: ComparisonOptions;
   /** The members that have answered every call, and count revisions as the others do. */
   readonly #parties: Set<Party>;
@@ -114,6 +116,7 @@ export class Comparison {
         refuseOtherConnection(party);
         refuseOtherMember(party, answer.header?.memberId.toString(16));
         hashes.set(party, answer);
+        this.slowestHashMs = Math.max(this.slowestHashMs, clock.monotonicMs() - startMs);
       });
       await clock.sleep(Math.min(clock.monotonicMs() - startMs, etcdTimeoutMs), { signal });
     }

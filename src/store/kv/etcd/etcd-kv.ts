@@ -207,7 +207,7 @@ export class EtcdKv implements Kv {
   }
 
   verify(options: VerifyOptions = {}): Promise<Verification> {
-    return this.#admit(options, () => this.#client.verify(options));
+    return this.#admit(options, () => this.#client.verify('verification', options));
   }
 
   confirmReads(since: Revision, options: CallOptions = {}): Promise<void> {
@@ -223,7 +223,7 @@ export class EtcdKv implements Kv {
   space(options: CallOptions = {}): Promise<SpaceUsage | undefined> {
     return this.#admit(options, async () => {
       const usage = await this.#readSpace(options);
-      if (usage !== undefined) this.#reserve.observe(usage);
+      this.#reserve.observe(usage);
       return usage && this.#client.options.managed ? { ...usage, isManaged: true } : usage;
     });
   }

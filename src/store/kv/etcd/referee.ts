@@ -20,6 +20,11 @@ import { putOf, readOf } from './transaction.ts';
 import { takeTurn } from './turn.ts';
 import { judge, type Verdict } from './verdict.ts';
 
+/** A `review` scans the records only if the hashes leave a doubt. A `confirmation` skips slow hashes. */
+export type Purpose = 'verification' | 'confirmation' | 'review';
+
+/** A member applies no commits while it hashes, so a longer time disturbs the clients. */
+const slowHashMs = 500;
 /** The pause doubles after each comparison that leaves a doubt. */
 const firstPauseMs = 1_000;
 const maxPauseMs = 3_600_000;
@@ -38,6 +43,7 @@ export class Referee {
   /** The members for which the next review was requested. */
   readonly #requested = new Map<string, Member>();
   readonly #nextReview = shareNextCall(() => this.#work.track(this.#review({ signal: this.#stop.signal })));
+  #isHashingSlow = false;
   #pauseMs = firstPauseMs;
   #nextReviewMs = Number.NEGATIVE_INFINITY;
 
@@ -47,8 +53,8 @@ export class Referee {
     this.#exclusions = exclusions;
   }
 
-  verify(via: Member, options: VerifyOptions): Promise<Verification> {
-    return this.#compare(via, { ...options, signal: anySignal(options.signal, this.#stop.signal), mustScan: true });
+  verify(via: Member, purpose: Purpose, options: VerifyOptions): Promise<Verification> {
+    return this.#compare(via, purpose, { ...options, signal: anySignal(options.signal, this.#stop.signal) });
   }
 
   /** Whether any client has compared the member since its process started. A sole voter needs no comparison. */
@@ -100,7 +106,7 @@ export class Referee {
       await using _ = await takeTurn(via, { key: space.turn, clock, ...call });
       // The client that had the turn before may have done the work.
       await this.#exclusions.transact(via, { success: [] }, call);
-      if (await this.#hasDoubts(members)) await this.#compare(via, { ...call, mustScan: false });
+      if (await this.#hasDoubts(members)) await this.#compare(via, 'review', call);
     } finally {
       this.#nextReviewMs = clock.monotonicMs() + this.#pauseMs;
       this.#pauseMs = Math.min(2 * this.#pauseMs, maxPauseMs);
@@ -112,7 +118,7 @@ export class Referee {
     return (await Promise.all(members.map((member) => this.wasCompared(member)))).includes(false);
   }
 
-  async #compare(via: Member, options: VerifyOptions & { readonly mustScan: boolean }): Promise<Verification> {
+  async #compare(via: Member, purpose: Purpose, options: VerifyOptions): Promise<Verification> {
     await this.#exclusions.transact(via, { success: [] }, options);
     const marksBefore = this.#exclusions.all;
     await this.#survey.refresh(via);
@@ -123,10 +129,14 @@ export class Referee {
     const { space, clock } = this.#options;
     const comparison = new Comparison(members, { ...options, space, clock, quorum: Math.floor(voters.length / 2) + 1 });
 
-    const hashing = await comparison.hashFiles();
+    // Without the hashes, a member with a damaged history would lose its mark.
+    const isAnyMarked = members.some(({ id }) => marksBefore.has(id));
+    const skipsHashes = purpose === 'confirmation' && this.#isHashingSlow && !isAnyMarked;
+    const hashing = skipsHashes ? 'skipped' : await comparison.hashFiles();
+    if (hashing === 'hashed') this.#isHashingSlow = comparison.slowestHashMs > slowHashMs;
     const areEqual = new Set(comparison.contents.values().map(({ digest }) => digest)).size === 1;
     const isSettled = (hashing === 'hashed' || members.length === 1) && areEqual;
-    const needsScan = options.mustScan || !isSettled || members.some(({ id }) => marksBefore.has(id));
+    const needsScan = purpose !== 'review' || !isSettled || isAnyMarked;
     const records = needsScan ? await comparison.scanRecords() : 0;
     const verdict = judge(voters, comparison.contents);
 

@@ -20,6 +20,7 @@ export class Reserve {
   readonly #read: (options: CallOptions) => Promise<SpaceUsage | undefined>;
   readonly #clock: Clock;
   readonly #stop = new AbortController();
+  #usage: SpaceUsage | undefined;
   #isFull = false;
   /** This client may write so many bytes before it must wait for another measurement. */
   #allowedBytes = MiB;
@@ -43,8 +44,10 @@ export class Reserve {
     for (const { key, value } of commit.put ?? []) this.#allowedBytes -= key.byteLength + value.byteLength;
   }
 
-  /** Takes note of a measurement. If no member reports its usage, only etcd itself enforces the quota. */
-  observe(usage: SpaceUsage | undefined): void {
+  /** Takes note of a measurement. If no member has ever reported its usage, only etcd enforces the quota. */
+  observe(measured: SpaceUsage | undefined): void {
+    const usage = measured ?? this.#usage;
+    this.#usage = usage;
     const room = usage === undefined ? Number.POSITIVE_INFINITY : roomIn(usage);
     this.#isFull = room <= 0;
     // Records need more space than their bytes, and other clients write too.

@@ -43,7 +43,7 @@ export async function readSpace(
   return usages.toSorted((left, right) => right.fileBytes - left.fileBytes)[0];
 }
 
-export function spaceIn(metrics: string): SpaceUsage | undefined {
+function spaceIn(metrics: string): SpaceUsage | undefined {
   const read = (name: string) => Number(metricIn(metrics, name));
   const usage = {
     usedBytes: read('etcd_mvcc_db_total_size_in_use_in_bytes'),

@@ -209,7 +209,7 @@ function managedSpaceProblem(usage: SpaceUsage): Issue | undefined {
       ? `The catalog uses ${percent}% of etcd's quota. When it is full, only deletes ` +
         `are accepted. Set up PostgreSQL, and move the catalog there with ${offer('copyset catalog migrate URL')}. ` +
         'The site serves nothing during the move.'
-      : "etcd's file has reached its quota, so only deletes are accepted. The site frees the unused part by itself " +
+      : "etcd's file is near its quota, so only deletes are accepted. The site frees the unused part by itself " +
         'when all members of etcd are up, out of maintenance, and have disk space for a copy of the file.',
   );
 }
