@@ -381,6 +381,14 @@ groups:
           summary: "Volume {{ $labels.volume }} has {{ $value | humanizePercentage }} free space"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetvolumenearlyfull
 
+      - alert: CopysetWorkWaitsForRoom
+        expr: max by (job) (copyset_work_waits_for_room) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Repair or other background work of {{ $labels.job }} waits for room"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetworkwaitsforroom
+
       - alert: CopysetVolumesUnbalanced
         expr: max by (job) (copyset_volumes_unbalanced) > 0
         for: 1h

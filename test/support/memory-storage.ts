@@ -30,6 +30,7 @@ import { VerifiedPlaces } from '../../src/store/replica/cached-copies.ts';
 import { CodingState } from '../../src/store/replica/coded/coding-state.ts';
 import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
+import { Room } from '../../src/store/replica/room.ts';
 import type { ScrubContext } from '../../src/store/replica/scrub.ts';
 import { VolumeRegistry } from '../../src/store/replica/volume-registry.ts';
 import type { Storage } from '../../src/store/startup/storage.ts';
@@ -106,6 +107,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const kv = options.kv ?? new MemoryKv({ random });
   const registry = new VolumeRegistry();
   const layouts = new Layouts(kv);
+  const room = new Room({ registry, layouts, clock });
   const reported = new Set<Promise<void>>();
   const read: ReadContext = {
     registry,
@@ -139,6 +141,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     kv: writes.track(kv),
     writes,
     blocks,
+    room,
     cache,
     countRead,
     clock,
@@ -155,7 +158,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
   };
-  const repair = { kv, layouts, registry, read, clock, graceMs, inventory: new BlockInventory(registry, clock) };
+  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory: new BlockInventory(registry, clock) };
   return {
     kv,
     clientKv: context.kv,

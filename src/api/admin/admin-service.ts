@@ -53,6 +53,7 @@ import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
+import { shortageIssues } from './shortages.ts';
 import { clonedNodes, nodeStatuses } from './site-status.ts';
 import { currentQuestion, siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
@@ -188,7 +189,7 @@ async function storeStatus(
     jobs: siteJobs(parts, reports),
     teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
   };
-  const ofServices = [...services.issues, ...(await rootKeyProblems(parts, options))];
+  const ofServices = [...shortageIssues(reports), ...services.issues, ...(await rootKeyProblems(parts, options))];
   const ofSite = siteIssues(parts, status, byNode);
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));

@@ -1,4 +1,5 @@
 /** Chooses the placement class of a bucket: its copies or its erasure code, and the kinds of volumes that store it. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { storageKind } from '../../base/config/value.ts';
 import {
@@ -24,6 +25,7 @@ import { type CodedClass, requireFit } from '../../store/replica/core/code-fit.t
 import { weakening } from '../../store/replica/core/may-fail.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
+import { refuseOverfilling } from './conversion-space.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export type PlacementParts = Pick<ServiceParts, 'storage' | 'jobs'> & {
@@ -78,6 +80,8 @@ export async function* changePlacement(
   const { record } = await findBucket(kv, request.bucket, options);
   const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
   await storage.layouts.refresh(classOf(placement), options);
+  if (classOf(placement) !== classOf(record) && request.force !== true)
+    await refuseOverfilling(storage, record, classOf(placement), options);
   if (classOf(placement) !== classOf(record))
     await placeBucket(kv, record.name, { placement, stamp: stamps.next().stamp }, options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { startPlacedStorage } from '../../../test/support/placed-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
@@ -71,29 +71,45 @@ test('a large bucket is counted in the background, and again only when that coun
   await time.run(work(), 10 * 60_000, 'counting a bucket');
 });
 
-test('a move to full volumes ends after a while and names them; the same command continues it', async () => {
+test('a conversion must fit together with those that run, and waits for room if it is forced', async () => {
   const time = new SimTime();
   const clock = time.clock();
   const work = async () => {
     const memory = await startMemoryStorage({ volumes: 3, clock });
     const storage = { ...memory, layouts: memory.repair.layouts };
-    const service = bucketService({ store: memory.store, storage, prepareCode, jobs: new Jobs(clock) });
-    const volumes = storage.registry.all().map(({ volume }) => volume as MemoryVolume);
-    const place = async () =>
-      (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2, force: true }))).at(
-        -1,
-      );
-    await storage.store.createBucket('models');
-    await storage.store.put('models', 'a', { body: bodyOf(Buffer.from('weights')), headers: noHeaders });
+    const jobs = new Jobs(clock);
+    const service = bucketService({ store: memory.store, storage, prepareCode, jobs });
+    const setCapacity = (bytes: number) => {
+      for (const volume of storage.registry.local()) (volume as MemoryVolume).setCapacity(bytes);
+    };
+    const place = async (bucket: string, force = false) =>
+      (await Array.fromAsync(service.placeBucket({ bucket, placement: 'any', copies: 3, force }))).at(-1);
+    const put = (bucket: string, key: string) =>
+      storage.store.put(bucket, key, { body: bodyOf(Buffer.alloc(10_000, `${bucket}${key}`)), headers: noHeaders });
+    for (const [bucket, objects] of Object.entries({ large: 60, small: 1 })) {
+      await storage.store.createBucket(bucket, { set: { copies: 1, writeQuorum: 1 } });
+      for (let at = 0; at < objects; at++) await put(bucket, `${at}`);
+    }
+    setCapacity(600_000);
+    await expect(place('large')).rejects.toThrow('Bucket large would not fit');
 
-    for (const volume of volumes) volume.setCapacity(0);
-    const failed = await place();
-    expect(failed).toMatchObject({ state: 'failed', done: 0 });
-    expect(failed?.error).toMatch(/^No space on volumes \w+ at memory:\d, \w+ at memory:\d\. .* up to 0\.1 GiB/);
-    expect((await readAll(await storage.store.get('models', 'a'))).toString()).toBe('weights');
+    const forced = place('large', true);
+    await clock.sleep(200_000);
+    expect(jobs.running()).toMatchObject([{ waitsFor: expect.stringContaining('room on volume') }]);
+    for (let at = 0; at < 10; at++) await put('large', `new ${at}`);
+    setCapacity(850_000);
+    await expect(place('small')).rejects.toThrow('Other conversions need');
+    setCapacity(2 ** 30);
+    expect(await forced).toMatchObject({ state: 'done', done: 600_000 });
 
-    for (const volume of volumes) volume.setCapacity(2 ** 30);
-    expect(await place()).toMatchObject({ state: 'done', done: 7 });
+    // A volume that reports no shortage, but refuses the blocks, ends the move after a while.
+    await storage.store.createBucket('pair', { set: { copies: 2 } });
+    await put('pair', 'key');
+    const [refusing] = storage.registry.local() as [MemoryVolume];
+    refusing.fail(new CopysetError('disk.full', 'the quota is used up'));
+    expect((await place('pair', true))?.error).toMatch(/^No space on volume \w+ at memory:0\. .* up to 0\.1 GiB/);
+    refusing.fail(undefined);
+    expect(await place('pair')).toMatchObject({ state: 'done', done: 10_000 });
   };
   await time.run(work(), 10 * 60_000, 'a move without space');
 });

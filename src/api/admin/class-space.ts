@@ -14,11 +14,17 @@ import type { ScrubContext } from '../../store/replica/scrub.ts';
 
 type MeasuredVolume = Pick<VolumeStatus, 'id' | 'node' | 'device' | 'state' | 'freeBytes'>;
 
-/** Returns the bytes of large objects that the class can still take before the first of its volumes is full. */
-export function usableBytesOf(layout: ClassLayout, volumes: readonly MeasuredVolume[]): number {
+/** Counts the partitions that each volume has in the layout. */
+export function slotsByVolume(layout: ClassLayout): Map<string, number> {
   const slots = new Map<string, number>();
   for (let partition = 0; partition < partitionCount; partition++)
     for (const id of copysetOfPartition(layout, partition)) slots.set(id, (slots.get(id) ?? 0) + 1);
+  return slots;
+}
+
+/** Returns the bytes of large objects that the class can still take before the first of its volumes is full. */
+export function usableBytesOf(layout: ClassLayout, volumes: readonly MeasuredVolume[]): number {
+  const slots = slotsByVolume(layout);
   const measured = volumes.filter(({ id, state }) => slots.has(id) && (state === 'active' || state === 'full'));
   const limits = [...Map.groupBy(measured, diskOf).values()].map((sharing) => {
     const held = sharing.reduce((sum, { id }) => sum + (slots.get(id) ?? 0), 0);

@@ -29,6 +29,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     absences: cluster?.coordinator === cluster?.name ? cluster?.absences : undefined,
     ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
     catalogAddresses: cluster?.catalogAddresses,
+    shortages: storage.repair.room.shortages,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
   };

@@ -74,6 +74,10 @@ async function waitForMoves(
     }
     if (moving.length === 0) return job.expect(0);
     const holders = new Set(moving.flat());
+    const short = [...reports.values()]
+      .flatMap(({ shortages = [] }) => shortages)
+      .find(({ volume }) => holders.has(volume));
+    job.waitFor(short && `room on volume ${short.volume}`);
     const offlineHolders = () => offlineVolumes(parts).filter(({ entry }) => holders.has(entry.id));
     const kept = await giveUpGoneDisks(
       parts,

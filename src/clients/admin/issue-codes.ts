@@ -55,6 +55,10 @@ export const issueCodes = {
   'volume.failing': warning('The errors of a disk keep growing.', 'Run `copyset volume replace`.'),
   'volume.slow': warning('A disk is much slower than the others.', 'Check it, or run `copyset volume drain`.'),
   'volume.unbalanced': warning('Data is not spread in proportion to capacity.', 'Run `copyset volume reweight`.'),
+  'volume.no_room': warning(
+    'Repair or other background work waits for room on a volume.',
+    'Add volumes, or delete data.',
+  ),
   'volume.filling': warning('A volume will be full within two weeks.', 'Add volumes, or delete data.'),
 
   'node.down': problem('A node with disks is down, or is still starting.', 'Start it, and wait until it is ready.'),

@@ -1,10 +1,13 @@
 /** Starts the hub's mirror, if the operator has named an upstream. */
 
 import type { Feature, Host } from '../../api/admin/feature.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { hubOptions } from '../../base/config/hub-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
+import { classOf } from '../../store/catalog/records/bucket.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { mirrorMetrics } from './mirror/metrics.ts';
@@ -30,7 +33,7 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
 }
 
 /** The upstream is not asked, so that its outage cannot delay the start. */
-async function startMirror({ options, stack, log, metrics }: Host<HubSettings>, store: ObjectStore) {
+async function startMirror({ options, stack, log, metrics, storage }: Host<HubSettings>, store: ObjectStore) {
   const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = options;
   const { hubBucket: bucket = hubOptions.hubBucket.default } = options;
   const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = options;
@@ -42,7 +45,11 @@ async function startMirror({ options, stack, log, metrics }: Host<HubSettings>, 
     throw new CopysetError('request.invalid', `the Hub API is off for the mirror's bucket ${bucket}; ${advice}`);
   }
   const token = hubTokenFile && (await readHubToken(hubTokenFile));
-  const services = { store, log, counters, clock: systemClock, random: systemRandom };
+  const requireRoom = async (call: CallOptions) => {
+    const { record } = await findBucket(storage.context.kv, bucket, call);
+    await storage.repair.room.requireInClass(classOf(record), call);
+  };
+  const services = { store, requireRoom, log, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('./mirror/mirror.ts');
   const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
   return stack.adopt(mirror, () => mirror.stop());

@@ -292,6 +292,9 @@ function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues }) => [
     { value: Number(issues.some(({ code }) => code === 'volume.unbalanced')) },
   ]);
+  gauge('copyset_work_waits_for_room', '1 if repair or other background work waits for room.', ({ issues }) => [
+    { value: Number(issues.some(({ code }) => code === 'volume.no_room')) },
+  ]);
   own('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>
     volumes.map(({ id, state, node }) => ({ value: 1, labels: { volume: id, state, ...(node && { node }) } })),
   );

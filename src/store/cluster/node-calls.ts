@@ -7,6 +7,7 @@ import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
 import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
+import type { Shortage } from '../replica/room.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
 /** Succeeds if the callee counts the caller as a member of its site. */
@@ -37,6 +38,8 @@ export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; rea
 
 /** What `status` needs to know from each node, because the catalog does not have it. */
 export type NodeReport = {
+  /** The volumes for which the node's background work waits. */
+  readonly shortages?: readonly Shortage[];
   readonly isStarting?: boolean;
   readonly jobs: readonly JobProgress[];
   readonly failingJobs?: readonly FailingJob[];

@@ -36,11 +36,9 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
   const limits = { largeTensorBytes: 4 * KiB, ...options.limits };
   const storage = await startMemoryStorage({ volumes: 3, graceMs: 0, ...options, limits });
   const cuts: Parameters<OnCut>[0][] = [];
-  const state = { isNearlyFull: false };
   const context: ObjectContext = {
     ...storage.context,
     onCut: (cut) => cuts.push(cut),
-    isNearlyFull: async () => state.isNearlyFull,
   };
   const { kv } = context;
   const store = createObjectStore(context);
@@ -63,7 +61,6 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
     context,
     store,
     cuts,
-    state,
     parts,
     readBucket,
     recordOf,
@@ -276,7 +273,13 @@ describe('a cut after the commit', () => {
 
   test('waits for all copies and for space, with growing pauses', async () => {
     let aheadMs = 0;
-    const site = await start({ clock: { ...systemClock, wallMs: () => systemClock.wallMs() + aheadMs } });
+    const site = await start({
+      clock: {
+        ...systemClock,
+        wallMs: () => systemClock.wallMs() + aheadMs,
+        monotonicMs: () => systemClock.monotonicMs() + aheadMs,
+      },
+    });
     await site.upload('a', model);
     const failuresAfter = async (minutes: number) => {
       aheadMs += minutes * 60_001;
@@ -286,9 +289,9 @@ describe('a cut after the commit', () => {
     site.volumes[0]?.fail(new CopysetError('volume.gone', 'the disk was pulled'));
     expect([await failuresAfter(0), await failuresAfter(0)]).toEqual([1, 1]);
     site.volumes[0]?.fail(undefined);
-    site.state.isNearlyFull = true;
+    for (const volume of site.volumes) volume.setCapacity(1.3 * (await volume.usage()).liveBytes);
     expect([await failuresAfter(1), await failuresAfter(1), await site.isCut('a', model)]).toEqual([2, 2, false]);
-    site.state.isNearlyFull = false;
+    for (const volume of site.volumes) volume.setCapacity(2 ** 30);
     expect([await failuresAfter(1), await site.isCut('a', model)]).toEqual([undefined, true]);
   });
 

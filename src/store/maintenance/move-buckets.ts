@@ -7,14 +7,14 @@ import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
-import { MoveGate } from './move-gate.ts';
+import { obstacleToMove } from './move-gate.ts';
 import { pace } from './repair-throttle.ts';
 
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
 const retryMs = 5_000;
 /**
- * How long a move waits for space before it fails. Garbage collection may free space, and a volume in a storage engine
- * accepts no writes for a minute after it was full.
+ * A move waits for room as long as it takes. It fails after this time if the catalog is full, or if volumes refuse its
+ * blocks although they report room.
  */
 const fullTimeoutMs = 90_000;
 
@@ -69,10 +69,10 @@ async function findMove(
 function progressOf(storage: Storage, job: JobControl): MoveProgress {
   const { clock } = storage.repair;
   const throttle = createThrottle(storage, job);
-  const gate = new MoveGate(storage.repair);
   const full = new Set<VolumeId>();
   let fullSinceMs: number | undefined;
   let leftBytes = 0;
+  let wasFull = false;
   return {
     expect: (bytes) => {
       leftBytes = bytes;
@@ -82,16 +82,18 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       leftBytes -= bytes;
       fullSinceMs = undefined;
       full.clear();
-      gate.count(bytes);
       job.advance(bytes);
       await throttle();
     },
     mustWait: async (classId) => {
-      const obstacle = await gate.obstacle(classId, job);
+      const obstacle = await obstacleToMove(storage.repair, classId, full, job);
+      if (obstacle !== undefined) fullSinceMs = undefined;
       job.waitFor(obstacle);
       return obstacle !== undefined;
     },
+    wasFull: () => wasFull,
     onFull: (error) => {
+      wasFull = true;
       const { volumes = [] } = error.details as { readonly volumes?: readonly VolumeId[] };
       for (const id of volumes) full.add(id);
       fullSinceMs ??= clock.monotonicMs();

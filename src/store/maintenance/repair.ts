@@ -160,7 +160,8 @@ async function countOwnRepairs({ repair }: Storage, signal: AbortSignal, { isOwn
 }
 
 /**
- * While a node is down, the queue grows but has no work for the others. Reading it takes at most a tenth of the time.
+ * While a node is down or a volume is full, much work is listed, but none can be done. Reading those lists takes at
+ * most a tenth of the time.
  */
 const restAfterReading = { factor: 9, maxMs: 30_000, minMs: 1_000 };
 
@@ -172,12 +173,13 @@ export async function repairRound(
 ): Promise<void> {
   const { repair } = storage;
   const call = { signal, isOwn: share.isOwn };
-  const startedMs = repair.clock.monotonicMs();
+  await repair.room.review({ signal });
+  const [startedMs, repairedBefore] = [repair.clock.monotonicMs(), storage.repaired.blocks];
   if ((await hasOwnMoves(repair, call)) || (await ownRepairs(repair, call).next()).done !== true) {
     const work = async (job: JobControl) => void (await repairAll(storage, job, share));
-    return jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, work), { signal });
-  }
-  storage.unreadable.own = new Set();
+    await jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, work), { signal });
+    if (storage.repaired.blocks > repairedBefore || repair.room.shortages.length === 0) return;
+  } else storage.unreadable.own = new Set();
   const { factor, minMs, maxMs } = restAfterReading;
   const tookMs = repair.clock.monotonicMs() - startedMs;
   if (tookMs >= minMs) await repair.clock.sleep(Math.min(maxMs, factor * tookMs), { signal });

@@ -15,6 +15,7 @@ import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
+import type { Room } from '../replica/room.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { HashSlot } from './content/hash-shares.ts';
 import type { ManifestNodes } from './content/manifest.ts';
@@ -71,8 +72,8 @@ export type ObjectContext = {
   readonly cache: MemoryCache;
   readonly countRead?: CountRead | undefined;
   readonly onCut?: OnCut | undefined;
-  /** Asks the volumes whether one of them is nearly full. */
-  readonly isNearlyFull?: ((options: CallOptions) => Promise<boolean>) | undefined;
+  /** Keeps background work out of the clients' last space. An edge has no volumes, and therefore none. */
+  readonly room?: Pick<Room, 'claimBlock'> | undefined;
   /** The clock for ages and timeouts. Changes to the system clock do not affect it. */
   readonly clock: Clock;
   readonly stamps: Stamps;

@@ -1,4 +1,5 @@
 /** Converts buckets between copies and an erasure code, and checks what else stores the bytes of a coded block anew. */
+
 import { beforeEach, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { forgeFirstFragment } from '../../../test/support/forged-object.ts';
@@ -6,6 +7,7 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { preparePurge } from '../../../test/support/replicated-blocks.ts';
 import { safetensorsOf } from '../../../test/support/safetensors.ts';
 import { parseCode } from '../../base/erasure-code.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { placeBucket } from '../catalog/buckets.ts';
@@ -84,9 +86,9 @@ test('an encrypted download goes on after the old blocks were deleted', async ()
 
 test('an object keeps its copies until every fragment is durable', async () => {
   const volume = storage.registry.all()[0]?.volume as MemoryVolume;
-  volume.setCapacity(0);
+  volume.fail(new CopysetError('disk.full', 'the volume is full'));
   expect(await move()).toEqual([threeCopies]);
-  volume.setCapacity(2 ** 30);
+  volume.fail(undefined);
   expect(await move()).toEqual([coded]);
 });
 

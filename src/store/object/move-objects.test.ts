@@ -3,6 +3,7 @@ import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { partitionCount } from '../../base/block-name.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { placeBucket } from '../catalog/buckets.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
@@ -98,11 +99,11 @@ test('an object stays where it is until all its new copies can be written', asyn
   await placeOnHdfs();
   const registered = storage.registry.all().find(({ entry }) => entry.path === 'memory:4');
   const volume = registered?.volume as MemoryVolume;
-  volume.setCapacity(0);
+  volume.fail(new CopysetError('disk.full', 'the volume is full'));
   expect(await moveAll()).toBe(2); // the empty object needs no copies
   expect(await classes()).toContain(3);
   await expectReadable();
-  volume.setCapacity(2 ** 30);
+  volume.fail(undefined);
   expect(await moveAll()).toBe(0);
   expect(await classes()).not.toContain(3);
 });

@@ -17,11 +17,13 @@ import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { moveContent } from './copies.ts';
 
+const largeBytes = 8 * 2 ** 20;
+
 /** Allows many small objects or a few large objects to move at once. A large object needs memory for one block. */
 const bounds = {
   atOnce: 32,
-  maxBytes: 32 * 2 ** 20,
-  bytesOf: ({ record }: Stored<VersionRecord>) => Math.min(record.bytes, 8 * 2 ** 20),
+  maxBytes: 4 * largeBytes,
+  bytesOf: ({ record }: Stored<VersionRecord>) => Math.min(record.bytes, largeBytes),
 };
 
 export type MoveProgress = {
@@ -31,6 +33,8 @@ export type MoveProgress = {
   onObject(bytes: number): Promise<void>;
   /** Called after each object for which there is no space. May throw to end the move. */
   onFull(error: CopysetError): void;
+  /** Whether `onFull` was ever called. Large objects then move one at a time, because several may never fit. */
+  wasFull?(): boolean;
   /** Asked before each object. If it resolves with true, the remaining objects are left for the next call. */
   mustWait?(classId: number): Promise<boolean>;
 };
@@ -98,7 +102,8 @@ async function moveAll(
       yield version;
     }
   };
-  await eachBounded(untilStopped(), bounds, work, options);
+  const maxBytes = progress.wasFull?.() ? largeBytes : bounds.maxBytes;
+  await eachBounded(untilStopped(), { ...bounds, maxBytes }, work, options);
   return { left, unreadable, problems };
 }
 
@@ -138,7 +143,11 @@ async function moveVersion(
   version: Stored<VersionRecord>,
   options: CallOptions,
 ): Promise<boolean | 'replaced' | CopysetError> {
-  const session = new WriteSession(context, { classId: classOf(bucket), quorum: fullQuorumOf(bucket) });
+  const session = new WriteSession(context, {
+    classId: classOf(bucket),
+    quorum: fullQuorumOf(bucket),
+    isBackground: true,
+  });
   try {
     const content = await moveContent(context, session, { source: version.record, options });
     // Another node may already have finished a later move. Nothing would then bring this version back.

@@ -27,7 +27,12 @@ import type { InventoryItem } from './inventory.ts';
 import type { RepairContext } from './repair-block.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
 
-export type MovingBlock = { readonly layout: ClassLayout; readonly item: InventoryItem };
+export type MovingBlock = {
+  readonly layout: ClassLayout;
+  readonly item: InventoryItem;
+  /** Volumes that get nothing now, because they have no room. */
+  readonly without?: readonly VolumeId[];
+};
 
 export type BlockMove = {
   /**
@@ -56,7 +61,7 @@ const slowSourceMs = 1_000;
 /** Fills the block's slots in `layout`. A failure of a volume is part of the result, and is not thrown. */
 export async function moveFragments(
   context: RepairContext,
-  { layout, item }: MovingBlock,
+  { layout, item, without = [] }: MovingBlock,
   call: CallOptions,
 ): Promise<BlockMove> {
   const slots = wanted(layout, item.address.name).filter(({ volume }) => volume !== undefined);
@@ -66,8 +71,10 @@ export async function moveFragments(
     (slot) => !isFilled(slot, item.stored) && slot.volume !== undefined && context.registry.isAvailable(slot.volume),
   );
   const early = slow.length > 0 && areEnough(item.stored) ? await rebuild() : undefined;
-  const fill = async (slot: WantedSlot) =>
-    early && slow.includes(slot) ? 'unknown' : filler.keepOrCopy(slot, item.stored);
+  const fill = async (slot: WantedSlot): Promise<SlotState> => {
+    if (without.some((id) => id === slot.volume)) return 'failed';
+    return early && slow.includes(slot) ? 'unknown' : filler.keepOrCopy(slot, item.stored);
+  };
   const states = await allDone(slots.map(fill));
   const isEmpty = (state: SlotState | undefined) => state === 'lost' || state === 'unknown';
   const rebuilds = states.some(isEmpty) && areEnough(item.stored);
@@ -132,7 +139,7 @@ class SlotFiller {
 
   async put(slot: WantedSlot, fragment: SealedBlock): Promise<SlotState> {
     const id = present(slot.volume, 'the volume of a slot');
-    const result = await this.#ask(id, (volume, call) => volume.put(fragment, call));
+    const result = await this.#ask(id, (volume, call) => this.#context.room.put(volume, fragment, call));
     if (result instanceof CopysetError) {
       this.#context.read.onFailure(id, result);
       return 'failed';

@@ -21,7 +21,14 @@ import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { maxAttempts, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { type ClassLayout, copysetOfPartition, holdersOfPartition, planOf, withoutMoving } from '../layout/layout.ts';
+import {
+  type ClassLayout,
+  copysetOf,
+  copysetOfPartition,
+  holdersOfPartition,
+  planOf,
+  withoutMoving,
+} from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
 import { lackingVolumes } from './core/listed-block.ts';
 import { type PartitionMove, planMoves } from './core/move-plan.ts';
@@ -220,10 +227,31 @@ class MovePass {
   }
 }
 
+/** Whether the block has fewer copies or fragments than its slots, wherever they are. */
+function needsRepair({ registry }: MoveContext, { layout, item }: MovingBlock): boolean {
+  const counting = item.stored.filter(
+    ({ volume, isDamaged }) => !isDamaged && registry.get(volume)?.entry.state !== 'retired',
+  );
+  const different = new Set(counting.map(({ volume, address }) => (layout.coded ? address.fragment : volume)));
+  return different.size < copysetOf(layout, item.address.name).length;
+}
+
+/** Reads nothing if none of the volumes that lack the block has room for it. */
 async function moveBlock(context: MoveContext, block: MovingBlock, call: CallOptions): Promise<BlockMove> {
+  const { layout, item } = block;
+  const lacking = lackingVolumes(wanted(layout, item.address.name), item.stored);
+  const targets = lacking.filter((id) => context.registry.isAvailable(id));
+  const need = { bytes: item.storedBytes, isRepair: needsRepair(context, block) };
+  using claim = await context.room.claimForPut(targets, need, call);
+  const without = claim.refused;
+  if (targets.length > 0 && without.length === targets.length) return { outcome: 'unfinished', writes: 0, bytes: 0 };
   try {
-    if (block.layout.coded !== undefined) return await moveFragments(context, block, call);
-    const { unrepaired, written, bytes } = await repairBlock(context, block.item.address, { ...call, verify: false });
+    if (layout.coded !== undefined) return await moveFragments(context, { ...block, without }, call);
+    const { unrepaired, written, bytes } = await repairBlock(context, item.address, {
+      ...call,
+      verify: false,
+      without,
+    });
     return { outcome: unrepaired.length === 0 ? 'placed' : 'unfinished', writes: written.length, bytes };
   } catch (error) {
     if (!cannotRepairNow(error)) throw error;

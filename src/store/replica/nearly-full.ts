@@ -20,6 +20,16 @@ export async function isAnyVolumeNearlyFull({ clock, registry }: Volumes, option
   return usages.some((usage) => usage.status === 'fulfilled' && isNearlyFull(usage.value));
 }
 
-export function isNearlyFull({ usedBytes, freeBytes }: VolumeUsage): boolean {
-  return freeBytes < Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
+export function isNearlyFull(usage: VolumeUsage): boolean {
+  return usage.freeBytes < nearlyFullBytes(usage);
+}
+
+/** The free space that background work leaves for clients. A very small disk keeps only a quarter of its size. */
+export function clientReserveOf(usage: VolumeUsage): number {
+  const { usedBytes, freeBytes, totalBytes = usedBytes + freeBytes } = usage;
+  return Math.min(nearlyFullBytes(usage), totalBytes / 4);
+}
+
+function nearlyFullBytes({ usedBytes, freeBytes }: VolumeUsage): number {
+  return Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
 }

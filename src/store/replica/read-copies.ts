@@ -287,9 +287,10 @@ function unavailable(
 ): CopysetError {
   const reasons = holders.map((id) => `${id}: ${failures.get(id)?.message ?? 'not here'}`).join('; ');
   const errors = [...failures.values()];
+  const damaged = holders.filter((id) => failures.get(id)?.code === 'block.damaged');
   const isNewer = errors.length > 0 && errors.every(({ code: each }) => each === 'format.unknown_version');
   const code = isNewer ? 'format.unknown_version' : 'block.unavailable';
   return new CopysetError(code, `no valid copy of block ${address.name} is available (${reasons})`, {
-    details: { block: address.name, volumes: [...holders] },
+    details: { block: address.name, volumes: [...holders], damaged },
   });
 }

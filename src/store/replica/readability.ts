@@ -16,6 +16,7 @@ import { areEnough, type StoredAt } from './core/listed-block.ts';
 import { domainsAt, type Gap, type Holdings, mayFail, whenSettled } from './core/may-fail.ts';
 import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
+import { readOrSalvage } from './salvage.ts';
 import type { ScrubContext } from './scrub.ts';
 import { type RegisteredVolume, type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
@@ -42,17 +43,29 @@ export async function seemsIntact(
   const address = { name, classId, fragment: 0 };
   const wasUnreadable = own.has(block) || elsewhere.has(block);
   const layout = await state.layouts.current(classId, options);
-  if (layout.coded === undefined) return !wasUnreadable && isStored(state, layout, address, options);
+  if (layout.coded === undefined)
+    return (
+      !wasUnreadable &&
+      ((await isStored(state, layout, address, options)) || canRecover(state, layout, address, options))
+    );
   const hasEnough =
     (await isStored(state, layout, address, options)) || (await seemsDecodable(state.repair, address, options));
   if (!hasEnough) return false;
   // Repair may have seen only the first fragments of a PUT, which has since been completed or repeated.
-  return !wasUnreadable || canDecode(state, address, options);
+  return !wasUnreadable || canRecover(state, layout, address, options);
 }
 
-async function canDecode({ repair }: ReplicaState, address: BlockAddress, options: CallOptions): Promise<boolean> {
+/** Reads the block, if necessary from the chunks of damaged copies or fragments. */
+async function canRecover(
+  { repair }: ReplicaState,
+  layout: ClassLayout,
+  address: BlockAddress,
+  options: CallOptions,
+): Promise<boolean> {
   try {
-    await rebuildFragments(repair, address, options);
+    const holders = holdersOf(layout, address.name).filter((id) => repair.registry.isAvailable(id));
+    if (layout.coded !== undefined) await rebuildFragments(repair, address, options);
+    else await readOrSalvage(repair.read, address, { signal: options.signal, holders, byName: true });
     return true;
   } catch (error) {
     if (isCopysetError(error, 'block.unavailable')) return false;

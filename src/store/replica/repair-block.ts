@@ -15,13 +15,15 @@ import { sealNamed } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { checkCodedBlock } from './coded/check-block.ts';
 import type { Layouts } from './layouts.ts';
-import { readCopies } from './read-copies.ts';
+import type { Room } from './room.ts';
+import { readOrSalvage } from './salvage.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type RepairContext = {
   readonly layouts: Layouts;
   readonly registry: VolumeRegistry;
   readonly read: ReadContext;
+  readonly room: Room;
 };
 
 /** Limits the number and total size of the blocks that are repaired at the same time. */
@@ -30,6 +32,8 @@ export const repairBounds = { atOnce: 8, maxBytes: 64 * 2 ** 20 };
 export type RepairOptions = CallOptions & {
   /** Read and verify existing copies. Otherwise a copy counts if the volume has it. */
   readonly verify: boolean;
+  /** Volumes that get no whole copy now, because they have no room. */
+  readonly without?: readonly VolumeId[];
 };
 
 export type RepairResult = {
@@ -74,13 +78,15 @@ export async function repairBlock(
   const unreachable = checks.filter(({ state }) => state === 'unreachable').map(({ id }) => id);
   if (bad.length === 0) return { written: [], unrepaired: unreachable, unchecked: unreachable, bytes: 0 };
   const request = { signal: options.signal, byName: true, ...sourcesFor(context, layout, { address, bad }) };
-  const bytes = checks.find((check) => check.bytes)?.bytes ?? (await readCopies(context.read, address, request));
+  const damaged = bad.filter(({ state }) => state === 'damaged').map(({ id }) => id);
+  const bytes =
+    checks.find((check) => check.bytes)?.bytes ?? (await readOrSalvage(context.read, address, request, damaged));
   const block = sealNamed(address.name, [bytes], address.classId);
   const outcomes = await Promise.all(
     bad.map(async ({ id, state }) => {
       const volume = context.registry.volume(id);
-      if (volume === undefined) return { id, done: false };
-      const put = (call: CallOptions) => volume.put(block, { ...call, replace: state === 'damaged' });
+      if (volume === undefined || options.without?.includes(id)) return { id, done: false };
+      const put = (call: CallOptions) => context.room.put(volume, block, { ...call, replace: state === 'damaged' });
       return withVolumeTimeout(context.read.clock, options, put).then(
         () => ({ id, done: true }),
         (error) => reportFailedWrite(context, id, error),

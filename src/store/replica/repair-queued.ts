@@ -2,6 +2,7 @@
  * Works through the repair queue. An entry belongs to the node of its first volume that lacks a copy and is available.
  * Blocks with the fewest spare copies or fragments come first.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { codeOfClass, isCodedClass, spaceFactor } from '../../base/erasure-code.ts';
@@ -13,6 +14,7 @@ import type { Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import { seemsDecodable } from './coded/find-fragments.ts';
+import { usualBlockBytes } from './coded/fragments.ts';
 import { slotsNeeded } from './core/spare.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
 
@@ -35,6 +37,10 @@ type QueuedRepair = {
   readonly target: VolumeId | undefined;
   /** How many more of its available copies or fragments the block can lose; at least 0. */
   readonly spare: number;
+  /** The available volumes that lack the block. */
+  readonly lacking: readonly VolumeId[];
+  /** Whether the other volumes are too few to give the block. Only an attempt shows whether it is lost. */
+  readonly mayBeLost: boolean;
 };
 
 /**
@@ -55,13 +61,14 @@ export async function* ownRepairs(context: RepairQueueContext, options: QueueOpt
     const copyset = copysetOf(await layouts.current(classId, { signal }), name);
     const available = copyset.filter((id) => registry.isAvailable(id));
     const lacking = available.filter((id) => volumes.includes(id));
-    // Trying would only read the good copies again, for every block that was written while a node was down.
+    const spare = available.length - lacking.length - slotsNeeded(classId);
+    // Trying would only read the good copies again, for every block that was written while a volume was away.
     const isAwaited = (id: VolumeId) =>
-      copyset.includes(id) && (isCodedClass(classId) || registry.get(id)?.isOnOtherNode === true);
+      copyset.includes(id) && (spare >= 0 || isCodedClass(classId) || registry.get(id)?.isOnOtherNode === true);
     if (lacking.length === 0 && volumes.length > 0 && volumes.every(isAwaited)) continue;
     const target = lacking[0] ?? available[0];
     if (target === undefined || isOwn(target))
-      yield { entry, target, spare: Math.max(0, available.length - lacking.length - slotsNeeded(classId)) };
+      yield { entry, target, spare: Math.max(0, spare), lacking, mayBeLost: spare < 0 };
   }
 }
 
@@ -74,9 +81,12 @@ export async function processRepairQueue(
   const { clock } = context.read;
   const call = { signal: options.signal };
   const report = { repaired: 0, left: 0, unreadable: 0 };
-  const repair = async ({ entry, target }: QueuedRepair) => {
+  const repair = async ({ entry, target, lacking, mayBeLost }: QueuedRepair) => {
     const startedMs = clock.monotonicMs();
-    const bytes = await repairEntry(context, entry, call);
+    const need = { bytes: usualBlockBytes / slotsNeeded(entry.record.classId), isRepair: true };
+    using claim = await context.room.claimForPut(lacking, need, call);
+    const waitsForRoom = lacking.length > 0 && claim.refused.length === lacking.length && !mayBeLost;
+    const bytes = waitsForRoom ? undefined : await repairEntry(context, entry, call);
     const ok = typeof bytes === 'number';
     report[ok ? 'repaired' : 'left'] += 1;
     if (bytes === 'unreadable') report.unreadable += 1;
@@ -107,7 +117,7 @@ async function* urgentFirst(context: RepairQueueContext, options: QueueOptions):
 /** An entry does not have the size of its block, so this assumes the usual size, with all fragments. */
 function estimateMemory({ entry }: QueuedRepair): number {
   const code = codeOfClass(entry.record.classId);
-  return (repairBounds.maxBytes / repairBounds.atOnce) * (code === undefined ? 1 : spaceFactor(code));
+  return usualBlockBytes * (code === undefined ? 1 : spaceFactor(code));
 }
 
 /**
@@ -131,8 +141,8 @@ async function repairEntry(
     const isLacking = (id: VolumeId) =>
       copyset.includes(id) && !unchecked.includes(id) ? unrepaired.includes(id) : entry.record.volumes.includes(id);
     const lacking = holdersOf(layout, address.name).filter(isLacking);
-    // A block that was decoded waits for the volumes that did not answer, so that it is not read in every pass.
-    const volumes = mayBeGarbage({ ...address, volumes: lacking }) ? unchecked : lacking;
+    // A block that was read waits for the volumes that did not answer, so that it is not read in every pass.
+    const volumes = lacking.length === 0 ? unchecked : lacking;
     // If the layout has changed during the repair, the result is about other volumes.
     if (context.layouts.known(address.classId) === layout) await updateRepair(context.kv, entry, volumes, options);
     return undefined;

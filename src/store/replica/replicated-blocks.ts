@@ -2,6 +2,7 @@
  * The block store. It finds each block's copyset in the layout, and writes and reads the copies. The fragments of a
  * coded class are written and read in coded/.
  */
+
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionOf } from '../../base/block-name.ts';
@@ -35,6 +36,7 @@ import { writeCoded } from './coded/write-coded.ts';
 import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
+import { readOrSalvage } from './salvage.ts';
 import { type TolerantOptions, tryVolume } from './volume-registry.ts';
 import { type WriteContext, writeCopies } from './write-copies.ts';
 
@@ -141,6 +143,7 @@ export class ReplicatedBlocks implements BlockStore {
 
   /**
    * With `fromAny`, volumes outside the layout are tried too: a retired or lost volume may have the last readable copy.
+   * If no copy is intact, the chunks of the damaged ones are joined.
    */
   #readBy(
     layout: ClassLayout,
@@ -158,7 +161,7 @@ export class ReplicatedBlocks implements BlockStore {
     const lastResort = fromAny ? this.#read.registry.others(placed) : [];
     const holders = [...placed, ...lastResort];
     const request = { signal, range, prefersPageCache, blockBytes: block.bytes, holders, lastResort, owedOn };
-    return readCopies(this.#contextFor({ mayBeGone }), addressOf(block), request);
+    return (fromAny ? readOrSalvage : readCopies)(this.#contextFor({ mayBeGone }), addressOf(block), request);
   }
 
   #contextFor({ mayBeGone }: ReadOptions): ReadContext {
@@ -199,7 +202,7 @@ export class ReplicatedBlocks implements BlockStore {
   async #readCopyByName(ref: BlockRef, options: ConfirmOptions): Promise<Uint8Array> {
     const layout = await this.#layouts.current(options.classId, options);
     const holders = new Set([...holdersOf(layout, ref.name), ...(options.alsoOn ?? [])]);
-    return readCopies(this.#read, addressOf({ name: ref.name, classId: options.classId }), {
+    return readOrSalvage(this.#read, addressOf({ name: ref.name, classId: options.classId }), {
       signal: options.signal,
       byName: true,
       holders: [...holders],

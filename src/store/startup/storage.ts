@@ -27,8 +27,8 @@ import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
 import { CodingState } from '../replica/coded/coding-state.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
-import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
 import type { ReplicaState } from '../replica/readability.ts';
+import { Room } from '../replica/room.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
 import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
@@ -122,6 +122,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   const { kv, objectKv, clientKv } = wrapCatalog(options, writes);
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
+  const room = new Room({ registry, layouts, clock });
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const resident = new ResidentReader(options.readMemory);
   const checksums = new RecentChecksums();
@@ -154,7 +155,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     cache,
     countRead,
     onCut: options.onCut,
-    isNearlyFull: (call) => isAnyVolumeNearlyFull({ registry, clock }, call),
+    room,
     memory,
     teamLimiter: new TeamLimiter(clock),
     turns: newTurns(turnLimits, clock),
@@ -168,7 +169,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     limits,
     bucketDefaults: options.bucketDefaults,
   };
-  const repair = { kv, layouts, registry, read, clock, graceMs, inventory: new BlockInventory(registry, clock) };
+  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory: new BlockInventory(registry, clock) };
   return {
     registry,
     layouts,

@@ -224,11 +224,14 @@ test('a block that the home has lost stops the link and names the object, until 
     expect(sites.keys('b')).toEqual(['later']);
   }));
 
-test('a full replica says so, and continues when it has space', () =>
+test('a nearly full replica leaves its last space to clients, says so, and continues when it has space', () =>
   tell({}, async (sites) => {
     await withReplica(sites);
+    for (let at = 0; at < 20; at++) await sites.put(`old ${at}`);
+    await sites.inSync('b');
     const volumes = [...sites.site('b').disks.volumes.values()];
-    for (const volume of volumes) volume.setCapacity(0);
+    for (const volume of volumes) volume.setCapacity(1.25 * (await volume.usage()).liveBytes);
+    await sites.clock.sleep(2_000);
     await sites.put('key');
     expect(await sites.stopped()).toMatch(/Site b cannot apply the next change.*free space/);
     for (const volume of volumes) volume.setCapacity(2 ** 30);

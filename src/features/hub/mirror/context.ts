@@ -1,4 +1,5 @@
 /** What all work of the mirror in the main thread shares. */
+import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorSettings } from './contract.ts';
@@ -10,6 +11,8 @@ export type MirrorContext = {
   readonly upstream: Upstream;
   readonly localNamespaces: LocalNamespaces;
   readonly clock: Clock;
+  /** Rejects with `disk.full` if a fetch would take the space that is kept for uploads. */
+  readonly requireRoom: (options: CallOptions) => Promise<void>;
   /** Names this process as the holder of a lock. */
   readonly holder: string;
   /**

@@ -11,6 +11,7 @@ import type { ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { hubError } from '../errors.ts';
 import { HubBucket } from '../hub-bucket.ts';
+import type { MirrorContext } from './context.ts';
 import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
 import { Fetches } from './fetches.ts';
 import { LocalNamespaces } from './local-namespaces.ts';
@@ -22,6 +23,7 @@ type MirrorOptions = UpstreamOptions & {
   readonly settings: MirrorSettings;
   readonly store: ObjectStore;
   readonly log: Log;
+  readonly requireRoom: MirrorContext['requireRoom'];
 };
 
 export class Mirror {
@@ -36,7 +38,7 @@ export class Mirror {
   readonly #stopping = new AbortController();
 
   constructor(options: MirrorOptions) {
-    const { settings, clock, random } = options;
+    const { settings, clock, random, requireRoom } = options;
     this.settings = settings;
     this.#options = options;
     const localNamespaces = new LocalNamespaces(clock);
@@ -44,7 +46,15 @@ export class Mirror {
       localNamespaces.refuse(this.#bucket({ signal }), namespace),
     );
     const holder = `hub mirror ${newId(random)}`;
-    const context = { settings, clock, holder, localNamespaces, upstream: this.#upstream, run: this.#run.bind(this) };
+    const context = {
+      settings,
+      clock,
+      holder,
+      requireRoom,
+      localNamespaces,
+      upstream: this.#upstream,
+      run: this.#run.bind(this),
+    };
     this.#revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
     this.#fetches = new Fetches(context, this.#revisions);
     this.#prefetches = new Prefetches(context, this.#fetches);

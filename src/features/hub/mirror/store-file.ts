@@ -42,6 +42,7 @@ export async function storeFile(context: MirrorContext, bucket: HubBucket, task:
   if (await isStored(bucket, task)) return;
   try {
     if (!(await copyEqualFile(bucket, task))) {
+      await context.requireRoom(bucket.options);
       await task.confirmPlace();
       await (task.file.size <= maxSmallBytes ? fetchWhole : fetchInParts)(context, bucket, task);
     }
@@ -118,7 +119,7 @@ async function fetchInParts(context: MirrorContext, bucket: HubBucket, task: Sto
   try {
     if (earlier.bytes > 0) task.onProgress(earlier);
     if (earlier.bytes > 0 && task.isHeadStart) return;
-    await storeParts(bucket, task, { upload, earlier, parts, chunks: verified(task.file, chunks()) });
+    await storeParts(context, bucket, task, { upload, earlier, parts, chunks: verified(task.file, chunks()) });
     if (task.isHeadStart) return;
     await store.completeUpload(upload, { parts }, writeOptions(bucket, task));
   } catch (error) {
@@ -184,7 +185,12 @@ type PartWriting = Parts & { readonly upload: UploadPath; readonly chunks: Async
  * Each part is collected before it is written, so that a slow upstream holds none of the memory for requests. Memory
  * that the store has been given is not changed again.
  */
-async function storeParts({ store, options }: HubBucket, task: Storing, writing: PartWriting): Promise<void> {
+async function storeParts(
+  context: MirrorContext,
+  { store, options }: HubBucket,
+  task: Storing,
+  writing: PartWriting,
+): Promise<void> {
   const { upload, earlier, parts, chunks } = writing;
   const { partBytes } = earlier;
   let [part, filled, bytes, storedBytes] = [new Uint8Array(0), 0, 0, earlier.bytes];
@@ -202,6 +208,7 @@ async function storeParts({ store, options }: HubBucket, task: Storing, writing:
       const isDue = filled === part.byteLength || (storedBytes === 0 && bytes >= earlyBytes);
       if (!isDue || bytes <= storedBytes) continue;
       const number = Math.ceil(bytes / partBytes);
+      await context.requireRoom(options);
       const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, filled)), {
         ...options,
         isInternal: true,

@@ -147,7 +147,7 @@ export class ContentFetcher {
         throw isCopysetError(error, 'block.unavailable') ? unreadable(version, error) : error;
       });
     // A block is stored under the hash of its content, so wrong bytes only become garbage.
-    const { ref } = await session.write([content], this.#call);
+    const { ref } = await session.write([content], { ...this.#call, isBackground: true });
     if (ref.name !== name)
       throw new CopysetError(
         'block.damaged',

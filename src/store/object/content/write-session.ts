@@ -14,7 +14,10 @@ import type { PlacementGuard } from '../../catalog/versions.ts';
 import type { BlockStore, WrittenBlock } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 
-type WritePolicy = { readonly classId: number; readonly quorum: number };
+/** Background work fails with `disk.full` rather than take the space that is kept for clients. */
+type Urgency = { readonly isBackground?: boolean };
+
+type WritePolicy = Urgency & { readonly classId: number; readonly quorum: number };
 
 const maxPlacements = 16;
 
@@ -41,12 +44,16 @@ export class WriteSession {
   }
 
   /** Writes bytes as one block; resolves when W copies are durable. */
-  async write(pieces: readonly Uint8Array[], options: CallOptions = {}): Promise<WrittenBlock> {
-    const { blocks } = this.#context;
+  async write(
+    pieces: readonly Uint8Array[],
+    { isBackground = this.#placing.isBackground, ...options }: CallOptions & Urgency = {},
+  ): Promise<WrittenBlock> {
+    const { blocks, room } = this.#context;
     const block = blocks.seal(pieces, this.#placing.classId);
     const { name } = block.address;
-    await this.#protect(name, options);
     const { quorum } = this.#placing;
+    using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;
+    await this.#protect(name, options);
     const found = await blocks.write(block, { ...options, quorum });
     const isDoubtful = found.wasPresent && (await findRepair(this.#context.kv, block.address, options)) !== undefined;
     const written = isDoubtful ? await this.#replace(block, found, options) : found;

@@ -9,7 +9,6 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { acquireMemory } from '../../../base/async/turns.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
-import { CopysetError } from '../../../base/errors.ts';
 import { memoize } from '../../../base/memoize.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
@@ -59,7 +58,6 @@ export async function cutStored(
   const largestBytes = oldRefs.reduce((most, { bytes }) => Math.max(most, bytes), context.limits.minBlockBytes);
   if (isCut(oldRefs, sections, largestBytes)) return undefined;
   const refs: BlockRef[] = [];
-  const checkSpace = spaceCheck(context, options);
   const checkSource = memoize(({ ref }: PlacedRef) => checkBlock(context, { ...ref, classId: file.classId }, options));
   const cutBlock = async ({ index, range, sources }: NewBlock) => {
     const [first] = sources;
@@ -67,7 +65,6 @@ export async function cutStored(
     const fits = first?.at === range.from && first.ref.bytes === bytes;
     if (fits) refs[index] = first.ref;
     else {
-      await checkSpace();
       if (isCodedClass(file.classId)) for (const source of sources) await checkSource(source);
       refs[index] = await writeRange(context, session, { range, sources }, options);
       await onBlock?.(bytes);
@@ -78,22 +75,6 @@ export async function cutStored(
   assert(refs.reduce((sum, { bytes }) => sum + bytes, 0) === file.bytes, 'the new blocks cover the whole file');
   const content = await toContent(session, refs, { ...options, maxInlineBlocks: context.limits.maxInlineBlocks });
   return { manifest: undefined, manifestDepth: undefined, ...content };
-}
-
-const spaceCheckMs = 250;
-
-/**
- * Returns a function that rejects if a volume is nearly full. A file needs its space twice until its old blocks are
- * collected, and uploads and the catalog need the last space more.
- */
-function spaceCheck({ clock, isNearlyFull }: ObjectContext, options: CallOptions): () => Promise<void> {
-  let last: { readonly atMs: number; readonly answer: Promise<boolean> | undefined } | undefined;
-  return async () => {
-    const atMs = clock.monotonicMs();
-    if (last === undefined || atMs - last.atMs >= spaceCheckMs) last = { atMs, answer: isNearlyFull?.(options) };
-    if (await last.answer)
-      throw new CopysetError('disk.full', 'a volume is nearly full, and cutting a file needs more space for a while');
-  };
 }
 
 async function readSections(context: ObjectContext, file: StoredFile, options: CallOptions) {
@@ -137,7 +118,8 @@ async function writeRange(context: ObjectContext, session: WriteSession, located
   const waitsFor = context.blocks.waitReason(session.classId);
   using _ = await acquireMemory(context, to - from, { waitsFor, isFirst: false, signal });
   const pieces = await readRange(context, session.classId, located, { signal });
-  const { ref, buffersReleased } = await session.write(pieces, { signal });
+  // A file needs its space twice until its old blocks are collected, and uploads need the last space more.
+  const { ref, buffersReleased } = await session.write(pieces, { signal, isBackground: true });
   void buffersReleased.then((areFree) => {
     if (areFree) for (const piece of pieces) context.readMemory.give(piece);
   });

@@ -5,7 +5,9 @@
  * 1. Read k fragments from the holders of their slots.
  * 2. Read the other slots too, and try every set of k.
  * 3. Read whatever any volume has under the block's name, and try again.
+ * 4. Read what is left of the damaged fragments, and decode chunk by chunk (salvage.ts).
  */
+
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -14,6 +16,7 @@ import type { ClassLayout } from '../../layout/layout.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';
 import { type WantedSlot, wanted } from '../core/wanted.ts';
+import { decodeByChunk, readDamaged } from '../salvage.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { decodeBlock, type Fragment } from './codec.ts';
 import { findFragments } from './find-fragments.ts';
@@ -58,7 +61,17 @@ export class BlockSearch {
       const pieces = await this.#decode();
       if (pieces !== undefined) return pieces;
     }
-    throw this.#unavailable();
+    const salvaged = await this.#salvage();
+    if (salvaged === undefined) throw this.#unavailable();
+    return salvaged;
+  }
+
+  async #salvage(): Promise<Uint8Array[] | undefined> {
+    const places = this.answers.filter(({ error }) => error?.code === 'block.damaged');
+    if (places.length === 0) return undefined;
+    const { name, classId } = this.#block;
+    const damaged = await readDamaged(this.#context, places, this.#call);
+    return decodeByChunk(codeOf(classId), name, { intact: this.fragments, damaged }, this.#call);
   }
 
   /** Reads a fragment, unless this search has done so before. Rejects only if it is aborted. */

@@ -6,6 +6,7 @@
  * 2. Recover the block (block-search.ts). If that fails, change nothing.
  * 3. Encode the block again, and write each fragment that is missing or differs.
  */
+
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -15,12 +16,14 @@ import type { PutOptions } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';
 import type { Layouts } from '../layouts.ts';
+import type { Room } from '../room.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { BlockSearch } from './block-search.ts';
 import { encodeBlock, type Fragment, isRight } from './codec.ts';
 import { type CodedBlock, codeOf } from './fragments.ts';
 
 type CheckContext = { readonly layouts: Layouts; readonly read: ReadContext };
+type WritingContext = CheckContext & { readonly room: Room };
 
 export type CheckResult = {
   readonly written: readonly VolumeId[];
@@ -42,10 +45,11 @@ type Finding = Fragment | 'missing' | 'damaged' | 'unreachable';
  * recovered now. The caller must allow for the memory of k+2m fragments.
  */
 export async function checkCodedBlock(
-  { layouts, read }: CheckContext,
+  context: WritingContext,
   block: CodedBlock,
   { signal }: CallOptions = {},
 ): Promise<CheckResult> {
+  const { layouts, read } = context;
   const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
   const places = search.slots.flatMap(({ volume, address }) => (volume === undefined ? [] : { volume, address }));
   const findings = await Promise.all(places.map((place) => keepAndRead(read, search, place, { signal })));
@@ -55,7 +59,7 @@ export async function checkCodedBlock(
       const state = judge(findings[at] as Finding, encoded);
       const fragment = encoded[address.fragment - 1] as SealedBlock;
       const isBad = state !== 'right' && state !== 'unreachable';
-      const isWritten = isBad && (await put(read, volume, fragment, { signal, replace: state !== 'missing' }));
+      const isWritten = isBad && (await put(context, volume, fragment, { signal, replace: state !== 'missing' }));
       if (!isWritten && state === 'wrong') read.registry.volume(volume)?.reportDamage?.(address, { isWrong: true });
       if (isWritten && state === 'wrong') read.coding.counts.wrongFragments += 1;
       return { volume, state, isWritten, bytes: isWritten ? fragment.payloadBytes : 0 };
@@ -104,15 +108,20 @@ function findingOf(error: unknown): Finding {
 }
 
 /** Returns whether the volume has stored the fragment. A failure is reported to the volume's monitor. */
-async function put(context: ReadContext, id: VolumeId, fragment: SealedBlock, options: PutOptions): Promise<boolean> {
-  const volume = context.registry.volume(id);
+async function put(
+  { read, room }: WritingContext,
+  id: VolumeId,
+  fragment: SealedBlock,
+  options: PutOptions,
+): Promise<boolean> {
+  const volume = read.registry.volume(id);
   if (volume === undefined) return false;
   try {
-    await withVolumeTimeout(context.clock, options, ({ signal }) => volume.put(fragment, { ...options, signal }));
+    await withVolumeTimeout(read.clock, options, ({ signal }) => room.put(volume, fragment, { ...options, signal }));
     return true;
   } catch (error) {
     throwIfAborted(options.signal);
-    context.onFailure(id, toCopysetError(error));
+    read.onFailure(id, toCopysetError(error));
     return false;
   }
 }

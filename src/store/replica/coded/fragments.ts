@@ -9,10 +9,13 @@ import type { BlockAddress, ClassId } from '../../../base/block-address.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import { codeOfClass, type ErasureCode } from '../../../base/erasure-code.ts';
-import { KiB } from '../../../base/units.ts';
+import { KiB, MiB } from '../../../base/units.ts';
 import { tableBytesOf } from '../../volume/stored-form.ts';
 
 export type CodedBlock = Pick<BlockAddress, 'name' | 'classId'>;
+
+/** Memory is reserved for a block of this size if the real size is not known yet. */
+export const usualBlockBytes = 8 * MiB;
 
 /** A smaller block lies entirely in fragment 0, so that it is read from one volume. */
 const minCutBytes = 128 * KiB;

@@ -8,7 +8,6 @@ import type { ByteRange } from '../../../base/byte-range.ts';
 import { slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
-import { MiB } from '../../../base/units.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { decodeHeader, payloadOf } from '../../volume/stored-form.ts';
 import type { BlockLocation } from '../block-store.ts';
@@ -18,7 +17,15 @@ import type { Layouts } from '../layouts.ts';
 import { rebuildFragments } from './check-block.ts';
 import type { Fragment } from './codec.ts';
 import { FragmentReads } from './fragment-reads.ts';
-import { codeOf, cutAtFragments, fragmentBytes, fragmentRanges, indexesBetween, parityBytes } from './fragments.ts';
+import {
+  codeOf,
+  cutAtFragments,
+  fragmentBytes,
+  fragmentRanges,
+  indexesBetween,
+  parityBytes,
+  usualBlockBytes,
+} from './fragments.ts';
 import { type RangeRequest, type RangeResult, readRange } from './range-read.ts';
 import { isIntact } from './slot-health.ts';
 
@@ -28,9 +35,6 @@ type CodedReadOptions = CallOptions & {
   readonly range?: ByteRange | undefined;
   readonly prefersPageCache?: boolean | undefined;
 };
-
-/** Memory is reserved for a block of this size if the real size is not known yet. */
-const usualBlockBytes = 8 * MiB;
 
 /** Returns the verified bytes of the range, or of the whole block. Rejects with `block.unavailable`. */
 export async function readCoded(

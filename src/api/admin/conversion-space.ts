@@ -1,0 +1,111 @@
+/** Refuses a conversion for which some file system has too little space. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { partitionCount } from '../../base/block-name.ts';
+import { needsForce } from '../../base/errors.ts';
+import type { BucketId, VolumeId } from '../../base/ids.ts';
+import { MiB } from '../../base/units.ts';
+import { diskOf } from '../../clients/admin/shared-disks.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
+import { allMoves, moveCodec } from '../../store/catalog/records/move.ts';
+import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
+import { collectRecords, scanRecords } from '../../store/catalog/stored.ts';
+import { slotsNeeded } from '../../store/replica/core/spare.ts';
+import { clientReserveOf } from '../../store/replica/nearly-full.ts';
+import { tryVolume } from '../../store/replica/volume-registry.ts';
+import type { Storage } from '../../store/startup/storage.ts';
+import { slotsByVolume } from './class-space.ts';
+
+type Conversion = { readonly id: BucketId; readonly classId: number };
+
+/** What a conversion still has to move: the bytes in each of the old classes, and the largest object. */
+type Backlog = Conversion & { readonly bytesByClass: ReadonlyMap<number, number>; readonly largestBytes: number };
+
+type FileSystem = {
+  readonly volume: VolumeId;
+  readonly liveBytes: number;
+  /** The free space without the clients' reserve. */
+  readonly roomBytes: number;
+  /** The bytes that the file system gets of each byte in a class. */
+  readonly shareOf: (classId: number) => number;
+};
+
+/** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
+export async function refuseOverfilling(
+  storage: Storage,
+  { id, name }: BucketRecord,
+  classId: number,
+  call: CallOptions,
+): Promise<void> {
+  const others = (await runningConversions(storage, call)).filter((other) => other.id !== id);
+  const fileSystems = await measureFileSystems(storage, call);
+  const liveBytes = fileSystems.reduce((sum, each) => sum + each.liveBytes, 0);
+  const hasRoomForAnything = ({ roomBytes, shareOf }: FileSystem) =>
+    liveBytes * others.reduce((sum, other) => sum + shareOf(other.classId), shareOf(classId)) <= roomBytes;
+  const doubtful = fileSystems.filter((each) => !hasRoomForAnything(each));
+  if (doubtful.length === 0) return;
+  const own = await countBacklog(storage, { id, classId }, call);
+  const backlogs = await Array.fromAsync(others, (other) => countBacklog(storage, other, call));
+  for (const fileSystem of doubtful) {
+    const ownBytes = peakBytes(own, fileSystem);
+    const otherBytes = backlogs.reduce((sum, backlog) => sum + peakBytes(backlog, fileSystem), 0);
+    if (ownBytes === 0 || ownBytes + otherBytes <= fileSystem.roomBytes) continue;
+    const ofOthers = otherBytes === 0 ? '' : ` Other conversions need ${printMebibytes(otherBytes)} of that.`;
+    throw needsForce([
+      `Bucket ${name} would not fit: it needs ${printMebibytes(ownBytes)} more on the disk of volume ` +
+        `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
+        'The conversion would wait until you add volumes or delete objects.',
+    ]);
+  }
+}
+
+/** Old blocks are collected at once while space is short, but an object needs both forms until it has changed over. */
+function peakBytes({ classId, bytesByClass, largestBytes }: Backlog, { shareOf }: FileSystem): number {
+  let [growth, overlap] = [0, 0];
+  for (const [oldClass, bytes] of bytesByClass) {
+    growth += bytes * Math.max(0, shareOf(classId) - shareOf(oldClass));
+    overlap = Math.max(overlap, largestBytes * Math.min(shareOf(classId), shareOf(oldClass)));
+  }
+  return growth + overlap;
+}
+
+async function runningConversions({ context: { kv } }: Storage, call: CallOptions): Promise<Conversion[]> {
+  const moving = new Set((await collectRecords(kv, moveCodec, allMoves, call)).map(({ bucketId }) => bucketId));
+  const buckets = moving.size === 0 ? [] : await listBuckets(kv, call);
+  return buckets.filter(({ id }) => moving.has(id)).map((bucket) => ({ id: bucket.id, classId: classOf(bucket) }));
+}
+
+async function countBacklog({ context }: Storage, conversion: Conversion, call: CallOptions): Promise<Backlog> {
+  const bytesByClass = new Map<number, number>();
+  let largestBytes = 0;
+  for await (const { record } of scanRecords(context.kv, versionCodec, versionsIn(conversion.id), call)) {
+    if (record.isDeleteMarker || record.classId === conversion.classId) continue;
+    bytesByClass.set(record.classId, (bytesByClass.get(record.classId) ?? 0) + record.bytes);
+    largestBytes = Math.max(largestBytes, record.bytes);
+  }
+  return { ...conversion, bytesByClass, largestBytes };
+}
+
+/** Leaves out the volumes that do not answer. */
+async function measureFileSystems({ registry, layouts, repair }: Storage, call: CallOptions): Promise<FileSystem[]> {
+  const slots = new Map((await layouts.refreshAll(call)).map((layout) => [layout.classId, slotsByVolume(layout)]));
+  const answers = await Promise.all(
+    registry.answering().map(async (volume) => {
+      const usage = await tryVolume(repair.clock, volume.id, call, (limit) => volume.usage(limit));
+      return usage === undefined ? [] : [{ ...usage, id: volume.id, node: registry.get(volume.id)?.node }];
+    }),
+  );
+  return [...Map.groupBy(answers.flat(), diskOf).values()].map((sharing) => ({
+    volume: sharing[0]?.id as VolumeId,
+    liveBytes: sharing.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
+    roomBytes: Math.max(0, Math.min(...sharing.map((usage) => usage.freeBytes - clientReserveOf(usage)))),
+    shareOf: (classId) => {
+      const held = sharing.reduce((sum, { id }) => sum + (slots.get(classId)?.get(id) ?? 0), 0);
+      return held / partitionCount / slotsNeeded(classId);
+    },
+  }));
+}
+
+function printMebibytes(bytes: number): string {
+  return `${Math.ceil(bytes / MiB).toLocaleString('en-US')} MiB`;
+}

@@ -1,0 +1,205 @@
+/**
+ * Decides whether work that no client waits for may write to a volume now. Repair may fill a volume. All other such
+ * work leaves a reserve for the clients. See docs/decisions/room.md.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import { copysetOf } from '../layout/layout.ts';
+import type { SealedBlock } from '../volume/stored-form.ts';
+import type { PutOptions, Volume, VolumeUsage } from '../volume/volume.ts';
+import { slotsNeeded } from './core/spare.ts';
+import type { Layouts } from './layouts.ts';
+import { clientReserveOf } from './nearly-full.ts';
+import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
+
+export type Need = { readonly bytes: number; readonly isRepair: boolean };
+
+/**
+ * - `full`: a repair does not fit.
+ * - `reserve`: other work would take the space that is kept for clients.
+ * - `rejects`: the volume reports free space, but its puts fail.
+ */
+export type Shortage = { readonly volume: VolumeId; readonly cause: 'full' | 'reserve' | 'rejects' };
+
+/** The space counts as taken until the claim is disposed of, because the volumes do not report it yet. */
+export type Claim = Disposable & { readonly refused: readonly VolumeId[] };
+
+/** The bytes of all claims on a file system so far, and of those that have ended. */
+type Claimed = { begun: number; ended: number };
+
+type VolumeRoom = {
+  measured?: { readonly usage: VolumeUsage; readonly claimed: Claimed; readonly ended: number };
+  measuring?: Promise<void> | undefined;
+  askedAtMs: number;
+  /** The number of puts that have failed in a row, and when the last one was tried. */
+  failures: number;
+  triedAtMs: number;
+};
+
+const maxAgeMs = 1_000;
+/** Work goes on with the previous measurement if a volume takes longer. */
+const measureWaitMs = 250;
+/** After this many failed puts, a volume gets only one block in each period, until it takes one. */
+const probing = { afterFailures: 3, periodMs: 10_000 };
+/** Work that still waits asks again within this time. */
+const forgetShortageMs = 60_000;
+
+type RoomParts = { readonly registry: VolumeRegistry; readonly layouts: Layouts; readonly clock: Clock };
+
+export class Room {
+  readonly #parts: RoomParts;
+  readonly #volumes = new WeakMap<Volume, VolumeRoom>();
+  readonly #fileSystems = new Map<string, Claimed>();
+  readonly #shortages = new Map<string, Shortage & { readonly need: Need; readonly atMs: number }>();
+
+  constructor(parts: RoomParts) {
+    this.#parts = parts;
+  }
+
+  /** The volumes for which work of this process waits. */
+  get shortages(): Shortage[] {
+    return [...this.#shortages.values()].map(({ volume, cause }) => ({ volume, cause }));
+  }
+
+  /** Forgets the shortages that have ended. Call this regularly. */
+  async review(call: CallOptions): Promise<void> {
+    const { registry, clock } = this.#parts;
+    for (const [key, { volume, cause, need, atMs }] of this.#shortages) {
+      const room = registry.get(volume)?.entry.state === 'active' ? await this.#look(volume, call) : undefined;
+      const lasts = room !== undefined && (cause === 'rejects' ? room.failures > 0 : !fits(room, need));
+      if (!lasts || clock.monotonicMs() - atMs > forgetShortageMs) this.#shortages.delete(key);
+    }
+  }
+
+  /** Claims the space on each volume that has it. A volume whose space is unknown is not refused. */
+  async claim(volumes: readonly VolumeId[], need: Need, call: CallOptions): Promise<Claim> {
+    const rooms = await Promise.all(volumes.map((id) => this.#look(id, call)));
+    const [refused, granted]: [VolumeId[], Claimed[]] = [[], []];
+    for (const [at, volume] of volumes.entries()) {
+      const room = rooms[at];
+      if (room?.measured === undefined) continue;
+      if (fits(room, need)) {
+        room.measured.claimed.begun += need.bytes;
+        granted.push(room.measured.claimed);
+      } else {
+        refused.push(volume);
+        this.#note({ volume, cause: need.isRepair ? 'full' : 'reserve' }, need);
+      }
+    }
+    const end = () => {
+      for (const claimed of granted.splice(0)) claimed.ended += need.bytes;
+    };
+    return { refused, [Symbol.dispose]: end };
+  }
+
+  /** Works like `claim`, for a caller that writes with `put`. It also refuses the volumes whose puts keep failing. */
+  async claimForPut(volumes: readonly VolumeId[], need: Need, call: CallOptions): Promise<Claim> {
+    const claim = await this.claim(volumes, need, call);
+    const nowMs = this.#parts.clock.monotonicMs();
+    const refused = [...claim.refused];
+    for (const id of volumes.filter((each) => !claim.refused.includes(each))) {
+      const volume = this.#parts.registry.volume(id);
+      const room = volume && this.#roomOf(volume);
+      if (room === undefined || room.failures < probing.afterFailures) continue;
+      this.#note({ volume: id, cause: 'rejects' }, need);
+      if (nowMs - room.triedAtMs < probing.periodMs) refused.push(id);
+      else room.triedAtMs = nowMs;
+    }
+    return { ...claim, refused };
+  }
+
+  /** Writes a copy or fragment for a repair or a move, and remembers whether the volume took it. */
+  async put(volume: Volume, block: SealedBlock, options: PutOptions): Promise<void> {
+    const room = this.#roomOf(volume);
+    try {
+      await volume.put(block, options);
+      room.failures = 0;
+    } catch (error) {
+      if (isCopysetError(error, 'disk.full', 'disk.io', 'volume.retired', 'access.denied')) room.failures += 1;
+      room.triedAtMs = this.#parts.clock.monotonicMs();
+      throw error;
+    }
+  }
+
+  /** Claims the space for a new block. Rejects with `disk.full` if its quorum needs the clients' reserve. */
+  async claimBlock({ address, payloadBytes }: SealedBlock, quorum: number, call: CallOptions): Promise<Disposable> {
+    const layout = await this.#parts.layouts.current(address.classId, call);
+    const copyset = copysetOf(layout, address.name);
+    const bytes = Math.ceil(payloadBytes / slotsNeeded(address.classId));
+    const claim = await this.claim(copyset, { bytes, isRepair: false }, call);
+    const dispensable = layout.coded === undefined ? Math.max(0, copyset.length - quorum) : 0;
+    if (claim.refused.length <= dispensable) return claim;
+    claim[Symbol.dispose]();
+    throw onlyReserveLeft(claim.refused);
+  }
+
+  /** Rejects with `disk.full` if a volume of the class has only the clients' reserve left. */
+  async requireInClass(classId: number, call: CallOptions): Promise<void> {
+    const { copysets } = await this.#parts.layouts.current(classId, call);
+    using claim = await this.claim([...new Set(copysets.flat())], { bytes: 0, isRepair: false }, call);
+    if (claim.refused.length > 0) throw onlyReserveLeft(claim.refused);
+  }
+
+  #note(shortage: Shortage, need: Need): void {
+    const atMs = this.#parts.clock.monotonicMs();
+    this.#shortages.set(`${shortage.volume} ${shortage.cause}`, { ...shortage, need, atMs });
+  }
+
+  #roomOf(volume: Volume): VolumeRoom {
+    const room = this.#volumes.get(volume) ?? { askedAtMs: Number.NEGATIVE_INFINITY, failures: 0, triedAtMs: 0 };
+    this.#volumes.set(volume, room);
+    return room;
+  }
+
+  /** Measures the volume if that is due. Resolves with undefined if it is not available. */
+  async #look(id: VolumeId, { signal }: CallOptions): Promise<VolumeRoom | undefined> {
+    const { registry, clock } = this.#parts;
+    const volume = registry.isOffline(id) ? undefined : registry.volume(id);
+    if (volume === undefined) return undefined;
+    const room = this.#roomOf(volume);
+    if (room.measuring === undefined && (clock.monotonicMs() - room.askedAtMs >= maxAgeMs || isOverclaimed(room))) {
+      room.askedAtMs = clock.monotonicMs();
+      room.measuring = this.#measure(volume, room);
+    }
+    const waitMs = room.askedAtMs + measureWaitMs - clock.monotonicMs();
+    if (room.measuring !== undefined && waitMs > 0) await settlesWithin(room.measuring, waitMs, { clock, signal });
+    return room;
+  }
+
+  /** Several callers share a measurement, so none of them may abort it. The volume monitor deals with failures. */
+  async #measure(volume: Volume, room: VolumeRoom): Promise<void> {
+    const { registry, clock } = this.#parts;
+    const before = room.measured && { claimed: room.measured.claimed, ended: room.measured.claimed.ended };
+    const [answer] = await Promise.allSettled([withVolumeTimeout(clock, {}, (call) => volume.usage(call))]);
+    room.measuring = undefined;
+    if (answer.status === 'rejected') return;
+    const usage = answer.value;
+    const key = usage.device === undefined ? volume.id : `${registry.get(volume.id)?.node} ${usage.device}`;
+    const claimed = getOrCreate(this.#fileSystems, key, () => ({ begun: 0, ended: 0 }));
+    room.measured = { usage, claimed, ended: before?.claimed === claimed ? before.ended : claimed.ended };
+  }
+}
+
+/** The last block may reach into the reserve. The volume is then nearly full, which makes garbage collection hurry. */
+function fits({ measured }: VolumeRoom, { bytes, isRepair }: Need): boolean {
+  if (measured === undefined) return true;
+  const { usage, claimed, ended } = measured;
+  // A repair does not make way for other claims, because it does no harm if its put fails.
+  if (isRepair) return usage.freeBytes >= bytes;
+  return usage.freeBytes - (claimed.begun - ended) > Math.max(bytes, clientReserveOf(usage));
+}
+
+/** Whether so many claims have ended that the measurement is outdated. Some of them may have written nothing. */
+function isOverclaimed({ measured }: VolumeRoom): boolean {
+  if (measured === undefined) return false;
+  const { usage, claimed, ended } = measured;
+  return claimed.ended - ended > Math.max(0, usage.freeBytes - clientReserveOf(usage)) / 4;
+}
+
+function onlyReserveLeft(volumes: readonly VolumeId[]): CopysetError {
+  const message = `volume ${volumes[0]} is nearly full, and its last space is kept for clients`;
+  return new CopysetError('disk.full', message, { details: { volumes: [...volumes] } });
+}
