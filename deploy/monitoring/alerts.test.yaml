@@ -45,6 +45,17 @@ tests:
           - { labels: '{alertname="CopysetCatalogMemberDown", member="db2"}', value: 1 }
           - { labels: '{alertname="CopysetForeignCatalogMember", member="db3"}', value: 1 }
 
+  - name: a disk of etcd stays slow in one site, and is slow for a moment in another
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_slow_disks{job="a"}', values: "1x10" }
+      - { series: 'copyset_catalog_slow_disks{job="b"}', values: "0x8 1 1" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CopysetCatalogDiskSlow", job="a"}', value: 1 }
+
   - name: one site cannot add a member of etcd, and the catalog of another is half full
     interval: 1m
     input_series:

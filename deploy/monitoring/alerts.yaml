@@ -46,6 +46,14 @@ groups:
           summary: "Server {{ $labels.member }} of the catalog's database does not answer"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogmemberdown
 
+      - alert: CopysetCatalogDiskSlow
+        expr: max by (job) (copyset_catalog_slow_disks) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of a member of etcd is slow or hangs
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogdiskslow
+
       - alert: CopysetTooFewCatalogMembers
         expr: max by (job) (copyset_catalog_wanted_voters - copyset_catalog_voters) > 0
         for: 30m

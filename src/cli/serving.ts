@@ -46,7 +46,10 @@ export async function runServer(
     try {
       return await unlessStopped(startServer({ ...wanted, ...outer }, { signal: stopping }), stopping);
     } catch (error) {
-      if (wanted.catalog === undefined || !isCopysetError(error, ...rejoinCodes)) throw error;
+      // A recovery needs the node's process, and the other members may need its vote.
+      if (outer.managed !== undefined && isCopysetError(error, 'catalog.damaged'))
+        outer.managed.damagedStart = { reason: error.message, atMs: systemClock.monotonicMs() };
+      else if (wanted.catalog === undefined || !isCopysetError(error, ...rejoinCodes)) throw error;
       onFailure(error);
       return start(wanted);
     }

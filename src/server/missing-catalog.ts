@@ -6,6 +6,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { silentLog } from '../base/observe/log.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
+import { slowDiskHint } from '../clients/admin/managed-members.ts';
 import { type OperationName, operationNames, operations } from '../clients/admin/operations.ts';
 import { describeSystemDisk } from '../clients/admin/system-disk.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
@@ -95,7 +96,8 @@ function refusal(node: ManagedNode, { startProblem: delay, isCatalogLocked }: Mo
   return notServing(`Node ${self.name} waits for its catalog.${own} ${delay}`, adviceOf(node));
 }
 
-function adviceOf({ file, directory }: ManagedNode): string {
+function adviceOf({ file, directory, disks: { suspects } }: ManagedNode): string {
+  if (suspects.length > 0) return slowDiskHint(suspects);
   const voters = file.record.nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
   return (
     `most members of etcd (on ${voters.join(', ')}) must run and reach each other. ` +

@@ -12,6 +12,8 @@ import { type ManagedNode, openManagedNode } from '../store/managed-etcd/managed
 import { announceStop } from '../store/managed-etcd/members/announce-stop.ts';
 import { watchCatchUp } from '../store/managed-etcd/members/catch-up.ts';
 import { followMembers } from '../store/managed-etcd/members/follow-members.ts';
+import { watchDisk } from '../store/managed-etcd/members/slow-disk.ts';
+import { watchSpaceAlarm } from '../store/managed-etcd/members/space-alarm.ts';
 import { startFencing } from '../store/managed-etcd/recovery/fencing.ts';
 import { answerRecoveries, type CopyReader } from '../store/managed-etcd/recovery/participant.ts';
 import { keyOfDirectory } from '../store/startup/directory/root-key.ts';
@@ -33,6 +35,8 @@ export async function startManagedNode(stack: AsyncDisposableStack, options: Ser
   followSite(node);
   followMembers(node);
   watchCatchUp(node);
+  watchDisk(node);
+  watchSpaceAlarm(node);
   announceStop(node);
   return node;
 }

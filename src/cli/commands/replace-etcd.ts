@@ -50,23 +50,27 @@ export const catalogReplaceEtcd = defineCommand({
 });
 
 function findingsOf({ answering, silent, plan: { voters, copies } }: SurveyedSite) {
+  const [damage] = answering.flatMap((survey) => survey.damage ?? []);
   return {
     answering: answering.map(({ name }) => name),
     silent: silent.map(({ name }) => name),
+    damage,
     voters,
     copies,
     problems: answering.flatMap(({ problems }) => problems),
-    mayBeLost: describeLoss(voters.length > 0 ? undefined : copies[0]?.copy),
+    mayBeLost: describeLoss(voters.length > 0 && damage === undefined ? undefined : copies[0]?.copy),
   };
 }
 
-function describeFindings({ silent, voters, copies, problems, mayBeLost }: ReturnType<typeof findingsOf>): string {
+function describeFindings(found: ReturnType<typeof findingsOf>): string {
+  const { silent, damage, voters, copies, problems, mayBeLost } = found;
   const sources = [...voters.map((node) => describeSource({ node })), ...copies.map(describeSource)];
   const warning = `
 These nodes do not answer: ${silent.join(', ')}. First try to start them, which loses nothing.
 Otherwise make sure that they are switched off. If they are only cut off, they can go on as a second site.
 `;
-  return `No node can read the catalog. A recovery uses the newest of these:
+  const cause = damage === undefined ? 'No node can read the catalog.' : `The catalog is damaged. ${damage}`;
+  return `${cause} A recovery uses the newest of these that is intact:
 ${indented([...sources, ...problems])}
 What may be lost: ${mayBeLost}
 ${silent.length === 0 ? '' : warning}`;

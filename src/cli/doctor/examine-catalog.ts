@@ -37,6 +37,9 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
     if (local !== undefined) return examineWithoutStatus(local, answer);
     return { state: 'needs_server', message: `The catalog could not be examined: ${answer.message}.` };
   }
+  const damage = answer.issues.find(({ code }) => code === 'catalog.damaged');
+  if (damage !== undefined && answer.database?.managed !== undefined && local !== undefined)
+    return examineWithoutStatus(local, new CopysetError('catalog.damaged', damage.message));
   if (answer.catalog.journals.length === 0) return judgeStatus(answer);
   return examineRunning(admin, answer, local?.directory);
 }
@@ -191,11 +194,14 @@ async function examineManaged(directory: string, failure: CopysetError): Promise
   if (isStopped(failure)) return notServing(failure, 'The members of etcd were not examined.');
   const isInRecovery = replaced?.attempt !== undefined;
   try {
-    const { silent } = await surveySite(directory, { force: false });
+    const { silent, answering } = await surveySite(directory, { force: false });
+    const names = silent.map(({ name }) => name);
+    const [damage] = answering.flatMap((survey) => survey.damage ?? []);
+    if (damage !== undefined) return { state: 'members_damaged', message: damage, silent: names };
     const message = isInRecovery
       ? 'A recovery was interrupted. The nodes that took part serve nothing until it is repeated.'
       : 'No node that answers can read the catalog, because etcd has no majority.';
-    return { state: 'majority_lost', message, silent: silent.map(({ name }) => name) };
+    return { state: 'majority_lost', message, silent: names };
   } catch (error) {
     if (!isCopysetError(error, 'precondition_failed', 'busy')) throw error;
     if (halted !== undefined && !isInRecovery) return { state: 'node_excluded', message: halted };

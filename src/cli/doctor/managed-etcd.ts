@@ -1,8 +1,9 @@
 /** Checks what a node needs to run etcd itself. `status` reports on the members, and on the space in the catalog. */
+import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { blockedPorts } from '../../store/managed-etcd/admission/port-checks.ts';
-import { hasMemberData } from '../../store/managed-etcd/etcd-process.ts';
+import { hasMemberData, removedFolders } from '../../store/managed-etcd/etcd-process.ts';
 import { checkEtcdVersion, findEtcd } from '../../store/managed-etcd/etcd-program.ts';
 import { readSiteFile, type SiteFile } from '../../store/startup/site/site-file.ts';
 import { readSiteKey } from '../../store/startup/site/site-key.ts';
@@ -22,6 +23,7 @@ export async function checkManagedEtcd(directory: string): Promise<Diagnosis[]> 
     ...checkEtcdSupport(version, path, check),
     ...(await checkKey(directory)),
     ...(await checkMember(directory, file)),
+    ...findRemoved(directory),
     ...(await checkOtherNodes(file)),
   ];
 }
@@ -44,6 +46,11 @@ async function checkMember(directory: string, { halted, isFounding, member }: Si
   const fix =
     'While this node runs, the other members replace it. If they have no quorum, run `copyset catalog recover`.';
   return [{ check, state: 'problem', message, fix }];
+}
+
+function findRemoved(directory: string): Diagnosis[] {
+  const paths = removedFolders.map((folder) => join(directory, folder)).filter((path) => existsSync(path));
+  return paths.map((path) => ({ check, state: 'ok', message: `${path} has a removed member. You may delete it.` }));
 }
 
 /** Only voters have etcd's ports open. */

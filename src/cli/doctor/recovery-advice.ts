@@ -9,7 +9,7 @@ export type CatalogFinding = { readonly message: string } & (
   | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
   | { readonly state: 'node_excluded' | 'journal_damaged' | keyof typeof manualSteps }
   | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
-  | { readonly state: 'majority_lost'; readonly silent: readonly string[] }
+  | { readonly state: 'majority_lost' | 'members_damaged'; readonly silent: readonly string[] }
   /** `command` is the command line that the hint quotes, if any. */
   | { readonly state: 'waiting'; readonly hint: string; readonly command: string | undefined }
   | {
@@ -79,6 +79,8 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
       return journalSteps(found.loss, commands);
     case 'majority_lost':
       return majoritySteps(found.silent, commands);
+    case 'members_damaged':
+      return damageSteps(found.silent, commands);
     case 'volumes_withheld':
       return [
         { text: 'If the later catalog or its site still exists, stop this store and use that one.' },
@@ -172,6 +174,22 @@ function majoritySteps(silent: readonly string[], { copyset }: Commands): readon
   return [
     { text: `Start or reconnect these nodes, which loses nothing: ${silent.join(', ')}.` },
     { text: `Only if they are lost for good and switched off, ${action}`, loses, command },
+  ];
+}
+
+function damageSteps(silent: readonly string[], { copyset }: Commands): readonly Step[] {
+  const first =
+    silent.length === 0
+      ? 'Check the disks with the data directories. No majority of the members has an intact catalog.'
+      : `Start these nodes, so that a majority can decide, which loses nothing: ${silent.join(', ')}.`;
+  const lost = silent.length === 0 ? [] : ['--lost', silent.join()];
+  return [
+    { text: first },
+    {
+      text: 'If the damage remains, continue with the newest intact member or copy. The command asks first.',
+      loses: 'the changes that only damaged or lost members have',
+      command: copyset('catalog replace-etcd --force', ...lost),
+    },
   ];
 }
 

@@ -102,6 +102,10 @@ export const issueCodes = {
     'A member of etcd has damaged records, and is not used.',
     'Replace the member. A site that runs its own etcd does that by itself.',
   ),
+  'catalog.slow_disk': problem(
+    'The disk of a member of etcd is slow or hangs.',
+    'Take other load off it, or replace it.',
+  ),
   'catalog.foreign_member': problem(
     "Another database, such as a restored copy, answers at an address of the catalog's database.",
     'Stop it, and let that server join the real database again.',

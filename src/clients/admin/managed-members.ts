@@ -2,12 +2,17 @@
 import { counted } from '../../base/counted.ts';
 import { type Issue, issue } from './issues.ts';
 
+/** The disk with the folder `path` of a node's member, which needs at least `syncMs` for a sync. */
+export type SlowDisk = { readonly node: string; readonly path: string; readonly syncMs: number };
+
 export type ManagedMembers = {
   /** The number of voting members now, and the number that suits the site's nodes. */
   readonly voters: number;
   readonly wantedVoters: number;
   /** A sentence about the change that is under way or pending. */
   readonly change?: string | undefined;
+  /** The disks that are much slower than that of another member, or that hang. It is absent if there are none. */
+  readonly slowDisks?: readonly SlowDisk[];
 };
 
 export function describeManaged({ voters, change }: ManagedMembers): string {
@@ -16,7 +21,30 @@ export function describeManaged({ voters, change }: ManagedMembers): string {
 
 /** `down` has the names of the voters that do not work, which are also the names of their nodes. */
 export function managedIssues(managed: ManagedMembers, down: readonly string[]): Issue[] {
-  return [...down.map(memberDown), ...(managed.voters < 3 ? [withoutRedundancy(managed)] : [])];
+  const { slowDisks = [] } = managed;
+  const unexplained = down.filter((name) => !slowDisks.some(({ node }) => node === name));
+  return [
+    ...slowDisks.map(slowDisk),
+    ...unexplained.map(memberDown),
+    ...(managed.voters < 3 ? [withoutRedundancy(managed)] : []),
+  ];
+}
+
+/** Returns the advice for a catalog that does not answer while these disks are slow. */
+export function slowDiskHint(disks: readonly SlowDisk[]): string {
+  const causes = disks.map(describeSlowDisk).join(', and ');
+  return `take other load off the slow disk, or repair it: ${causes}`;
+}
+
+function describeSlowDisk({ node, path, syncMs }: SlowDisk): string {
+  return `etcd on node ${node} waits ${(syncMs / 1_000).toFixed(1)} s or more for the disk with ${path}`;
+}
+
+function slowDisk(disk: SlowDisk): Issue {
+  const advice =
+    'The nodes use the other members meanwhile, so stop none of those. Take other load off that disk, or stop node ' +
+    `${disk.node} and move its data directory to a healthy disk.`;
+  return issue('catalog.slow_disk', { node: disk.node }, `The member of ${describeSlowDisk(disk)}. ${advice}`);
 }
 
 function memberDown(name: string): Issue {

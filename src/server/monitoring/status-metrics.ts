@@ -194,6 +194,9 @@ function defineNodes(gauge: StatusGauge): void {
       labels: { member: name },
     })),
   );
+  gauge('copyset_catalog_slow_disks', 'Members of etcd whose disk is slow or hangs.', ({ database }) =>
+    database?.managed === undefined ? [] : [{ value: database.managed.slowDisks?.length ?? 0 }],
+  );
   gauge('copyset_catalog_voters', 'Voting members of the etcd that Copyset runs.', ({ database }) =>
     database?.managed === undefined ? [] : [{ value: database.managed.voters }],
   );

@@ -35,7 +35,12 @@ export type DatabaseMembers = {
    */
   readonly redundancy: 'none' | 'quorum' | 'unknown';
   /** Only if Copyset runs this etcd. The fields are those of `ManagedMembers` in the admin API. */
-  readonly managed?: { readonly voters: number; readonly wantedVoters: number; readonly change?: string | undefined };
+  readonly managed?: {
+    readonly voters: number;
+    readonly wantedVoters: number;
+    readonly change?: string | undefined;
+    readonly slowDisks?: readonly { readonly node: string; readonly path: string; readonly syncMs: number }[];
+  };
 };
 
 /** Returns the host of `host:port` or `[host]:port`. */

@@ -3,15 +3,16 @@ import { spawn } from 'node:child_process';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
-import { hex } from '../../base/bytes.ts';
+import { equalBytes, hex } from '../../base/bytes.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { address } from '../../base/config/value.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
 import { GiB } from '../../base/units.ts';
 import type { SiteNode } from '../catalog/records/site.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
-import { replaceFile } from '../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from '../startup/directory/make-directory.ts';
 import type { NodeCredentials } from '../startup/site/authority.ts';
 import { stopWithThisProcess } from '../startup/watchdog.ts';
@@ -37,7 +38,7 @@ export type EtcdRun = EtcdHost & {
   readonly flags: readonly string[];
 };
 
-/** `wasKilled` means that a signal ended etcd, which says nothing about its data. */
+/** `wasKilled` means that another process ended etcd, which says nothing about its data. */
 export type EtcdExit = { readonly wasKilled: boolean; readonly lastWords: string };
 
 export type EtcdProcess = {
@@ -48,8 +49,12 @@ export type EtcdProcess = {
 };
 
 export const defaultQuotaBytes = 8 * GiB;
+/** The folders of the last two voters that were removed from a node, the later one first. */
+export const removedFolders = ['etcd/removed', 'etcd/removed-earlier'] as const;
 const stopTimeoutMs = 3_000;
 const maxLineLength = 600;
+/** etcd maps its file into memory, so a damaged or truncated file can end it with one of these signals. */
+const crashSignals: readonly NodeJS.Signals[] = ['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL', 'SIGFPE', 'SIGTRAP'];
 
 export function newMemberFolder(): string {
   return `etcd/${hex(systemRandom.bytes(8))}`;
@@ -80,12 +85,14 @@ export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
   let fatal: string | undefined;
   createInterface({ input: child.stderr }).on('line', (line) => {
     last = line.slice(0, maxLineLength);
-    if (/^panic|^fatal|^flag provided|"level":"(fatal|panic)"/.test(last)) fatal ??= last;
+    if (/^panic|^fatal|^SIG[A-Z]+: |^flag provided|"level":"(fatal|panic)"/.test(last)) fatal ??= last;
     log.debug('etcd has written to its log.', { line: last });
   });
   const exited = new Promise<EtcdExit>((accept) => {
     child.on('error', ({ message }) => accept({ wasKilled: true, lastWords: message }));
-    child.on('close', (_, signal) => accept({ wasKilled: signal !== null, lastWords: fatal ?? signal ?? last }));
+    child.on('close', (_, signal) =>
+      accept({ wasKilled: signal !== null && !crashSignals.includes(signal), lastWords: fatal ?? signal ?? last }),
+    );
   });
   const stop = async () => {
     child.kill('SIGTERM');
@@ -117,12 +124,19 @@ function memberFlags({ program, directory, folder, self, bindHost, quotaBytes }:
   ];
 }
 
-/** Writes the node's certificate for etcd, and returns the flags that make both ports demand one of the site. */
-async function writeCredentials({ directory, tls }: EtcdRun): Promise<string[]> {
+/**
+ * Writes those files of the node's certificate that are missing or differ, and returns the flags that make both ports
+ * demand a certificate of the site.
+ */
+export async function writeCredentials({ directory, tls }: EtcdHost): Promise<string[]> {
   const folder = join(directory, 'etcd-tls');
   await makeDirectory(folder);
   const files = { 'ca.pem': tls.ca, 'node.pem': tls.certificate, 'node-key.pem': tls.key };
-  await Promise.all(Object.entries(files).map(([name, pem]) => replaceFile(openOsDisk(folder), name, pem)));
+  const disk = openOsDisk(folder);
+  for (const [name, pem] of Object.entries(files)) {
+    const stored = await readWholeFile(disk, name).catch(throwIfBug);
+    if (stored === undefined || !equalBytes(stored, pem)) await replaceFile(disk, name, pem);
+  }
   return ['--', '--peer-'].flatMap((start) => [
     `${start}client-cert-auth`,
     `${start}trusted-ca-file=${folder}/ca.pem`,

@@ -10,6 +10,7 @@ import type { Round } from '../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../base/random.ts';
 import { readMemberChanges } from '../catalog/member-changes.ts';
 import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../catalog/records/site.ts';
+import type { Kv } from '../kv/kv.ts';
 import type { ManagedNode } from './managed-node.ts';
 import { votersCall } from './site-calls.ts';
 
@@ -38,7 +39,7 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
   const kv = await node.catalog(call);
   let record = await readSiteRecord(kv, call);
   if (node.file.cluster !== cluster || node.file.halted !== undefined) return;
-  if (!record.nodes.some(({ id }) => id === self.id)) return await node.halt(forgotten(self.name));
+  if (!record.nodes.some(({ id }) => id === self.id)) return await haltIfForgotten(node, kv, call);
   const withSelf = (current: SiteRecord) => ({
     ...current,
     nodes: current.nodes.map((each) => (each.id === self.id ? { ...each, ...self } : each)),
@@ -54,6 +55,15 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
     const newest = hasInvited ? { ...record, invitation: file.record.invitation } : record;
     return { ...file, record: newest, changeCount, voters: listed.length > 0 ? listed : file.voters };
   });
+}
+
+/** Only an operator can undo a halt, so it must not rest on the word of a member that has lost the latest record. */
+async function haltIfForgotten(node: ManagedNode, kv: Kv, call: CallOptions): Promise<void> {
+  const { cluster, self } = node.file;
+  const { revision } = await kv.status(call);
+  if ((await readSiteRecord(kv, call)).nodes.some(({ id }) => id === self.id)) return;
+  await kv.confirmReads(revision, call);
+  if (node.file.cluster === cluster && node.file.halted === undefined) await node.halt(forgotten(self.name));
 }
 
 function forgotten(name: string): string {

@@ -8,7 +8,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
-import { MiB } from '../../base/units.ts';
+import { hourMs, MiB } from '../../base/units.ts';
 import { isUnwritable, type SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import { type SystemDiskGauge, systemDiskGauge } from '../startup/directory/system-disk.ts';
 import type { OwnMember, SiteFile } from '../startup/site/site-file.ts';
@@ -18,7 +18,7 @@ import { type EtcdExit, type EtcdHost, hasMemberData, newMemberFolder, runEtcd }
  * - `none`: the node has no member.
  * - `running`: etcd runs, or is about to be started again. It need not have a quorum.
  * - `empty`: the member's folder has lost its data.
- * - `failing`: etcd has ended by itself several times in a row, soon after its start. It is still tried again.
+ * - `failing`: etcd has ended by itself several times in a row, most recently just now. It is still tried again.
  */
 export type MemberState = 'none' | 'stopped' | 'running' | 'empty' | 'failing';
 
@@ -33,6 +33,8 @@ const stableMs = 30_000;
 /** etcd allocates two files of 64 MB for its log, and ends at once if it cannot. */
 const neededBytes = 128 * MiB;
 const allocatedAfterMs = 5_000;
+/** A damaged page ends etcd only when it is read, so failures count as a series unless etcd has run for this long. */
+const forgivenAfterMs = hourMs;
 const firstPauseMs = 250;
 const maxPauseMs = 5_000;
 
@@ -41,6 +43,8 @@ export class LocalMember {
   failure: string | undefined;
   /** Why the latest new member has failed. It outlasts that member, until another one has run for a while. */
   joinFailure: string | undefined;
+  /** The monotonic time at which the running etcd was started. */
+  startedAtMs: number | undefined;
   readonly #node: MemberHost;
   readonly #turn = new Semaphore("changes of this node's member", 1, 64);
   #supervision: { readonly stopping: AbortController; readonly done: Promise<void> } | undefined;
@@ -73,7 +77,7 @@ export class LocalMember {
     if (this.#node.file.member === undefined) return 'none';
     if (this.#supervision === undefined) return 'stopped';
     if (this.#isEmpty) return 'empty';
-    return this.#failures >= failuresInARow ? 'failing' : 'running';
+    return this.#failures >= failuresInARow && this.failure !== undefined ? 'failing' : 'running';
   }
 
   /** Does nothing if the node has no member, is halted, or runs its member already. It does not wait for etcd. */
@@ -119,7 +123,8 @@ export class LocalMember {
   #start(initialCluster: string | undefined): void {
     const { member, halted } = this.#node.file;
     if (member === undefined || halted !== undefined || this.#supervision !== undefined || this.#isClosed) return;
-    this.#forgetFailures();
+    this.#failures = 0;
+    this.failure = undefined;
     this.#isEmpty = false;
     this.#isJoining = initialCluster !== undefined;
     const stopping = new AbortController();
@@ -171,18 +176,20 @@ export class LocalMember {
     const stop = () => void etcd.stop();
     signal.addEventListener('abort', stop);
     if (signal.aborted) stop();
+    this.startedAtMs = systemClock.monotonicMs();
     if (!(await settlesWithin(etcd.exited, allocatedAfterMs, { clock: systemClock }))) this.#waitsForSpace = false;
     if (!(await settlesWithin(etcd.exited, stableMs - allocatedAfterMs, { clock: systemClock }))) {
-      this.#forgetFailures();
+      if (this.#isJoining) this.#failures = 0;
+      this.failure = undefined;
       this.#isJoining = false;
       this.joinFailure = undefined;
     }
-    return etcd.exited.finally(() => signal.removeEventListener('abort', stop));
-  }
-
-  #forgetFailures(): void {
-    this.#failures = 0;
-    this.failure = undefined;
+    const exit = await etcd.exited;
+    signal.removeEventListener('abort', stop);
+    const ranMs = systemClock.monotonicMs() - this.startedAtMs;
+    if (ranMs >= (exit.wasKilled ? stableMs : forgivenAfterMs)) this.#failures = 0;
+    this.startedAtMs = undefined;
+    return exit;
   }
 
   #report(reason: string, { isUsual = false } = {}): void {

@@ -25,6 +25,8 @@ import { type AddressSettings, parseAddress } from './addresses.ts';
 import { defaultQuotaBytes, type EtcdHost } from './etcd-process.ts';
 import { checkEtcdVersion, type EtcdProgram, findEtcd } from './etcd-program.ts';
 import { LocalMember } from './local-member.ts';
+import { MemberDisks } from './members/member-disks.ts';
+import type { DamagedMembers } from './members/parts.ts';
 import { placeStartingNode } from './place-starting-node.ts';
 import { callNode, nodeIdCall, openEntrance, restartStoreCall, siteEntrance } from './site-calls.ts';
 
@@ -100,6 +102,9 @@ export class ManagedNode implements EtcdHost {
   readonly bindHost: string;
   readonly port: RpcPort;
   readonly member: LocalMember;
+  readonly disks: MemberDisks;
+  /** The damaged members as last seen, for decisions that cannot wait for the catalog. */
+  damagedMembers: DamagedMembers = new Map();
   /** The client addresses of the voters that are about to be removed or defragmented. */
   avoidedVoters: readonly string[] = [];
   /** Undefined while the store does not serve. */
@@ -108,6 +113,8 @@ export class ManagedNode implements EtcdHost {
   stoppingVoter = { client: '', untilMs: 0 };
   /** Whether the member has yet to catch up with the others since this process started. */
   isCatchingUp = false;
+  /** The damage that has failed the latest start of the store, and the monotonic time of that. */
+  damagedStart: { readonly reason: string; readonly atMs: number } | undefined;
   #file: SiteFile;
   readonly #writing = new Semaphore('changes of site.json', 1, 1024);
   readonly #handlers: RpcHandlers = {};
@@ -126,6 +133,7 @@ export class ManagedNode implements EtcdHost {
     this.port = parts.port;
     this.#file = parts.file;
     this.member = new LocalMember(this);
+    this.disks = new MemberDisks(this);
     this.stack.defer(() => this.member.close());
     this.stack.defer(() => this.#closeCatalog());
     this.handle(restartStoreCall.handle((reason) => this.restartStore(reason)));
@@ -147,10 +155,9 @@ export class ManagedNode implements EtcdHost {
   get usableVoters(): readonly string[] {
     const { voters } = this.#file;
     const { client, untilMs } = this.stoppingVoter;
-    const avoided = systemClock.monotonicMs() < untilMs ? [...this.avoidedVoters, client] : this.avoidedVoters;
-    if (avoided.length === 0) return voters;
-    const others = voters.filter((voter) => !avoided.includes(voter));
-    return others.length > 0 ? others : voters;
+    const going = systemClock.monotonicMs() < untilMs ? [...this.avoidedVoters, client] : this.avoidedVoters;
+    const slow = this.disks.slow.map((member) => member.client);
+    return withoutIfPossible(withoutIfPossible(voters, going), slow);
   }
 
   get quotaBytes(): number {
@@ -215,6 +222,7 @@ export class ManagedNode implements EtcdHost {
 
   /** Makes the store stop and start again. It does not wait for that. A store that waits for its catalog goes on. */
   restartStore(reason: string): void {
+    this.damagedStart = undefined;
     const ended = this.#storeRun;
     this.#storeRun = new AbortController();
     ended.abort(new CopysetError('not_serving', reason));
@@ -233,4 +241,10 @@ export class ManagedNode implements EtcdHost {
     // A connection that could not be opened needs no closing.
     await (await opening?.catch(() => undefined))?.close();
   }
+}
+
+function withoutIfPossible(voters: readonly string[], avoided: readonly string[]): readonly string[] {
+  if (avoided.length === 0) return voters;
+  const others = voters.filter((voter) => !avoided.includes(voter));
+  return others.length > 0 ? others : voters;
 }

@@ -32,6 +32,7 @@ export async function openManagedStore(
     listenRpc: async (listening) => node.port.listener(listening),
     openDatabase: async () => {
       storeSignal = node.storeSignal;
+      pauseAfterDamage(node);
       if (node.file.halted === undefined) await refreshSiteFile(node, call).catch(explainOtherKey);
       if (node.file.halted !== undefined) throw new CopysetError('not_serving', node.file.halted);
       await refuseIfMoved(node, call);
@@ -55,6 +56,14 @@ export async function openManagedStore(
     ...opened,
     catalog: { ...opened.catalog, failed: Promise.race([opened.catalog.failed, restarted.promise]) },
   };
+}
+
+const damagePauseMs = 30_000;
+
+/** With `not_serving`, the node waits and says why on its admin socket. */
+function pauseAfterDamage({ damagedStart }: ManagedNode): void {
+  if (damagedStart !== undefined && systemClock.monotonicMs() - damagedStart.atMs < damagePauseMs)
+    throw new CopysetError('not_serving', `The catalog is damaged: ${damagedStart.reason}`);
 }
 
 function explainOtherKey(error: unknown): never {

@@ -45,6 +45,7 @@ const siteMetrics = [
   'copyset_catalog_member_foreign',
   'copyset_catalog_quota_bytes',
   'copyset_catalog_used_bytes',
+  'copyset_catalog_slow_disks',
   'copyset_catalog_voters',
   'copyset_catalog_wanted_voters',
   'copyset_node_up',

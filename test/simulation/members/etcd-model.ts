@@ -28,6 +28,10 @@ export class EtcdModel {
   readonly machines: Machine[] = [];
   readonly violations: string[] = [];
   members: EtcdMember[] = [];
+  /** By the id of the member. Damage that is `unnoticed` makes a verification fail. */
+  readonly damage = new Map<string, 'unnoticed' | 'suspected' | 'outvoted'>();
+  /** A member that gives a wrong peer address for another one. */
+  wrongList: { readonly of: string; readonly about: string } | undefined;
   defragmentedLeaders = 0;
   #leader = '';
   #lastId = 0;
@@ -67,6 +71,7 @@ export class EtcdModel {
   start(machine: Machine, id: string): void {
     if (this.members.some((each) => each.id === id && each.name !== ''))
       this.violations.push(`member ${id} was started again with an empty directory`);
+    if (this.damage.has(this.leader)) this.violations.push(`member ${id} has copied a damaged leader`);
     machine.member = { id, isEmpty: false, isDefragmenting: false, fileBytes: usedBytes };
     if (!machine.isBlocked) this.change(id, { name: machine.name, clientAddress: machine.address });
   }
@@ -81,6 +86,11 @@ export class EtcdModel {
     const member = this.machines.find((machine) => machine.address === address)?.member;
     if (member === undefined || !this.works(member.id)) throw new CopysetError('kv.unreachable', `${address} is down`);
     return member;
+  }
+
+  listOf(id: string): EtcdMember[] {
+    const about = this.wrongList?.of === id ? this.wrongList.about : undefined;
+    return this.members.map((member) => (member.id === about ? { ...member, peerAddress: 'flipped:1' } : member));
   }
 
   requireQuorum(): void {

@@ -142,3 +142,30 @@ test.each(seedsToRun(1, sized({ sample: 10, full: 2_000 })))(
   'the members settle after the random life of seed %i',
   runSeed,
 );
+
+test('a suspected leader hands over, and is replaced only when a majority agrees against it', async () => {
+  const site = await settledSite('a b c');
+  const { leader } = site.etcd;
+  site.etcd.damage.set(leader, 'suspected');
+  await site.run(2 * lostAfterMs);
+  expect(site.etcd.leader).not.toBe(leader);
+  expect(site.history).toEqual([]);
+  site.etcd.damage.set(leader, 'outvoted');
+  await site.run();
+  expect(site.history).toEqual(['b c', 'a b c']);
+});
+
+test('no new member copies damage that nobody has noticed', async () => {
+  const site = await settledSite('a b c');
+  site.etcd.damage.set(site.etcd.leader, 'unnoticed');
+  site.machine('c').member = undefined;
+  await site.run();
+  expect(site.history).toEqual(['a b']);
+});
+
+test('a member with a damaged list of members is replaced, and not the one that it is wrong about', async () => {
+  const site = await settledSite('a b c');
+  site.etcd.wrongList = { of: site.etcd.leader, about: site.machine('b').member?.id ?? '' };
+  await site.run();
+  expect(site.history).toEqual(['b c', 'a b c']);
+});

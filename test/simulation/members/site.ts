@@ -121,7 +121,12 @@ export class SimulatedSite {
   }
 
   #partsOf(process: Process): CoordinatorParts {
-    const kv: Pick<Kv, 'get' | 'commit'> = {
+    const kv: Pick<Kv, 'get' | 'commit' | 'verify'> = {
+      verify: async () => {
+        const damaged = this.etcd.voters.filter(({ id }) => this.etcd.damage.has(id));
+        const members = damaged.map(({ id, name }) => ({ id, name, state: 'disputed' as const }));
+        return { revision: 1, records: 1, members, problems: damaged.map(({ name }) => `${name} differs.`) };
+      },
       get: async (key) => this.#withQuorum(() => this.#kv.get(key)),
       commit: (commit) => this.#act(process, 'commit', () => this.#withQuorum(() => this.#kv.commit(commit))),
     };
@@ -134,7 +139,9 @@ export class SimulatedSite {
       log: silentLog,
       quotaBytes,
       lostAfterMs,
-      listMembers: async () => this.#withQuorum(() => this.etcd.members),
+      listMembers: async () => this.#withQuorum(() => this.etcd.listOf(this.etcd.leader)),
+      findDamaged: async () =>
+        new Map([...this.etcd.damage].flatMap(([id, damage]) => (damage === 'unnoticed' ? [] : [[id, damage]]))),
       listNodes: async () =>
         admitted().map((each) => ({ ...each, peer: each.address, rack: undefined, isInMaintenance: false })),
       askNode: async ({ name }) => {
@@ -150,7 +157,7 @@ export class SimulatedSite {
     const send = (action: Action, address: string, effect: () => void) =>
       this.#act(process, action, () => this.#withQuorum(effect, address));
     return {
-      members: async (address) => this.#withQuorum(() => etcd.members, address),
+      members: async (address) => this.#withQuorum(() => etcd.listOf(etcd.memberAt(address).id), address),
       status: async (address) => etcd.status(address),
       addLearner: (address, peer) => send('add', address, () => etcd.add(peer)),
       promote: (address, id) => {

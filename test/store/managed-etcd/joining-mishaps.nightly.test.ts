@@ -1,5 +1,4 @@
 /** The rarer events in the life of a node with managed etcd. */
-import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,6 +10,7 @@ import { until } from '../../support/until.ts';
 import { FakeClock, type FakeTime, findFakeTime } from '../clock/fake-clock.ts';
 import { allLocks, keysOf, openedBy } from './locks.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
+import { etcdOf } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 
 skipWithoutEtcd();
@@ -40,8 +40,6 @@ async function threeNodes(site: ManagedSite) {
 
 const membersUp = async (machine: Machine) =>
   (await machine.status()).database?.members.flatMap(({ name, state }) => (state === 'up' ? name : []));
-
-const etcdOf = ({ program }: Machine) => Number(execFileSync('pgrep', ['-x', '-P', `${program?.pid}`, 'etcd']));
 
 test('a single server becomes the first node, although `node init` is killed at each step', async () => {
   await using site = await ManagedSite.create({ disks: 3 });

@@ -1,8 +1,13 @@
 /** What the tests of etcd's members share: clients that keep writing, and ways to watch and fill etcd. */
+import { execFileSync } from 'node:child_process';
 import { expect } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { metricIn, readMetrics } from '../../../src/store/kv/etcd/metrics.ts';
+import { nodeCredentials } from '../../../src/store/startup/site/authority.ts';
 import { openCatalogOfNode } from '../../../src/store/startup/site/site-catalog.ts';
 import { writeSiteFile } from '../../../src/store/startup/site/site-file.ts';
+import { readSiteKey } from '../../../src/store/startup/site/site-key.ts';
 import { S3Client } from '../../support/client.ts';
 import { SteadyWrites } from '../../support/steady-writes.ts';
 import type { Machine, ManagedSite } from './managed-site.ts';
@@ -12,6 +17,25 @@ export const bucket = 'load';
 
 export function clientOf(site: ManagedSite, { endpoint }: Machine): S3Client {
   return new S3Client({ endpoint, ...site.rootKey });
+}
+
+/** Returns the process id of the node's etcd. */
+export function etcdOf({ program }: Machine): number {
+  return Number(execFileSync('pgrep', ['-x', '-P', `${program?.pid}`, 'etcd']));
+}
+
+export async function metricOf(machine: Machine, name: string): Promise<number> {
+  const tls = await nodeCredentials(await readSiteKey(machine.directory), []);
+  const { client } = (await machine.file()).self;
+  const metrics = await readMetrics(client, { tls, clock: systemClock, callTimeoutMs: patience.timeout }, {});
+  return Number(metricIn(metrics, name));
+}
+
+/** Returns the machines of a site of three nodes, beginning with that of etcd's leader. */
+export async function leaderFirst({ machines }: ManagedSite): Promise<[Machine, Machine, Machine]> {
+  const leads = await Promise.all(machines.map((machine) => metricOf(machine, 'etcd_server_is_leader')));
+  const at = leads.indexOf(1);
+  return [...machines.slice(at), ...machines.slice(0, at)] as [Machine, Machine, Machine];
 }
 
 export function writeTo(site: ManagedSite, machine: Machine): SteadyWrites {

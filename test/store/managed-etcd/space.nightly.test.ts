@@ -84,3 +84,13 @@ test(
   },
   timeoutMs,
 );
+
+test('a node frees a member at the quota itself, because no store can run then', async () => {
+  await using site = await ManagedSite.create({ disks: 3 });
+  const a = await site.init('a');
+  // The second round overwrites the first, which then remains only in the change log.
+  for (let round = 0; round < 2; round++) await fillCatalog(a, 0.6 * quotaBytes);
+  await restartWithQuota(a, quotaBytes);
+  expect(a.program?.err).toContain('etcd has reached its quota');
+  await clientOf(site, a).createBucket(bucket);
+});

@@ -34,8 +34,19 @@ export function connectMembers(stack: AsyncDisposableStack, node: ManagedNode): 
     lastAnswered = first.address;
     return first.members;
   };
+  const findDamaged = async (call: CallOptions) => {
+    node.damagedMembers = await (await node.catalog(call)).damagedMembers(call);
+    return node.damagedMembers;
+  };
   return () => {
     const { cluster } = node.file;
-    return { etcd, cluster, listMembers: (call) => list(cluster, call), clock: systemClock, log: node.log };
+    return {
+      etcd,
+      cluster,
+      listMembers: (call) => list(cluster, call),
+      findDamaged,
+      clock: systemClock,
+      log: node.log,
+    };
   };
 }

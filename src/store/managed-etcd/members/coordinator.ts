@@ -14,16 +14,15 @@
  */
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { type ReadChanges, readMemberChanges } from '../../catalog/member-changes.ts';
 import { maintenanceKey } from '../../catalog/records/lease.ts';
 import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import { absent } from '../../catalog/stored.ts';
 import { type Facts, isWorking, type MemberFacts, type NodeFacts, votersOf } from './core/facts.ts';
 import { hasFailed, nextStep, type Step } from './core/next-step.ts';
-import { isAlarmOutdated } from './core/space.ts';
 import { type ObservedMember, Observer, type ObserverParts, statusOf } from './observer.ts';
-import { answerOf, clientsLeaveMs } from './parts.ts';
+import { answerOf, clientsLeaveMs, unresolvedDamage } from './parts.ts';
 
 export type ListedNode = Omit<NodeFacts, 'sinceFailureMs'>;
 
@@ -39,6 +38,9 @@ type Observed = Omit<Facts, 'members'> & { readonly members: readonly Member[] }
 /** etcd refuses most changes for five seconds after the previous one. Only longer refusals are worth a warning. */
 const usualRefusalMs = 30_000;
 
+/** The result of verifying the voters, which costs a pass over the catalog, is used for this long. */
+const verifiedForMs = 30_000;
+
 export class MemberCoordinator {
   readonly #parts: CoordinatorParts;
   readonly #observer: Observer;
@@ -47,6 +49,7 @@ export class MemberCoordinator {
   readonly #defragmentedAtMs = new Map<string, number>();
   /** The step that is being repeated until etcd accepts it. */
   #current: { readonly text: string; readonly sinceMs: number } | undefined;
+  #verified: { readonly voters: string; readonly untilMs: number; readonly problem: string | undefined } | undefined;
 
   constructor(parts: CoordinatorParts) {
     this.#parts = parts;
@@ -55,18 +58,18 @@ export class MemberCoordinator {
 
   /** Takes at most one step. Returns whether the members are changing, so that the next round should follow soon. */
   async round(call: CallOptions): Promise<boolean> {
-    const { kv, etcd, clock } = this.#parts;
+    const { kv, clock } = this.#parts;
     const read = await readMemberChanges(kv, call);
     const facts = await this.#observe(read.changes, call);
     const step = nextStep(facts);
     const callee = calleeFor(step, facts);
     if (callee === undefined) return false;
-    if (isAlarmOutdated(facts)) await etcd.clearSpaceAlarms(callee.client, call);
     if (step === undefined) {
       this.#current = undefined;
       return facts.members.some(({ isLearner }) => isLearner);
     }
     if (step.kind === 'add' && (await this.#passOverIfFull(step.node, call))) return false;
+    if (step.kind === 'add' && !(await this.#verifyVoters(facts, call))) return false;
     if (!(await this.#record(step, { read, facts }, call))) return true;
     const sinceMs = this.#announce(step);
     try {
@@ -98,10 +101,27 @@ export class MemberCoordinator {
       members: observed.map((each) => ({ ...each, sinceDefragmentMs: since(this.#defragmentedAtMs.get(each.name)) })),
       removing: ids.filter((id) => changes.removing.includes(id)),
       defragmenting: ids.find((id) => id === changes.defragmenting),
-      hasSpaceAlarm: observed.some(({ hasSpaceAlarm }) => hasSpaceAlarm),
       quotaBytes,
       lostAfterMs,
     };
+  }
+
+  /**
+   * A new member copies the leader, so damage that nobody has noticed would gain a second vote. Returns whether all
+   * voters agree, and rejects with `catalog.damaged` if they have damage that no majority resolves.
+   */
+  async #verifyVoters(facts: Facts, call: CallOptions): Promise<boolean> {
+    const { kv, clock } = this.#parts;
+    const voters = facts.members.map(({ id }) => id).join();
+    if (this.#verified?.voters !== voters || clock.monotonicMs() > this.#verified.untilMs) {
+      const verification = await kv.verify(call);
+      const found = unresolvedDamage(verification);
+      if (found === undefined && verification.members.some(({ state }) => state !== 'agrees')) return false;
+      this.#verified = { voters, untilMs: clock.monotonicMs() + verifiedForMs, problem: found };
+    }
+    const { problem } = this.#verified;
+    if (problem === undefined) return true;
+    throw new CopysetError('catalog.damaged', `No member of etcd is added, because it could copy damage: ${problem}`);
   }
 
   /** Returns false if the decision is outdated, because of another coordinator or an operator. */
@@ -147,7 +167,8 @@ export class MemberCoordinator {
     const hasClients = member.state === 'up' && !member.isLearner && !facts.removing.includes(member.id);
     // After this pause, the next round checks again that the removal is safe.
     if (hasClients) return clock.sleep(clientsLeaveMs, call);
-    if (member.isLeader) await etcd.moveLeader(member.client, callee.id, call);
+    // A member that is blocked can still believe that it leads.
+    if (member.isLeader && !callee.isLeader) await etcd.moveLeader(member.client, callee.id, call);
     await etcd.remove(callee.client, member.id, call);
   }
 }

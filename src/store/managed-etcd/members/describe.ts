@@ -1,4 +1,5 @@
 /** Tells operators what the voters of their site survive, and why a node cannot give up its voter. */
+import type { SlowDisk } from '../../../clients/admin/managed-members.ts';
 import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
 import type { DatabaseMember, DatabaseMembers } from '../../kv/members.ts';
@@ -15,6 +16,7 @@ export type VoterSurvey = {
   readonly database: DatabaseMembers;
   /** The nodes on which a new member has failed. */
   readonly failures?: readonly { readonly node: string; readonly reason: string }[];
+  readonly slowDisks?: readonly SlowDisk[];
 };
 
 export function describeVoters(survey: VoterSurvey): DatabaseMembers {
@@ -27,10 +29,17 @@ export function describeVoters(survey: VoterSurvey): DatabaseMembers {
     // A member does not answer while it defragments, which is no failure as long as its node is up.
     return changes.defragmenting === id && voters.length >= 3 && nodes.some((node) => node.name === name && node.isUp);
   };
+  const staying = voters.filter((voter) => !isGoing(voter));
+  const slowDisks = (survey.slowDisks ?? []).filter(({ node }) => staying.some(({ name }) => name === node));
+  const isSlow = (name: string) => slowDisks.some(({ node }) => node === name);
+  // If a quorum needed the slow member, every commit would wait for its disk. Only a spare member can be left out.
+  const canSpareSlow = staying.filter(({ name, state }) => state === 'up' && !isSlow(name)).length >= database.needed;
+  const isSpared = (member: DatabaseMember) => isGoing(member) || (canSpareSlow && isSlow(member.name));
+  const managed = { voters: voters.length, wantedVoters: wantedVoters(nodes), change: describeChange(survey) };
   return {
     ...database,
-    members: database.members.map((member) => (isGoing(member) ? { ...member, counts: false } : member)),
-    managed: { voters: voters.length, wantedVoters: wantedVoters(nodes), change: describeChange(survey) },
+    members: database.members.map((member) => (isSpared(member) ? { ...member, counts: false } : member)),
+    managed: slowDisks.length === 0 ? managed : { ...managed, slowDisks },
   };
 }
 
@@ -69,7 +78,7 @@ export function whyVoterStays(name: string, { nodes, database }: VoterSurvey): s
   if (!isVoter(name)) return undefined;
   const others = nodes.filter((node) => node.name !== name);
   const start = `The member of etcd on node ${name} cannot move`;
-  const down = voters.find((voter) => voter.name !== name && voter.state !== 'up');
+  const down = voters.find((voter) => voter.name !== name && (voter.state !== 'up' || voter.damage !== undefined));
   if (down !== undefined) return `${start} while that on node ${down.name} does not work. Start or replace that node.`;
   const resting = others.find((node) => node.isInMaintenance && isVoter(node.name))?.name;
   if (resting !== undefined)

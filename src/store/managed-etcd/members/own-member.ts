@@ -26,6 +26,7 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
   const { kv, id, self } = parts;
   const members = await parts.listMembers(call);
   const { removing, defragmenting } = (await readMemberChanges(kv, call)).changes;
+  const damaged = await parts.findDamaged(call);
   const going = members.filter((member) => removing.includes(member.id) || member.id === defragmenting);
   parts.avoid(going.map(({ clientAddress }) => clientAddress));
   if (id === undefined) {
@@ -36,9 +37,12 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
     return parts.join({ id: learner.id, initialCluster: entries.join() });
   }
   if (!members.some((member) => member.id === id)) return parts.setAside();
+  const others = members.filter((member) => member.id !== id && !member.isLearner);
+  const intact = others.filter((member) => !damaged.has(member.id));
+  if (damaged.has(id)) await handOver(parts, intact, call);
   if (defragmenting !== id) return;
   try {
-    await defragment(parts, members, call);
+    if (intact.length === others.length) await defragment(parts, others, call);
   } catch (error) {
     throwIfAborted(call.signal);
     throwIfBug(error);
@@ -47,13 +51,23 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
   await updateMemberChanges(kv, (now) => (now.defragmenting === id ? { defragmenting: undefined } : {}), call);
 }
 
+/** A damaged member must not lead, because the leader sends its file to every member that is new or far behind. */
+async function handOver(parts: OwnMemberParts, intact: readonly EtcdMember[], call: CallOptions): Promise<void> {
+  const { etcd, cluster, id, self } = parts;
+  if ((await answerOf(etcd.status(self.client, call)))?.leader !== id) return;
+  for (const successor of intact) {
+    // etcd accepts no commits while it waits for a successor that is down.
+    const isUp = (await answerOf(etcd.members(successor.clientAddress, cluster, call))) !== undefined;
+    if (isUp) return await etcd.moveLeader(self.client, successor.id, call);
+  }
+}
+
 /**
  * The node defragments its member itself, and keeps `defragmenting` set until that has ended. A call from the
  * coordinator could arrive late, when another member is already blocked.
  */
-async function defragment(parts: OwnMemberParts, members: readonly EtcdMember[], call: CallOptions): Promise<void> {
+async function defragment(parts: OwnMemberParts, others: readonly EtcdMember[], call: CallOptions): Promise<void> {
   const { etcd, cluster, id, self, clock, log } = parts;
-  const others = members.filter((member) => member.id !== id && !member.isLearner);
   const [successor] = others;
   if (successor !== undefined) await clock.sleep(clientsLeaveMs, call);
   // The decision can be old, for example if this node has restarted since.

@@ -6,6 +6,12 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
 import type { EtcdControl, EtcdMember } from '../../kv/etcd/control.ts';
 import type { Kv } from '../../kv/kv.ts';
+import type { DatabaseMember } from '../../kv/members.ts';
+import type { Verification } from '../../kv/verification.ts';
+import type { SyncTimes } from './core/sync-times.ts';
+
+/** The members that are no longer used because of their records, by their ids. */
+export type DamagedMembers = ReadonlyMap<string, DatabaseMember['damage']>;
 
 export type EtcdCalls = Omit<EtcdControl, 'close'>;
 
@@ -16,6 +22,7 @@ export type MemberParts = {
   readonly cluster: string;
   /** Lists the members, with every change that was committed before the call. */
   readonly listMembers: (call: CallOptions) => Promise<readonly EtcdMember[]>;
+  readonly findDamaged: (call: CallOptions) => Promise<DamagedMembers>;
   readonly clock: Clock;
   readonly log: Log;
 };
@@ -30,6 +37,9 @@ export type MemberReport = {
   readonly fullDisk?: SystemDiskStatus | undefined;
   /** Why the node's latest new member has failed, even if that one was removed since. */
   readonly joinFailure?: string | undefined;
+  /** For how long etcd has run without answering once. */
+  readonly startingMs?: number | undefined;
+  readonly syncs?: SyncTimes | undefined;
 };
 
 /** Within this time, all nodes stop sending calls to a member that is about to be removed or defragmented. */
@@ -43,4 +53,9 @@ export async function answerOf<T>(call: Promise<T>): Promise<T | undefined> {
     throwIfBug(error);
     return undefined;
   }
+}
+
+/** Describes damage that no majority resolves. A comparison that has merely failed is no damage. */
+export function unresolvedDamage({ members, problems }: Verification): string | undefined {
+  return members.some(({ state }) => state === 'disputed') ? problems[0] : undefined;
 }

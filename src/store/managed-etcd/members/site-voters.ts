@@ -71,7 +71,8 @@ export class SiteVoters {
       return report?.joinFailure === undefined ? [] : [{ node: name, reason: report.joinFailure }];
     };
     const failures = (await Promise.all(awaitedNodes(survey).map(failureOf))).flat();
-    return describeVoters({ ...survey, failures });
+    const slowDisks = this.#options.node.disks.slow.map(({ disk }) => disk);
+    return describeVoters({ ...survey, failures, slowDisks });
   }
 
   /** Returns sentences that say why the catalog would suffer if this node left, or undefined if it would not. */

@@ -1,7 +1,7 @@
 /** A node's side of the steps in recover-site.ts. It takes one step at a time, and refuses others meanwhile. */
 
 import { constants } from 'node:fs';
-import { cp, rm } from 'node:fs/promises';
+import { cp, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
@@ -15,7 +15,8 @@ import { readNewestMark } from '../../catalog/history.ts';
 import { findSiteRecord, writeSiteRecord } from '../../catalog/records/site.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import type { Kv, Put } from '../../kv/kv.ts';
+import type { EtcdKv } from '../../kv/etcd/etcd-kv.ts';
+import type { Kv, KvStatus, Put } from '../../kv/kv.ts';
 import type { RpcContext } from '../../rpc/rpc.ts';
 import { type CatalogContent, loadCatalog } from '../../startup/catalog/restore-catalog.ts';
 import { makeDirectory } from '../../startup/directory/make-directory.ts';
@@ -28,6 +29,8 @@ import { freePort } from '../addresses.ts';
 import { hasMemberData, runEtcd } from '../etcd-process.ts';
 import { foundCluster, untilAnswering } from '../found-cluster.ts';
 import type { ManagedNode } from '../managed-node.ts';
+import { maxStartMs } from '../members/core/facts.ts';
+import { answerOf, unresolvedDamage } from '../members/parts.ts';
 import {
   type FoundRequest,
   foundCall,
@@ -95,11 +98,13 @@ async function survey(step: Step, _: undefined, call: CallOptions): Promise<Node
   const { file, self } = node;
   const hasQuorum = file.halted === undefined && (await canReadCatalog(node, call));
   const isVoter = file.voters.includes(self.client) && (await hasData(node));
+  // In a larger site, the voters spare the other nodes this pass over the catalog.
+  const damage = hasQuorum && (isVoter || file.voters.length === 1) ? await findDamage(node, call) : undefined;
   // A member that is about to start counts as running.
   const isRunning = file.halted === undefined && node.member.state !== 'failing';
   return {
     ...standingOf(file),
-    ...(hasQuorum ? { copies: [], problems: [] } : await findCopies(step, call)),
+    ...(hasQuorum && damage === undefined ? { copies: [], problems: [] } : await findCopies(step, call)),
     ...(isVoter && { voter: isRunning ? 'running' : 'stopped' }),
     name: self.name,
     self,
@@ -107,6 +112,8 @@ async function survey(step: Step, _: undefined, call: CallOptions): Promise<Node
     isForgotten: file.halted !== undefined && file.replaced === undefined,
     hasQuorum,
     fullDisk: await node.member.fullDisk(call),
+    damage,
+    slowDisks: node.disks.suspects,
     movedTo: file.movedTo,
     voterCount: file.voters.length,
     successor: file.replaced?.successor,
@@ -118,6 +125,11 @@ async function canReadCatalog(node: ManagedNode, call: CallOptions): Promise<boo
   using limit = deadline(systemClock, quorumTimeoutMs, 'reading the catalog', call);
   const opening = node.openCatalog().then((kv) => kv.close().then(() => true));
   return (await raceAbort(opening, limit.signal).catch(throwIfBug)) === true;
+}
+
+async function findDamage(node: ManagedNode, call: CallOptions): Promise<string | undefined> {
+  const find = async () => unresolvedDamage(await (await node.catalog(call)).verify(call));
+  return await answerOf(find());
 }
 
 async function hasData({ directory, file: { member } }: ManagedNode): Promise<boolean> {
@@ -165,7 +177,7 @@ async function readMember(
   checkAttempt(node.file, attempt);
   if (!(await hasData(node))) return {};
   try {
-    const { incarnation: cluster, revision } = await withMemberCopy(step, (kv) => kv.status(call), call);
+    const { incarnation: cluster, revision } = await withMemberCopy(step, (kv) => verifiedStatus(node, kv, call), call);
     return { source: { node: node.self.name, cluster, revision } };
   } catch (error) {
     throwIfAborted(call.signal);
@@ -173,10 +185,18 @@ async function readMember(
   }
 }
 
+/** A damaged member is no source, however new it is. */
+async function verifiedStatus({ file }: ManagedNode, kv: EtcdKv, call: CallOptions): Promise<KvStatus> {
+  // Checksums do not show a missing record, but an earlier comparison may have.
+  if ((await kv.damagedMembers(call)).get(file.member?.id ?? '') === 'outvoted')
+    throw new CopysetError('catalog.damaged', 'its records differed from those of the majority');
+  const [problem] = (await kv.verify(call)).problems;
+  if (problem !== undefined) throw new CopysetError('catalog.damaged', problem);
+  return await kv.status(call);
+}
+
 const loopback = '127.0.0.1';
 const copyFolder = 'member-copy';
-/** etcd reads its whole file before it answers. This is enough for a full quota at 3 MiB/s. */
-const copyStartTimeoutMs = 60 * 60_000;
 
 /**
  * Reads the catalog of a member that has no quorum. `--force-new-cluster` makes such a member answer, but rewrites its
@@ -185,7 +205,7 @@ const copyStartTimeoutMs = 60 * 60_000;
  */
 async function withMemberCopy<T>(
   { node, workDir }: { readonly node: ManagedNode; readonly workDir: string },
-  use: (kv: Kv) => Promise<T>,
+  use: (kv: EtcdKv) => Promise<T>,
   call: CallOptions,
 ): Promise<T> {
   const { program, log, file } = node;
@@ -202,9 +222,11 @@ async function withMemberCopy<T>(
   const host = { program, log, self, tls, directory: workDir, bindHost: loopback };
   // The copy has no peers, so it need not wait long before it elects itself.
   const flags = ['--force-new-cluster', '--heartbeat-interval=20', '--election-timeout=100'];
+  // etcd itself says what is wrong if the file is missing.
+  const database = await stat(join(original, 'member/snap/db')).catch(() => ({ size: 0 }));
   await using stack = new AsyncDisposableStack();
   const etcd = stack.adopt(await runEtcd({ ...host, folder: copyFolder, flags }), (running) => running.stop());
-  await untilAnswering(etcd, host, { signal: call.signal, timeoutMs: copyStartTimeoutMs });
+  await untilAnswering(etcd, host, { signal: call.signal, timeoutMs: 2 * maxStartMs(database.size) });
   const kv = await openSiteCatalog({ cluster: file.cluster, voters: () => [self.client], tls });
   stack.defer(() => kv.close());
   return await use(kv);

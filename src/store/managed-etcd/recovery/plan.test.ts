@@ -60,3 +60,9 @@ test('exactly the silent nodes must be named', () => {
   expect(() => checkLost(['b'], ['a', 'b'])).toThrow('a answers');
   expect(() => checkLost(['b', 'c'], ['c', 'b'])).not.toThrow();
 });
+
+test('no recovery is advised for a running majority with a slow disk', () => {
+  const slowDisks = [{ node: 'a', path: '/data/etcd', syncMs: 700 }];
+  const details = { hint: expect.stringMatching(/node a waits 0.7 s .* \/data\/etcd$/) };
+  expect(() => plan(survey('a', { slowDisks }), survey('b'))).toThrow(expect.objectContaining({ details }));
+});

@@ -1,5 +1,6 @@
 /** The decisions of a recovery: whether it may begin, and which source it uses. This file has no I/O. */
 import { CopysetError } from '../../../base/errors.ts';
+import { type SlowDisk, slowDiskHint } from '../../../clients/admin/managed-members.ts';
 import { describeSystemDisk, type SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
 import { isReplaced, lineageOf, type Standing } from './standing.ts';
 
@@ -19,6 +20,9 @@ export type Survey = Standing & {
   readonly hasQuorum: boolean;
   /** The node's system disk, if it is too full for a member or read-only. */
   readonly fullDisk?: SystemDiskStatus | undefined;
+  /** Set if the catalog answers, but has damage that no majority of its members resolves. */
+  readonly damage?: string | undefined;
+  readonly slowDisks?: readonly SlowDisk[];
   /** The number of voters when the node last saw its cluster. */
   readonly voterCount: number;
   /** Absent unless the node has the directory of a voter. */
@@ -44,10 +48,11 @@ export type RecoveryPlan = {
 /** Throws `precondition_failed` if a recovery is needless or impossible. */
 export function planRecovery(surveys: readonly Survey[], { force }: { readonly force: boolean }): RecoveryPlan {
   if (!force) refuseMoved(surveys);
-  const serving = surveys.find(({ hasQuorum }) => hasQuorum);
+  const isDamaged = surveys.some(({ damage }) => damage !== undefined);
+  const serving = isDamaged ? undefined : surveys.find(({ hasQuorum }) => hasQuorum);
   if (serving !== undefined)
     throw refusal(`The catalog needs no recovery: node ${serving.name} can read it`, 'run `copyset status` there');
-  if (!force) refuseRunningMajority(surveys);
+  if (!force && !isDamaged) refuseRunningMajority(surveys);
   const clusters = orderClusters(surveys);
   const copies = rankSources(
     surveys.flatMap((survey) => survey.copies),
@@ -100,6 +105,9 @@ function refuseRunningMajority(surveys: readonly Survey[]): void {
     throw refusal(`${problem}. ${remedy}`, 'repair that disk; the catalog then returns by itself');
   }
   const names = running.map(({ name }) => name).join(', ');
+  const [slowDisk] = running.flatMap(({ slowDisks = [] }) => slowDisks);
+  if (slowDisk !== undefined)
+    throw refusal(`Most members of etcd are running (on ${names}), but a disk is slow`, slowDiskHint([slowDisk]));
   const hint =
     'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, ' +
     `run \`${forceCommand}\``;

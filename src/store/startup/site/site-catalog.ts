@@ -46,5 +46,6 @@ export async function refuseOldCopy(endpoint: Endpoint, changeCount = 0): Promis
   const key = new KeySpace(prefix).inside(memberChangesKey);
   const { kvs } = await endpoint.call(generated(KV.method.range), { key }, { needsLeader: true });
   if (kvs.some(({ value }) => memberChangesCodec.decode(verifiedValue(key, value)).count >= changeCount)) return;
-  throw new CopysetError('kv.unreachable', `etcd at ${endpoint.address} was started from an old copy`);
+  const details = { member: 'old_copy' };
+  throw new CopysetError('kv.unreachable', `etcd at ${endpoint.address} was started from an old copy`, { details });
 }

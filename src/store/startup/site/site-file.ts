@@ -5,6 +5,7 @@
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { crc32c } from '../../../base/hash.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -47,26 +48,37 @@ export type SiteFile = {
 };
 
 const fileName = 'site.json';
+const soleMemberAdvice =
+  'If this node has the only member of etcd, follow "A damaged site.json" in docs/operating/recover-a-site.md';
 
 /** Returns undefined if the file does not exist. Rejects with `format.damaged` or `format.unknown_version`. */
 export async function findSiteFile(directory: string): Promise<SiteFile | undefined> {
   const bytes = await readWholeFile(openOsDisk(directory), fileName);
   if (bytes === undefined) return undefined;
   const path = `${directory}/${fileName}`;
-  const { format, ...file } = parse(bytes);
+  const { crc32c: expected, ...content } = parse(bytes);
+  // An operator who edits the file removes its checksum.
+  if (expected !== undefined && expected !== checksumOf(content)) throw damaged(path);
+  const { format, ...file } = content;
   if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`, 'store');
   const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
   if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
-  const advice =
-    'If the site works without this node, move the file away and run `copyset node join` again. If this node has ' +
-    'the only member of etcd, follow "A damaged site.json" in docs/operating/recover-a-site.md';
-  throw new CopysetError('format.damaged', `${path} is damaged. ${advice}`);
+  throw damaged(path);
+}
+
+function damaged(path: string): CopysetError {
+  const advice = 'If the site works without this node, move the file away and run `copyset node join` again';
+  return new CopysetError('format.damaged', `${path} is damaged. ${advice}. ${soleMemberAdvice}`);
 }
 
 /** Like `findSiteFile`, but rejects with `not_found` if the file does not exist. */
 export async function readSiteFile(directory: string): Promise<SiteFile> {
   const file = await findSiteFile(directory);
   if (file !== undefined) return file;
+  if ((await readWholeFile(openOsDisk(directory), 'site-key')) !== undefined) {
+    const advice = 'If the site works without this node, run `copyset node join` again';
+    throw new CopysetError('not_found', `${directory}/${fileName} is missing. ${advice}. ${soleMemberAdvice}`);
+  }
   throw new CopysetError(
     'not_found',
     `${directory} is not a node of a site that runs its own etcd. Add it to a site with \`copyset node join\`, or ` +
@@ -75,11 +87,16 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
 }
 
 export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
-  const text = JSON.stringify({ format: firstFormatLevel, ...file }, null, 2);
+  const content = { format: firstFormatLevel, ...file };
+  const text = JSON.stringify({ crc32c: checksumOf(content), ...content }, null, 2);
   await replaceFile(openOsDisk(directory), fileName, utf8(`${text}\n`));
 }
 
-function parse(bytes: Uint8Array): Partial<SiteFile & { format: number }> {
+function checksumOf(content: object): number {
+  return crc32c(utf8(JSON.stringify(content)));
+}
+
+function parse(bytes: Uint8Array): Partial<SiteFile & { format: number; crc32c: number }> {
   try {
     return JSON.parse(fromUtf8(bytes) ?? '') ?? {};
   } catch {

@@ -15,6 +15,9 @@ const fileName = 'site-key';
 const nextFileName = 'next-site-key';
 const prefix = 'copyset-site-key-';
 const minLength = 32;
+const howToRestore =
+  `Copy it from another node of the site. If there is none, write a new random word of ${minLength} or more ` +
+  'characters into it';
 
 export function newSiteKey(random: Random): string {
   return printChecked(prefix, random.bytes(32));
@@ -26,19 +29,25 @@ export function newSiteKey(random: Random): string {
  */
 export function parseSiteKey(text: string, source: string): string {
   const key = text.trim();
-  const isDamaged = key.startsWith(prefix) && readChecked(prefix, key) === undefined;
-  if (key.length >= minLength && !/\s/.test(key) && !isDamaged) return key;
+  if (isComplete(key)) return key;
   throw new CopysetError(
     'request.invalid',
     `${source} is not a complete site key, which is one word of at least ${minLength} characters`,
   );
 }
 
+function isComplete(key: string): boolean {
+  // A valid checksum shows that a key is one of Copyset's even if its prefix is damaged.
+  const bytes = readChecked('', key.slice(prefix.length));
+  if (bytes !== undefined) return key === printChecked(prefix, bytes);
+  return !key.startsWith(prefix) && key.length >= minLength && !/[\s\p{Cc}]/u.test(key);
+}
+
 /** Rejects with `not_found` if the data directory has no site key. */
 export async function readSiteKey(directory: string): Promise<string> {
   const siteKey = await findKey(directory, fileName);
   if (siteKey !== undefined) return siteKey;
-  throw new CopysetError('not_found', `${directory}/${fileName} is missing. Copy it from another node of the site`);
+  throw new CopysetError('not_found', `${directory}/${fileName} is missing. ${howToRestore}`);
 }
 
 /** Replaces the key, and drops the one that was saved for the next start. The node must not be running. */
@@ -67,7 +76,11 @@ export async function loadSiteKey(directory: string): Promise<string> {
 
 async function findKey(directory: string, name: string): Promise<string | undefined> {
   const bytes = await readWholeFile(openOsDisk(directory), name);
-  return bytes && parseSiteKey(fromUtf8(bytes) ?? '', `${directory}/${name}`);
+  if (bytes === undefined) return undefined;
+  const key = (fromUtf8(bytes) ?? '').trim();
+  if (isComplete(key)) return key;
+  const advice = name === fileName ? howToRestore : 'Delete it, and repeat `copyset node rekey` on this node';
+  throw new CopysetError('format.damaged', `${directory}/${name} is damaged. ${advice}`);
 }
 
 /** The secret for the calls that a node answers even without its catalog. */

@@ -29,10 +29,12 @@ export type MemberFacts = {
   readonly isLeader: boolean;
   /**
    * - `up`: it has just answered, and has caught up.
-   * - `down`: it does not answer or is behind, and may recover.
-   * - `broken`: its node says that it cannot run this member, for example because the directory is empty.
+   * - `down`: it does not answer or is behind, or is suspected of damage. It may recover.
+   * - `broken`: its node cannot run it, for example because the directory is empty, or a majority has other data.
    */
   readonly state: 'up' | 'down' | 'broken';
+  /** Whether its data is suspected or known to be wrong. */
+  readonly isDamaged: boolean;
   /** For how long the member has been neither up nor catching up. */
   readonly stalledMs: number;
   /** Whether the member is not up, and its node's system disk is full. */
@@ -51,11 +53,15 @@ export type Facts = {
   readonly removing: readonly string[];
   /** The id of the member that has been told to defragment, and has not finished. */
   readonly defragmenting: string | undefined;
-  readonly hasSpaceAlarm: boolean;
   readonly quotaBytes: number;
   /** The time after which a voter that is down is replaced. */
   readonly lostAfterMs: number;
 };
+
+/** etcd reads its whole file before it answers. This time is enough at 3 MiB/s. */
+export function maxStartMs(fileBytes: number): number {
+  return 60_000 + Math.ceil(fileBytes / 3_000);
+}
 
 export function votersOf({ members }: Pick<Facts, 'members'>): MemberFacts[] {
   return members.filter(({ isLearner }) => !isLearner);

@@ -13,13 +13,20 @@ const lost = { isUp: false, state: 'down', stalledMs: 1_000 } as const;
 function stepFor(letters: string, states: States, others: Partial<Facts> = {}): string | undefined {
   const flags = { isUp: true, isInMaintenance: false, isLeaving: false, isLearner: false, isLeader: false };
   const numbers = { sinceFailureMs: never, sinceDefragmentMs: never, stalledMs: 0, fileBytes: 0, usedBytes: 0 };
-  const usual = { ...flags, ...numbers, address: '', zone: undefined, rack: undefined, state: 'up' } as const;
+  const usual = {
+    ...flags,
+    ...numbers,
+    isDamaged: false,
+    address: '',
+    zone: undefined,
+    rack: undefined,
+    state: 'up',
+  } as const;
   const nodes = letters.split('').map((name) => ({ ...usual, name, id: name, peer: name, ...states[name] }));
   const members = nodes.filter(({ name }) => name === name.toUpperCase()).map((node) => ({ ...node, node }));
   const site = {
     removing: [],
     defragmenting: undefined,
-    hasSpaceAlarm: false,
     quotaBytes: 8 * GiB,
     lostAfterMs: 1_000,
   };
@@ -51,6 +58,10 @@ test('a recorded removal waits while it would cost the quorum, until the dead vo
 test('a learner is promoted only when it has caught up', () => {
   expect(stepFor('ABc', { B: { isLearner: true, state: 'down' } })).toBeUndefined();
   expect(stepFor('ABc', { B: { isLearner: true } })).toBe('promote B');
+});
+
+test('a learner that may have copied a damaged voter gets no vote', () => {
+  expect(stepFor('ABC', { A: { isDamaged: true, state: 'down' }, C: { isLearner: true } })).toBe('remove C');
 });
 
 test('a sole voter pauses the site for a long defragmentation only near its quota', () => {

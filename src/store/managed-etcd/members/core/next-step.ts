@@ -3,7 +3,7 @@
  *
  * 1. A recorded removal is finished. It is never cancelled, because its call may still be on its way.
  * 2. A learner is promoted, removed or awaited. No voter changes meanwhile, because a promotion may be on its way.
- * 3. A voter that will not come back is removed. etcd accepts no learner while a voter is down.
+ * 3. A voter that will not come back is removed. No learner is added while a voter is down or damaged.
  * 4. A voter whose node has a new address is replaced. A sole voter only records the address.
  * 5. A learner is added, to grow, to succeed a voter that leaves, or to reach another failure domain.
  * 6. A surplus voter is removed.
@@ -47,7 +47,9 @@ export function hasFailed({ isLearner, state, stalledMs }: MemberFacts): boolean
 
 function stepForLearner(member: MemberFacts, facts: Facts): Step | undefined {
   const isWanted = member.node !== undefined && newcomers(facts).includes(member.node) && !hasMoved(member);
-  if (!isWanted || hasFailed(member)) return { kind: 'remove', member };
+  // The learner may have copied a damaged voter, and the two could then outvote an intact one.
+  const mayBeDamaged = facts.members.some(({ isDamaged }) => isDamaged);
+  if (!isWanted || mayBeDamaged || hasFailed(member)) return { kind: 'remove', member };
   // etcd would also promote a learner that has died, and the cluster would then wait for its vote.
   return member.state === 'up' ? { kind: 'promote', member } : undefined;
 }

@@ -14,11 +14,10 @@ const briefPauseBytes = 128 * 1024 * 1024;
 const repeatAfterMs = 5 * 60_000;
 
 export function memberToDefragment(facts: Facts): MemberFacts | undefined {
-  const { quotaBytes, hasSpaceAlarm } = facts;
+  const { quotaBytes } = facts;
   const voters = votersOf(facts);
   const isDue = ({ fileBytes, usedBytes }: MemberFacts) => {
-    if (hasSpaceAlarm || fileBytes >= nearlyFull * quotaBytes)
-      return fileBytes - usedBytes >= worthFreeing * quotaBytes;
+    if (fileBytes >= nearlyFull * quotaBytes) return fileBytes - usedBytes >= worthFreeing * quotaBytes;
     // With fewer than three voters, the whole site waits for the defragmentation.
     if (voters.length < 3 && usedBytes > briefPauseBytes) return false;
     return fileBytes >= largeFile * quotaBytes && 2 * usedBytes <= fileBytes;
@@ -26,10 +25,4 @@ export function memberToDefragment(facts: Facts): MemberFacts | undefined {
   return voters
     .toSorted((left, right) => Number(left.isLeader) - Number(right.isLeader))
     .find((voter) => isDue(voter) && voter.sinceDefragmentMs >= repeatAfterMs && canSpareVoter(facts, voter));
-}
-
-/** Whether etcd refuses writes although all members that answer have space again. */
-export function isAlarmOutdated({ hasSpaceAlarm, members, quotaBytes, defragmenting }: Facts): boolean {
-  const hasSpace = ({ fileBytes }: MemberFacts) => fileBytes <= (1 - worthFreeing) * quotaBytes;
-  return hasSpaceAlarm && defragmenting === undefined && members.every(hasSpace);
 }
