@@ -15,12 +15,12 @@ export type EntryRow = { readonly key: Buffer | null; readonly value: Buffer; re
 export const headColumn = 'CASE WHEN head.checksum = head.revision + head.trimmed_to THEN head.revision END AS head';
 export const entryColumns = 'key, value, CASE WHEN revision = revision_copy THEN revision END AS revision';
 
-export function headOf(row: HeadRow | undefined): Revision {
+function headOf(row: HeadRow | undefined): Revision {
   if (row === undefined || row.head === null) throw damage('has a damaged row in its table `head`');
   return Number(row.head);
 }
 
-export type Head = Omit<KvStatus, 'incarnation'> & { readonly revisionSum: bigint };
+type Head = Omit<KvStatus, 'incarnation'> & { readonly revisionSum: bigint };
 
 export async function readHead(session: Session, { head }: Names): Promise<Head> {
   const [row] = await session.read<HeadRow & { readonly sum: string }>({
@@ -55,7 +55,7 @@ export function entryOf(row: EntryRow): Entry {
   return { key, value: verifiedValue(key, plainBytes(row.value)), revision: Number(row.revision) };
 }
 
-export type LoggedChange = {
+type LoggedChange = {
   readonly change: Change;
   /** For each put and then each delete, the revision that its key had before, or 0. */
   readonly replaced: readonly string[];

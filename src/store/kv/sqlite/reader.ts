@@ -1,11 +1,12 @@
 /** Reads single entries, ranges and changes. The reader has its own connection, so it sees only accepted commits. */
 import type { DatabaseSync } from 'node:sqlite';
 import { successor } from '../../../base/bytes.ts';
+import { verifiedValue } from '../checksum.ts';
 import type { Change, Entry, RangeQuery, Revision } from '../kv.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
 import { prepareRows, type RowStatement } from './catalog-file.ts';
-import { changeOf, entryOf } from './rows.ts';
-import { Searches, selectEntries } from './searches.ts';
+import { changeOf } from './rows.ts';
+import { Searches } from './searches.ts';
 
 /**
  * The maximum number of rows that are packed into one blob. It keeps the blob far below SQLite's limit of 1 GB per
@@ -82,7 +83,7 @@ export class SqliteReader {
  */
 function packedPage(where: string): string {
   const numbers = `length(key) || ',' || length(value) || ',' || CAST(revision AS INTEGER)`;
-  const rows = `${selectEntries} WHERE ${where} ORDER BY key LIMIT ?`;
+  const rows = `SELECT key, value, revision FROM entries WHERE ${where} ORDER BY key LIMIT ?`;
   return `SELECT CAST(group_concat(key || value, '') AS BLOB), group_concat(${numbers}), count(*) FROM (${rows})`;
 }
 
@@ -96,7 +97,8 @@ function splitPage(bytes: Uint8Array, numbers: readonly number[]): Entry[] {
   for (let index = 0; index < numbers.length; index += 3) {
     const valueAt = at + (numbers[index] as number);
     const end = valueAt + (numbers[index + 1] as number);
-    entries.push(entryOf([bytes.subarray(at, valueAt), bytes.subarray(valueAt, end), numbers[index + 2]]));
+    const [key, revision] = [bytes.subarray(at, valueAt), numbers[index + 2] as number];
+    entries.push({ key, value: verifiedValue(key, bytes.subarray(valueAt, end), revision), revision });
     at = end;
   }
   return entries;

@@ -14,10 +14,10 @@ export type Tally = {
   digest: number;
 };
 
-/** Adds a row of `entries` to the tally, or removes it. */
-export function count(tally: Tally, [, stored]: Row, sign: 1 | -1): void {
+/** Adds a row of `entries` to the tally, or removes it. `stored` ends with the row's checksum. */
+export function count(tally: Tally, stored: unknown, sign: 1 | -1): void {
   tally.records += sign;
-  tally.digest = (tally.digest + sign * checksumIn(stored as Uint8Array)) >>> 0;
+  tally.digest = (tally.digest + sign * checksumIn(blob(stored))) >>> 0;
 }
 
 /** The only row of `meta`, which every transaction updates. */
@@ -40,8 +40,14 @@ export function decodeMeta(stored: unknown): Meta {
   return JSON.parse(fromUtf8(verifiedValue(metaKey, blob(stored))) ?? '') as Meta;
 }
 
-export function entryOf([key, stored, revision]: Row): Entry {
-  const value = verifiedValue(blob(key), blob(stored), integer(revision));
+/** The key and the value come as one blob, because allocating a blob costs more than finding its row. */
+export const selectEntries =
+  "SELECT CAST(key || value AS BLOB), iif(typeof(key) = 'blob', length(key), NULL), revision FROM entries";
+
+/** Decodes a row of `selectEntries`. */
+export function entryOf([bytes, keyBytes, revision]: Row): Entry {
+  const key = blob(bytes).subarray(0, integer(keyBytes));
+  const value = verifiedValue(key, blob(bytes).subarray(key.byteLength), integer(revision));
   return { key, value, revision } as Entry;
 }
 
@@ -62,5 +68,5 @@ function blob(column: unknown): Uint8Array {
 
 function integer(column: unknown): number {
   if (Number.isSafeInteger(column)) return column as number;
-  throw damage('has a row without a valid revision');
+  throw damage('has a row without a valid key or revision');
 }

@@ -8,18 +8,20 @@ import { compareBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Entry } from '../kv.ts';
 import { checkKeyOrder, damage } from '../single-copy.ts';
 import { prepareRows, type RowStatement } from './catalog-file.ts';
-import { entryOf, type Row } from './rows.ts';
-
-export const selectEntries = 'SELECT key, value, revision FROM entries';
+import { entryOf, type Row, selectEntries } from './rows.ts';
 
 export class Searches {
   readonly #next: RowStatement;
   readonly #previous: RowStatement;
+  readonly #around: RowStatement;
 
   /** The limits are part of the text, because SQLite plans a query again whenever its limit is bound. */
   constructor(database: DatabaseSync) {
-    this.#next = prepareRows(database, `${selectEntries} WHERE key >= ? ORDER BY key LIMIT 2`);
-    this.#previous = prepareRows(database, `${selectEntries} WHERE key < ? ORDER BY key DESC LIMIT 1`);
+    const next = `${selectEntries} WHERE key >= ? ORDER BY key LIMIT 2`;
+    const previous = `${selectEntries} WHERE key < ? ORDER BY key DESC LIMIT 1`;
+    this.#next = prepareRows(database, next);
+    this.#previous = prepareRows(database, previous);
+    this.#around = prepareRows(database, `SELECT * FROM (${previous}) UNION ALL SELECT * FROM (${next})`);
   }
 
   find(key: Uint8Array): { readonly entry: Entry; readonly row: Row } | undefined {
@@ -35,9 +37,10 @@ export class Searches {
 
   /** Returns the first two entries in [from, to). */
   firstTwo(from: Uint8Array, to: Uint8Array | undefined): Entry[] {
-    const entries = this.#next.all(from).map(entryOf);
+    const entries = this.#around.all(from, from).map(entryOf);
+    if (entries[0] !== undefined && compareBytes(entries[0].key, from) < 0) entries.shift();
+    if (entries.length > 2) throw damage('has a record out of order');
     checkKeyOrder(entries, { from });
-    this.verifyRowBefore(from);
     return entries.filter(({ key }) => to === undefined || compareBytes(key, to) < 0);
   }
 

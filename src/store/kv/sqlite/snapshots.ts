@@ -11,8 +11,7 @@ import { entryBatches } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { checkSchema, openConnection, prepareRows, readMeta, sqliteError } from './catalog-file.ts';
 import { SqliteReader } from './reader.ts';
-import { count, entryOf, type Meta, type Tally } from './rows.ts';
-import { selectEntries } from './searches.ts';
+import { count, entryOf, type Meta, selectEntries, type Tally } from './rows.ts';
 
 const changesPerTurn = 64;
 
@@ -117,7 +116,7 @@ function* verifiedBatches({ database, meta }: Pinned): Generator<readonly Entry[
 function* countedEntries(database: DatabaseSync, tally: Tally): Generator<Entry> {
   for (const row of prepareRows(database, `${selectEntries} ORDER BY key`).iterate()) {
     const entry = entryOf(row);
-    count(tally, row, 1);
+    count(tally, row[0], 1);
     yield entry;
   }
 }

@@ -325,9 +325,9 @@ export class SqliteWriter implements MutableState {
   }
 
   #insert({ key, value }: Put, revision: Revision): void {
-    const row = [key, withChecksum(key, value, revision), revision];
-    this.#put.run(...row);
-    count(this.#meta, row, 1);
+    const stored = withChecksum(key, value, revision);
+    this.#put.run(key, stored, revision);
+    count(this.#meta, stored, 1);
   }
 
   /**
@@ -336,7 +336,7 @@ export class SqliteWriter implements MutableState {
    */
   #uncount(key: Uint8Array): boolean {
     const found = this.#searches.find(key);
-    if (found !== undefined) count(this.#meta, found.row, -1);
+    if (found !== undefined) count(this.#meta, found.row[0], -1);
     return found !== undefined;
   }
 }
