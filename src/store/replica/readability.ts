@@ -184,7 +184,9 @@ export function countUnreadable({ unreadable }: ReplicaState): number {
 
 /** The volumes that cannot be read now, including lost ones that the store has not forgotten. */
 export function volumesAway({ registry }: ReplicaState): VolumeId[] {
-  return registry.all().flatMap(({ entry, volume, isOffline }) => (volume === undefined || isOffline ? entry.id : []));
+  return registry
+    .all()
+    .flatMap(({ entry: { id }, volume }) => (volume === undefined || registry.isUnreadable(id) ? id : []));
 }
 
 /**

@@ -73,6 +73,7 @@ test('a single server starts beside a frozen disk, and reads when all are frozen
 
   for (const path of volumes) await disks.freeze(path);
   await expect.poll(states, patience).toBe('suspect,suspect,suspect,suspect');
+  expect((await machine.status()).safety).toBe('degraded');
   expect((await client.get(bucket, 'key'))?.body.equals(body)).toBe(true);
   for (const path of volumes) await disks.thaw(path);
   await expect.poll(async () => (await machine.status()).problems, patience).toEqual([]);

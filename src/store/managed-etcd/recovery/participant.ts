@@ -72,13 +72,19 @@ export function answerRecoveries(participant: Participant): void {
   const clear = () => rm(workDir, { recursive: true, force: true });
   let isBusy = false;
   const alone =
-    <Request, Response>(take: (step: Step, request: Request, call: CallOptions) => Promise<Response>) =>
+    <Request, Response>(
+      take: (step: Step, request: Request, call: CallOptions) => Promise<Response>,
+      { needsDisk = true } = {},
+    ) =>
     async (request: Request, { signal }: RpcContext) => {
       if (isBusy) throw new CopysetError('busy', `Node ${node.self.name} is working for another recovery`);
       isBusy = true;
       try {
         await clear();
-        await makeDirectory(workDir);
+        await makeDirectory(workDir).catch((error: unknown) => {
+          // The survey must answer on a full disk too, because that may be why the catalog has stopped.
+          if (needsDisk) throw error;
+        });
         await using _ = { [Symbol.asyncDispose]: clear };
         return await take({ ...participant, workDir }, request, { signal });
       } finally {
@@ -86,7 +92,7 @@ export function answerRecoveries(participant: Participant): void {
       }
     };
   node.handle({
-    ...surveyCall.handle(alone(survey)),
+    ...surveyCall.handle(alone(survey, { needsDisk: false })),
     ...stopCall.handle(alone(stop)),
     ...readMemberCall.handle(alone(readMember)),
     ...foundCall.handle(alone(found)),
