@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { JobProgress } from '../../../base/jobs/job-progress.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
@@ -48,8 +48,15 @@ export function verifyShared(directory: string, url: string, call: CallOptions =
 async function open(stack: AsyncDisposableStack, directory: string, url: string): Promise<Kv> {
   const isSqlite = url.startsWith(socketScheme);
   if (isSqlite || url === 'postgres') stack.adopt(await openOsDisk(directory).lock('lock'), (lock) => lock.release());
-  if (!isSqlite) return stack.adopt(await openDatabase(url, directory), (database) => database.close()).kv;
+  if (!isSqlite)
+    return stack.adopt(await openDatabase(url, directory).catch(withAdvice), (database) => database.close()).kv;
   const path = devCatalogPath(directory);
   if (!existsSync(path)) throw new CopysetError('catalog.damaged', `the database ${path} is missing`);
   return stack.adopt(await openSqliteKv({ path, random: systemRandom, synchronous: 'full' }), (kv) => kv.close());
+}
+
+function withAdvice(cause: unknown): never {
+  if (!isCopysetError(cause, 'kv.unreachable')) throw cause;
+  const advice = "Start the database, or the nodes if they run etcd themselves, and pass the server's --config.";
+  throw new CopysetError(cause.code, `The catalog does not answer: ${cause.message}. ${advice}`, { cause });
 }
