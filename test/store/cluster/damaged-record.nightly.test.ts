@@ -31,7 +31,8 @@ test.skipIf(missing !== undefined)(
     expect(await commandOn(node, 'catalog', 'verify')).toMatchObject({ code: 0 });
     const flip = (column: 'key' | 'value') =>
       sql.query(
-        `UPDATE copyset.entries SET ${column} = set_bit(${column}, 7, 1 - get_bit(${column}, 7)) WHERE position($1 IN key) > 0`,
+        `UPDATE copyset.entries SET ${column} = set_bit(${column}, 7, 1 - get_bit(${column}, 7))
+         WHERE position($1 IN key) > 0`,
         [Buffer.from(name)],
       );
 
