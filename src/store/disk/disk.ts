@@ -59,7 +59,7 @@ export type DiskFile = {
   readCached?(into: Uint8Array, position: number): boolean;
   /**
    * Returns a value that changes whenever any process writes to the file. It ends with `+` and a number, which
-   * changes whenever a read through this object misses the page cache. Returns undefined if finding that value would
+   * changes when a read through this object may reload evicted bytes. Returns undefined if finding that value would
    * require access to the device.
    */
   changeMarker?(): string | undefined;

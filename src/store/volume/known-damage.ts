@@ -2,7 +2,7 @@
  * The one place where a finding of damage ends the trust in a copy. Whoever finds damage calls `reportDamage`, also
  * from another node. Until the copy is written again, deleted, or read completely and found intact:
  *
- * - It is not served from the page cache, and other nodes do not read it directly from a storage engine.
+ * - It is not sent with `sendfile`, and other nodes do not read it directly from a storage engine.
  * - A put writes it again, instead of answering `present`.
  * - `stat` and `list` show it with `isDamaged`.
  * - Its chunks can still be read, because readers verify them. That does not hold for a copy that `isWrong`.
@@ -94,7 +94,7 @@ export class KnownDamage {
         return place && `${this.#reported}:${place}`;
       },
       fileRange: (address, range) => (isTrusted(address) ? cache.fileRange(address, range) : undefined),
-      readNow: (address, from, into) => isTrusted(address) && cache.readNow(address, from, into),
+      readNow: (address, from, into) => this.#find(address)?.isWrong !== true && cache.readNow(address, from, into),
     };
   }
 }

@@ -9,7 +9,7 @@ export type OpenFileRange = { readonly span: FileSpan; release(): void };
 
 /**
  * Identifies a stored copy and the state of its file. The value changes when the copy is moved or rewritten, and when
- * the file is written to or read from the device. It is meaningful only for one volume in one process.
+ * the file is written to or reloaded after an eviction. It is meaningful only for one volume in one process.
  */
 export type BlockPlace = string;
 

@@ -96,7 +96,8 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     await overwrite(Buffer.of(0xff, 0x00, 0xff, 0x00), at);
     expect(() => read(0, of)).toThrow(damaged);
     expect(memory.freeBytes).toBeGreaterThanOrEqual(of);
-    expect(read(0, 10), 'a copy that is known to be damaged').toBeUndefined();
+    if (at === 20) expect(() => read(0, 10)).toThrow(damaged);
+    else expect(read(0, 10)).toEqual(payload.subarray(0, 10));
   });
 
   test.each([

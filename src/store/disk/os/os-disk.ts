@@ -24,6 +24,7 @@ import {
 import { absolutePath, compareNames, splitNames } from '../path.ts';
 import { type DeviceQueue, deviceQueueOf, explicitRequests } from './kernel-read-ahead.ts';
 import { lockFile } from './lock.ts';
+import { Reloads } from './reloads.ts';
 import { ThreadShares } from './thread-shares.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
@@ -203,9 +204,6 @@ const probeBytes = 64 * 1024;
 /** A read of this size is loaded first, because that limits the kernel's read-ahead. */
 const minLoadedBytes = 2 * 2 ** 20;
 
-/** The source of `OsFile.#generation`. All files share it, so that a file that is opened again gets a new value. */
-let generations = 0;
-
 class OsFile implements DiskFile {
   readonly #handle: FileHandle;
   readonly #path: string;
@@ -213,8 +211,7 @@ class OsFile implements DiskFile {
   readonly #direct: boolean;
   /** The number of calls that are running or wait for a thread. */
   #descriptorUsers = 0;
-  /** This changes whenever a read goes to the device. The kernel's read-ahead may then load any part of the file. */
-  #generation = ++generations;
+  readonly #reloads = new Reloads();
   #onUnused: (() => void) | undefined;
   #closing: Promise<void> | undefined;
   #queue: Promise<DeviceQueue | undefined> | undefined;
@@ -266,8 +263,7 @@ class OsFile implements DiskFile {
   }
 
   #noteRead(position: number, bytes: number): void {
-    if (bytes === 0 || this.#closing !== undefined) return;
-    if (!libc?.isResident({ fd: this.#handle.fd, position, bytes })) this.#generation = ++generations;
+    if (this.#closing === undefined) this.#reloads.beforeRead(this.#handle.fd, position, bytes);
   }
 
   async #load(position: number, bytes: number): Promise<boolean> {
@@ -300,12 +296,13 @@ class OsFile implements DiskFile {
   readCached(into: Uint8Array, position: number): boolean {
     const span = { fd: this.#handle.fd, position, bytes: into.byteLength };
     if (this.#closing !== undefined || !libc?.isResident(span)) return false;
+    this.#reloads.afterRead(position, span.bytes);
     return libc.readNow(span.fd, position, into) === span.bytes;
   }
 
   changeMarker(): string | undefined {
     const change = this.#closing === undefined ? libc?.changeOf(this.#handle.fd) : undefined;
-    return change && `${change}+${this.#generation}`;
+    return change && `${change}+${this.#reloads.generation}`;
   }
 
   /** Waits for running operations before closing, so that an aborted operation cannot hit a reused descriptor. */
@@ -356,6 +353,7 @@ class OsFile implements DiskFile {
       done += bytesRead;
       if (this.#direct && bytesRead % directAlignBytes !== 0) break;
     }
+    this.#reloads.afterRead(position, done);
     return done;
   }
 
