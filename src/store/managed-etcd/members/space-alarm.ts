@@ -14,6 +14,9 @@ const roomBelow = 0.98;
 
 export function watchSpaceAlarm(node: ManagedNode): void {
   const { etcd } = connectMembers(node.stack, node)();
+  // etcd counts the pages that a compaction has freed only after further writes, which it now refuses.
+  let hasJustTrimmed = false;
+  let trimmedTo = 0;
   const round: Round = async (call) => {
     const { member, disks, self, quotaBytes, log } = node;
     if (member.startedAtMs === undefined || disks.slow.some(({ client }) => client === self.client)) return;
@@ -21,10 +24,16 @@ export function watchSpaceAlarm(node: ManagedNode): void {
     if (status?.hasSpaceAlarm !== true) return;
     if (status.fileBytes < roomBelow * quotaBytes) return await etcd.clearSpaceAlarms(self.client, call);
     log.warn('etcd has reached its quota. This node tries to free space.', { usedBytes: status.usedBytes, quotaBytes });
-    if (status.usedBytes < roomBelow * quotaBytes) return await etcd.defragment(self.client, call);
+    if (hasJustTrimmed || status.usedBytes < roomBelow * quotaBytes) {
+      hasJustTrimmed = false;
+      return await etcd.defragment(self.client, call);
+    }
     // The change log is given up last, because its readers must then start again with a full comparison.
     const kv = await node.catalog(call);
-    await kv.trim((await kv.status(call)).revision, call);
+    const { revision } = await kv.status(call);
+    await kv.trim(revision, call);
+    hasJustTrimmed = revision !== trimmedTo;
+    trimmedTo = revision;
   };
   node.stack.use(node.runner.every('quota of etcd', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round));
 }
