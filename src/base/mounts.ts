@@ -71,6 +71,11 @@ export async function diskNamesOf(path: string): Promise<readonly string[]> {
   return mount?.type.startsWith('fuse') ? [] : [String((await stat(path)).dev)];
 }
 
+/** Like `diskNamesOf`, for a directory that may not exist yet. The list is empty if its parent is missing too. */
+export function diskNamesOfNew(path: string): Promise<readonly string[]> {
+  return diskNamesOf(path).catch(() => diskNamesOf(dirname(path)).catch(() => []));
+}
+
 async function physicalDisks(device: string): Promise<readonly BlockDevice[]> {
   if (await exists(`${device}/partition`)) return physicalDisks(dirname(device));
   const parts = await readdir(`${device}/slaves`).catch(() => []);

@@ -16,7 +16,7 @@ export function shortageIssues(reports: readonly NodeReport[]): Issue[] {
 
 function describe(cause: Shortage['cause'], where: string, offer: Offer): string {
   if (cause === 'rejects')
-    return `Repair waits, because writes fail on ${where}. Check whether the disk is read-only, over a quota or broken.`;
+    return `Repair waits, because writes fail on ${where}. Check if the disk is read-only, over a quota or broken.`;
   const problem =
     cause === 'full'
       ? `Repair waits for room on ${where}.`

@@ -1,13 +1,12 @@
 /** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
 
-import { dirname } from 'node:path';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import { diskNamesOf } from '../../base/mounts.ts';
+import { diskNamesOfNew } from '../../base/mounts.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
 import type {
   AddedVolume,
@@ -256,9 +255,7 @@ async function refuseUsedDisk(
   job: JobControl,
 ): Promise<void> {
   const { storage, volumeMonitor } = parts;
-  // The directory may not exist yet. If its parent is missing too, creating the volume reports that.
-  const naming = diskNamesOf(path).catch(() => diskNamesOf(dirname(path)).catch((): string[] => []));
-  const names = await raceAbort(naming, job.signal);
+  const names = await raceAbort(diskNamesOfNew(path), job.signal);
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
   const sharing = (await volumeStatuses(storage, volumeMonitor, own))
     .filter(({ disks }) => disks?.some((disk) => names.includes(disk)))

@@ -6,8 +6,8 @@ import type { Diagnosis } from './diagnosis.ts';
 export function checkEtcdSupport(version: string, place: string, check: 'catalog' | 'arbiter'): Diagnosis[] {
   if (isSupported(version)) return [];
   const message =
-    `etcd ${version} (${place}) is not supported. Old releases are at the end of their life, or can answer a read with ` +
-    'stale data after a pause.';
+    `etcd ${version} (${place}) is not supported. Old releases are at the end of their life, or can answer a read ` +
+    'with stale data after a pause.';
   const fix =
     `Upgrade to ${supportedEtcd}, one minor version at a time: https://etcd.io/docs/latest/upgrades/. ` +
     "Copyset's Debian package and image include a supported release.";

@@ -18,13 +18,17 @@ export function watchEngineOf(volume: Volume, clock: Clock): Volume {
   let refused: SealedBlock | undefined;
   let failure: CopysetError | undefined;
   let retryAtMs = 0;
+  const forgetRefusal = () => {
+    refused = undefined;
+    failure = undefined;
+  };
   const put = async (block: SealedBlock, options?: PutOptions) => {
     try {
       const result = await volume.put(block, { ...options, signal: undefined });
-      if (result === 'stored' || block === refused) [refused, failure] = [undefined, undefined];
+      if (result === 'stored' || block === refused) forgetRefusal();
       return result;
     } catch (error) {
-      if (isCopysetError(error, 'disk.full')) [refused, failure] = [undefined, undefined];
+      if (isCopysetError(error, 'disk.full')) forgetRefusal();
       if (!isCopysetError(error, 'disk.io', 'timeout', 'volume.gone')) throw error;
       if (puts.isHung || block === refused) failure = error;
       refused ??= copyOf(block);

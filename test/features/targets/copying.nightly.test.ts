@@ -354,7 +354,7 @@ describe('a target', () => {
 
 test('a scan does not delete the copy of an object whose record is hidden', async () => {
   await using source = await MemorySource.start();
-  const place = await elsewhere.directory();
+  const place = elsewhere.directory();
   await source.put('key', '1');
   await source.add({ url: place.url, deletes: true });
   await source.caughtUp();

@@ -30,7 +30,8 @@ async function startSite(stack: AsyncDisposableStack) {
   await node.client.createBucket('models');
   await node.client.put('models', 'weights', body);
   const kv = await openCatalogAt(catalog);
-  const version = present(await firstRecord(kv, versionCodec, allVersions).finally(() => kv.close()), 'the version');
+  const version = present(await firstRecord(kv, versionCodec, allVersions), 'the version');
+  await kv.close();
   return { members, nodes, node, start, version };
 }
 
@@ -43,10 +44,11 @@ async function expectIntact(nodes: readonly ServedNode[]): Promise<void> {
 }
 
 /** Leaves garbage, and waits until it is gone. Exactly the copies of the object must then be left. */
-async function expectCollection({ client, status }: ServedNode): Promise<void> {
+async function expectCollection(node: ServedNode): Promise<void> {
+  const { client } = node;
   await expect.poll(() => client.put('models', 'garbage', randomBytes(50_000)), waiting).toBeDefined();
   await expect.poll(() => client.delete('models', 'garbage').then(() => true), waiting).toBe(true);
-  const blocks = async () => (await status()).volumes.map((volume) => volume.blocks);
+  const blocks = async () => (await node.status()).volumes.map((volume) => volume.blocks);
   await expect.poll(async () => Math.max(...(await blocks())), waiting).toBeLessThan(2);
   expect(await blocks()).toEqual([1, 1, 1]);
 }
@@ -72,7 +74,7 @@ describe.skipIf(missing !== undefined)('a damaged member', { timeout: 300_000 },
       survives: { nodesForReads: 0 },
     };
     for (const each of [node, nodes[1], await start(2)])
-      await expect.poll(each.status, waiting).toMatchObject(reported);
+      await expect.poll(() => each.status(), waiting).toMatchObject(reported);
     const metrics = async () => (await fetch(`${node.metrics}/metrics`)).text();
     await expect.poll(metrics, waiting).toContain('copyset_catalog_member_damaged{member="db1"} 1');
     await remedyByHand('catalog.member_damaged', node.directory, () => members[0].replace(members[1]));

@@ -11,7 +11,7 @@ test.skipIf(!canMount)('six directories on two file systems are two disks for co
   const diskOf = (path = '') => path.split('/').at(-2);
   const journalDisks = async () => {
     const { catalog, volumes: all } = await status();
-    return catalog.journals.map(({ volume }) => diskOf(all.find(({ id }) => id === volume)?.path)).sort();
+    return catalog.journals.map(({ volume }) => diskOf(all.find(({ id }) => id === volume)?.path) ?? '').sort();
   };
   const coded = connectAdmin(directory).createBucket({ bucket: 'coded', erasure: '4+2' });
   await expect(coded).rejects.toThrow('needs 6 disks, but this store has 2');
@@ -33,7 +33,7 @@ test.skipIf(!canMount)('six directories on two file systems are two disks for co
 
 test.skipIf(!canMount)('a trial on one disk accepts coded writes, and promises nothing about disks', async () => {
   await using stack = new AsyncDisposableStack();
-  const volumes = [...'abcdef'].map((name) => `d0/${name}`);
+  const volumes = 'abcdef'.split('').map((name) => `d0/${name}`);
   const { directory, client, run } = await startOnDisks(stack, { sizes: [400], volumes });
   await connectAdmin(directory).createBucket({ bucket: 'coded', erasure: '4+2' });
   await client.put('coded', 'key', Buffer.alloc(500_000, 'x'));

@@ -3,6 +3,7 @@
  * an eviction, and then a read nearby that misses the page cache, because the kernel reads ahead.
  */
 import { libc } from '../../../base/libc.ts';
+import { systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 
 type Range = { readonly from: number; readonly to: number };
@@ -11,12 +12,9 @@ type Range = { readonly from: number; readonly to: number };
 const [behindBytes, aheadBytes] = [2 * MiB, 32 * MiB];
 const maxRanges = 32;
 
-/** All files share this counter, so that a file that is opened again gets a new generation. */
-let generations = 0;
-
 export class Reloads {
-  /** This changes before bytes may be loaded again. */
-  generation = ++generations;
+  /** This changes before bytes may be loaded again. It begins at random, because a file may be opened again. */
+  generation = systemRandom.integer(2 ** 32);
   /** What was read in this generation. If that was too much to remember, any miss begins a new one. */
   #ranges: Range[] | undefined = [];
 
@@ -26,7 +24,7 @@ export class Reloads {
     if (isCached(position, position + bytes)) return;
     const [first, end] = [position - behindBytes, position + bytes + aheadBytes];
     if (this.#ranges?.every(({ from, to }) => isCached(Math.max(from, first), Math.min(to, end)))) return;
-    this.generation = ++generations;
+    this.generation += 1;
     this.#ranges = [];
   }
 

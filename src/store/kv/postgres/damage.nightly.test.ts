@@ -25,7 +25,11 @@ const start = () => startLocalPostgres({ directory, settings: ['fsync=off', 'ign
 async function sql(text: string): Promise<Record<string, string> | undefined> {
   const client = new pg.Client({ connectionString: server.url, options: `-c search_path=store${stores}` });
   await client.connect();
-  return (await client.query(text).finally(() => client.end())).rows?.[0];
+  try {
+    return (await client.query(text)).rows?.[0];
+  } finally {
+    await client.end();
+  }
 }
 
 async function open(): Promise<Kv> {

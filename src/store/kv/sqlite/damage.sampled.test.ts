@@ -39,7 +39,11 @@ async function withFile<T>(image: Buffer, work: (kv: SqliteKv) => Promise<T>): P
   for (const suffix of ['', '-wal', '-shm']) rmSync(path + suffix, { force: true });
   writeFileSync(path, image);
   const kv = await openSqliteKv({ path, random });
-  return work(kv).finally(() => kv.close());
+  try {
+    return await work(kv);
+  } finally {
+    await kv.close();
+  }
 }
 
 async function contentOf(kv: Kv): Promise<string> {

@@ -4,7 +4,7 @@ import type { VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { planDiskDomains } from './disk-domains.ts';
 
 function volumesNamed(names: string, node = 'node'): VolumeEntry[] {
-  return [...names].map((disk, at) => ({
+  return names.split('').map((disk, at) => ({
     id: `${node}${at}` as VolumeId,
     path: `/${at}`,
     state: 'active',
@@ -18,7 +18,7 @@ function volumesNamed(names: string, node = 'node'): VolumeEntry[] {
 function settle(entries: readonly VolumeEntry[], places: string, ofDataDirectory?: string[]): VolumeEntry[] {
   const ofVolumes = new Map<VolumeId, string[]>();
   for (const [at, word] of places.split(' ').entries())
-    if (word !== '-') ofVolumes.set(`node${at}` as VolumeId, [...word]);
+    if (word !== '-') ofVolumes.set(`node${at}` as VolumeId, word.split(''));
   const changed = planDiskDomains(entries, { ofVolumes, ofDataDirectory });
   const after = entries.map((entry) => changed.find(({ id }) => id === entry.id) ?? entry);
   expect(planDiskDomains(after, { ofVolumes, ofDataDirectory })).toEqual([]);

@@ -124,7 +124,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
       await Promise.all(volumes.map((known) => createJournalFolder(known, clock)));
       await kv.changeJournals(volumes.map(journalPlace));
     },
-    failed: database.failed.finally(() => systemClock.sleep(reportMs)),
+    failed: database.failed.then((error) => systemClock.sleep(reportMs).then(() => error)),
     close: async () => {
       await kv.close();
       await setAsideIfFailed(database, options);

@@ -112,13 +112,13 @@ function inEngine<P extends Place>(engine: {
   };
 }
 
-/** `locate` opens the client for a URL. */
-export function hdfsDriver(locate: (url: string) => Promise<Located<HdfsPlace>>): VolumeDriver {
+/** `locate` opens the client for a URL. A simulation passes `open` to observe the volumes. */
+export function hdfsDriver(locate: (url: string) => Promise<Located<HdfsPlace>>, open = openHdfsVolume): VolumeDriver {
   return inEngine({
     locate,
     create: createHdfsVolume,
     identify: readHdfsIdentity,
-    open: openHdfsVolume,
+    open,
     mark: hdfsMark,
     reader: hdfsDirectReader,
   });

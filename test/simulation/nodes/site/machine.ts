@@ -1,5 +1,5 @@
 /** A machine of a site. It has disks and a wall clock, and runs the process of one node. */
-import { assert, present } from '../../../../src/base/assert.ts';
+import { present } from '../../../../src/base/assert.ts';
 import type { CallOptions } from '../../../../src/base/async/abort.ts';
 import { type Clock, steadyClock } from '../../../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../../src/base/errors.ts';
@@ -14,7 +14,7 @@ import {
   openFileVolume,
   readVolumeIdentity,
 } from '../../../../src/store/volume/file/open-file-volume.ts';
-import { PackedVolume } from '../../../../src/store/volume/packs/packed-volume.ts';
+import { openHdfsVolume } from '../../../../src/store/volume/hdfs/open-hdfs-volume.ts';
 import { Killed } from '../../model/violation.ts';
 import type { IndexedVolume } from '../check/copy-ledger.ts';
 import { Process } from '../process.ts';
@@ -239,17 +239,19 @@ export class Machine {
         root,
       };
     };
-    const driver = hdfsDriver(async (url) => {
+    const connect = async (url: string) => {
       const { engine, root } = locate(url);
       return { place: { client: engine.connect(process), root }, capacityBytes: 2 ** 40 };
-    });
-    const open: VolumeDriver['open'] = async (url, options) => {
-      const volume = await driver.open(url, options);
-      const { engine, root } = locate(url);
-      assert(volume instanceof PackedVolume, 'a volume in HDFS has packs');
-      if (engine.ownerOf(root) === process) this.#site.onOpened(volume, engine.host);
-      return volume;
     };
-    return { ...driver, open };
+    const open: VolumeDriver['open'] = (url, options) => {
+      const observing = hdfsDriver(connect, async (opening) => {
+        const volume = await openHdfsVolume(opening);
+        const { engine, root } = locate(url);
+        if (engine.ownerOf(root) === process) this.#site.onOpened(volume, engine.host);
+        return volume;
+      });
+      return observing.open(url, options);
+    };
+    return { ...hdfsDriver(connect), open };
   }
 }
