@@ -2,9 +2,11 @@
 
 import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
+import { readValue, secretKey } from '../base/config/value.ts';
 import { absoluteLocation } from '../base/config/volume-location.ts';
+import { isDamagedKey } from '../base/encryption/checked-text.ts';
 import { CopysetError } from '../base/errors.ts';
-import { readSecret } from '../store/startup/secret-files.ts';
+import { readSecret, readSecretText } from '../store/startup/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';
@@ -40,10 +42,13 @@ const minBackupKeyLength = 32;
 
 /** Rejects a short key, because anyone who can read the backups could guess it. */
 export async function readBackupKey(path: string): Promise<string> {
-  const key = await readSecret(path);
-  if (key.length >= minBackupKeyLength) return key;
+  const key = (await readSecretText(path)).trimEnd();
+  if (isDamagedKey('backup', key))
+    throw new CopysetError('request.invalid', `the backup key in ${path} is damaged; restore the file from a copy`);
+  if (key.length >= minBackupKeyLength) return readValue(secretKey, key, path);
   const problem = `the key in ${path} has fewer than ${minBackupKeyLength} characters`;
-  throw new CopysetError('request.invalid', `${problem}; \`copyset backup create-key FILE\` makes a random one`);
+  const advice = 'If it was cut off, restore it from a copy; `copyset backup create-key FILE` makes a new one';
+  throw new CopysetError('request.invalid', `${problem}. ${advice}`);
 }
 
 export function tlsOf({

@@ -213,7 +213,7 @@ describe('exits with code 2 and an error of one line for', () => {
       expect(await served.end()).toBe(0);
     }
     const path = join(folder, 'store', 'store.json');
-    await writeFile(path, (await readFile(path, 'utf8')).replace(/"format": \d+/, '"format": 99'));
+    await writeFile(path, (await readFile(path, 'utf8')).replace(/"crc32c": \d+,\s+"format": \d+/, '"format": 99'));
     const { code, out, err } = await copyset('serve', '--config', config);
     expect([code, out]).toEqual([2, '']);
     expect(err).toContain('has format level 99; this program supports levels up to');

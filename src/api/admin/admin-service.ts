@@ -316,6 +316,7 @@ async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubReques
   await repairAll(parts.storage, uncounted);
   // A member that a majority has outvoted is only a finding, like a copy that can be repaired.
   if (verification?.problems[0] !== undefined) requireIntact(verification, parts.directory.catalog);
+  if (only === undefined) for (const feature of parts.features) await feature.scrub?.(uncounted);
   await gatherReports(parts, job);
   const lost = await countLost(parts.storage, uncounted);
   if (lost.objects === 0) return;

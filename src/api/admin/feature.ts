@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Jobs } from '../../base/jobs/jobs.ts';
+import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
@@ -61,6 +61,8 @@ export type Feature<Service = unknown> = {
    * call no other node.
    */
   ownReport?(options: CallOptions): Promise<Report>;
+  /** Verifies and repairs the feature's own files on the volumes, as a part of `copyset scrub`. */
+  scrub?(job: JobControl): Promise<void>;
 };
 
 /** The intersection of the services in a list of features. */

@@ -2,6 +2,7 @@
 import { open } from 'node:fs/promises';
 import { isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { CopysetError } from '../errors.ts';
+import { verifyChecksumLine } from './checksum-line.ts';
 import type { Option } from './option.ts';
 import { keyOf, type OptionName, options } from './options.ts';
 import { nearestName } from './spelling.ts';
@@ -17,7 +18,9 @@ const maxFileBytes = 2 ** 20;
  * options in `names` are allowed.
  */
 export async function readConfigFile(path: string, names: readonly OptionName[]): Promise<ConfigFile> {
-  return parseConfig(await readBounded(path), { path, names });
+  const text = await readBounded(path);
+  verifyChecksumLine(text, path);
+  return parseConfig(text, { path, names });
 }
 
 type Source = { readonly path: string; readonly names: readonly OptionName[] };

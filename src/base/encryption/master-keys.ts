@@ -9,6 +9,7 @@
 import { hex } from '../bytes.ts';
 import { CopysetError } from '../errors.ts';
 import type { Random } from '../random.ts';
+import { isDamagedKey, newCheckedKey } from './checked-text.ts';
 import { deriveKey } from './cipher.ts';
 import { isKeyName } from './key-source.ts';
 
@@ -17,15 +18,19 @@ export type MasterKey = { readonly state: 'current' | 'next' | 'old'; readonly i
 /** Exactly one key is current. */
 export type MasterKeys = { readonly keys: readonly MasterKey[]; readonly names: readonly string[] };
 
+const howToRestore = 'Unless you have just edited the file, restore it from a copy';
+
 /** Throws `request.invalid`. The message never quotes a line, because it may be a secret. */
 export function parseMasterKeys(text: string, path: string): MasterKeys {
   const keys: MasterKey[] = [];
   const names: string[] = [];
-  const invalid = (problem: string) => new CopysetError('request.invalid', `master key file ${path}: ${problem}`);
+  const invalid = (problem: string) =>
+    new CopysetError('request.invalid', `master key file ${path}: ${problem}. ${howToRestore}`);
   for (const [at, line] of text.split('\n').entries()) {
     if (/^\s*(#|$)/.test(line)) continue;
     const [, word = 'current', value = ''] = /^(?:(current|next|old|name)\s+)?(\S+)$/.exec(line.trim()) ?? [];
     if (word === 'name' && isKeyName(value)) names.push(value);
+    else if (isDamagedKey('master', value)) throw invalid(`the key in line ${at + 1} is damaged`);
     else if (word !== 'name' && value.length >= 32) keys.push(masterKey(word as MasterKey['state'], value));
     else
       throw invalid(`line ${at + 1} must be "name NAME", or current, next or old with a key of 32 or more characters`);
@@ -44,13 +49,13 @@ export function printMasterKeys({ keys, names }: MasterKeys): string {
 }
 
 export function newMasterKeys(random: Random): MasterKeys {
-  return { keys: [masterKey('current', hex(random.bytes(32)))], names: [] };
+  return { keys: [masterKey('current', newCheckedKey('master', random))], names: [] };
 }
 
 /** Adds a next key, unless there is one. */
 export function withNextKey({ keys, names }: MasterKeys, random: Random): MasterKeys {
   const hasNext = keys.some(({ state }) => state === 'next');
-  return { keys: hasNext ? keys : [masterKey('next', hex(random.bytes(32))), ...keys], names };
+  return { keys: hasNext ? keys : [masterKey('next', newCheckedKey('master', random)), ...keys], names };
 }
 
 /** Makes the next key the current one. It is created if there is none. */

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
+import { verifyChecksumLine, withChecksumLine } from '../../base/config/checksum-line.ts';
 import { readConfigFile } from '../../base/config/file.ts';
 import { type KeptOptionName, keptOptionNames, nodeConfigName } from '../../base/config/node-file.ts';
 import type { Option } from '../../base/config/option.ts';
@@ -53,9 +54,10 @@ export async function writeConfiguration(directory: string, given: Given, place:
     const taken = [options.listen, ...Object.values(boundAddresses(place))].map(({ port }) => port);
     values.set('metricsListen', { host, port: await freePort(host, taken) });
   }
-  const document = parseDocument(await readFile(join(directory, nodeConfigName), 'utf8').catch(() => firstText));
+  const path = join(directory, nodeConfigName);
+  const document = parseDocument(verifyChecksumLine(await readFile(path, 'utf8').catch(() => firstText), path));
   for (const [name, value] of values) document.set(keyOf(name), print(name, value));
-  await replacePrivateFile(directory, nodeConfigName, document.toString({ lineWidth: 0 }));
+  await replacePrivateFile(directory, nodeConfigName, withChecksumLine(document.toString({ lineWidth: 0 })));
 }
 
 function isFree({ options }: Given): Promise<boolean> {

@@ -96,6 +96,7 @@ export async function createSnapshot(
   // are too frequent to confirm, and drop only the records that the change log names.
   if (options.scope === 'store' || snapshot.increments === 0) await confirm();
   const name = `snapshots/${snapshot.id}`;
+  await repository.index.verify(() => repository.pause(call));
   await requireFiles(repository, snapshot, call);
   await access.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);

@@ -21,6 +21,7 @@ import { blocksOf, Records } from './records.ts';
 import type { Location, Pack } from './repository/block-index.ts';
 import { openScratch } from './repository/local-database.ts';
 import type { BlockReader } from './repository/packs.ts';
+import { tagBytes } from './repository/seal.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
 import { idOfSnapshotFile, printTime, type Snapshot, shortId } from './snapshot.ts';
@@ -57,6 +58,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
     snapshots.filter((snapshot) => kept.has(snapshot)),
     { signal },
   );
+  await index.verify(() => repository.pause({ signal }));
   // No command reaches the copies of a catalog, and a new one has just been made, so damaged ones are simply deleted.
   const ids = [...broken.map(({ id }) => id), ...(repository.isInVolume ? [] : damaged.map(idOfSnapshotFile))];
   if (ids.length > 0) throw blockedBy(ids, broken);
@@ -154,13 +156,15 @@ async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: 
   const emptied: string[] = [];
   try {
     for (const pack of sparse) {
-      let isComplete = true;
+      // Counting also notices a name that the scratch file has lost.
+      let copiedBytes = 0;
       for (const name of needed.namesIn(pack)) {
         const block = await reader.read(name);
-        if (block === undefined) isComplete = false;
-        else await writer.add(name, block);
+        if (block === undefined) continue;
+        copiedBytes += block.byteLength + tagBytes;
+        await writer.add(name, block);
       }
-      if (isComplete) emptied.push(pack.id);
+      if (copiedBytes === needed.bytesIn(pack)) emptied.push(pack.id);
     }
     await writer.flush();
   } finally {

@@ -63,7 +63,8 @@ export class Repository {
     const name = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
     this.index = new BlockIndex(workDir, `index-${name}.db`);
     const { documents, index } = this;
-    this.packs = new Packs({ files, keys, documents, index, packBytes, newId: () => this.newId() });
+    const pause = (options: CallOptions) => this.pause(options);
+    this.packs = new Packs({ files, keys, documents, index, packBytes, pause, newId: () => this.newId() });
   }
 
   /**

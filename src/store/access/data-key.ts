@@ -127,6 +127,12 @@ export async function readReplacedKeyIds(kv: Kv, options: CallOptions = {}): Pro
   return (await readRecord(kv, dataKeyCodec, dataKeyKey, options))?.record.replacedRootKeyIds ?? [];
 }
 
+/** Whether this root key was replaced, and has not been made the root key again since. */
+export async function isReplacedKey(kv: Kv, rootSecret: string, options: CallOptions): Promise<boolean> {
+  const wasReplaced = (await readReplacedKeyIds(kv, options)).includes(rootKeyIdOf(rootSecret));
+  return wasReplaced && (await readDataKey(kv, rootSecret, options)) === undefined;
+}
+
 /** Tells root keys apart without revealing them. */
 export function rootKeyIdOf(rootSecret: string): string {
   return hex(deriveKey(rootSecret, 'copyset root key id v1').subarray(0, 8));

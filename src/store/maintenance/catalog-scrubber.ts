@@ -22,7 +22,7 @@ import { surveyCatalog } from '../startup/catalog/verify-catalog.ts';
 import type { Duties } from './duties.ts';
 
 type CatalogScrubberOptions = {
-  readonly catalog: Pick<OpenCatalog, 'kv' | 'hasJournals' | 'takeDamage'>;
+  readonly catalog: Pick<OpenCatalog, 'kv' | 'hasJournals' | 'takeDamage' | 'verifyRecords'>;
   readonly duties: Pick<Duties, 'isCoordinator'>;
   readonly jobs: Jobs;
   readonly clock: Clock;
@@ -78,7 +78,8 @@ export class CatalogScrubber {
     const { catalog } = this.#options;
     // The verification supersedes what earlier calls have met.
     catalog.takeDamage?.();
-    const found = await surveyCatalog(catalog.kv, job);
+    const { kv, verifyRecords: verify } = catalog;
+    const found = await surveyCatalog(verify === undefined ? kv : { verify }, job);
     const problems = found.problems.slice(0, maxRecordedProblems);
     const isRecorded = problems.join() === (await this.#read(job)).join() && !this.#isUnrecorded;
     if (!isRecorded) await this.#record(problems, job);

@@ -7,7 +7,7 @@ import { systemClock } from '../../base/clock.ts';
 import { placesOf } from '../../base/config/initial-volumes.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { openDataKey } from '../access/data-key.ts';
+import { isReplacedKey, openDataKey } from '../access/data-key.ts';
 import { openCatalog } from './catalog/open-catalog.ts';
 import { type DirectoryOptions, openDirectory } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
@@ -46,6 +46,7 @@ export async function openLocalStore(
   const { kv } = catalog;
   const places = placesOf(own.initialVolumes);
   const store = await prepareStore({ kv, directory, clock: systemClock, copies, nameHash, places });
-  const key = options.rootKey ?? (await loadRootKey({ home, volumes: directory.local, random, log }));
+  const isReplaced = ({ secretAccessKey }: AccessKey) => isReplacedKey(kv, secretAccessKey, call);
+  const key = options.rootKey ?? (await loadRootKey({ home, volumes: directory.local, random, log, isReplaced }));
   return { directory, catalog, store, key, dataKey: await openDataKey({ kv, random }, key.secretAccessKey, call) };
 }

@@ -87,6 +87,7 @@ async function writeThrough(
 }
 
 function cannot(verb: string, path: string, cause: unknown): CopysetError {
-  const message = `cannot ${verb} the master key file ${path}: ${(cause as Error).message}`;
+  const advice = verb === 'read' ? '. If it is lost, restore it from a copy' : '';
+  const message = `cannot ${verb} the master key file ${path}: ${(cause as Error).message}${advice}`;
   return new CopysetError('request.invalid', message, { cause });
 }

@@ -17,7 +17,8 @@ export async function readSecret(path: string): Promise<string> {
 /** Reads the file without checking its content. */
 export function readSecretText(path: string): Promise<string> {
   return readFile(path, 'utf8').catch((cause: Error) => {
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}`, { cause });
+    const advice = 'If it is lost, restore it from a copy';
+    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}. ${advice}`, { cause });
   });
 }
 

@@ -85,6 +85,16 @@ describe('a single server', { timeout: 60_000 }, () => {
     await site.start();
   });
 
+  test('is not given up by a scrub while the journals could not rebuild it', async () => {
+    await using site = await start();
+    await damageSnapshots(site, '*');
+    await remove(site, 'catalog');
+    const scrub = (await Array.fromAsync(site.admin.scrub({}))).at(-1);
+    expect(scrub?.state).toBe('failed');
+    expect((await site.admin.status({})).problems.join()).toContain('The catalog is damaged');
+    await expectDiagnosis('unsafe_to_stop', site.directory);
+  });
+
   test('has nothing to rebuild or restore from if its database and journals are deleted', async () => {
     await using site = await start();
     await remove(site, '{catalog,volumes/*/journal/*}');

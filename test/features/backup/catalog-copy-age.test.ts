@@ -26,6 +26,7 @@ async function copiesWith(record: CatalogCopyRecord, clock = systemClock): Promi
     periodMs: 60_000,
     workDir: '',
     clock,
+    log: silentLog,
     runner: new JobRunner({ clock, log: silentLog, facts: { isCoordinator: () => false, isCatalogOld: () => false } }),
   });
   await copies.stop();

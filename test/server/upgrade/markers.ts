@@ -17,7 +17,8 @@ export type Marker = (store: string) => void;
 
 /** Changes that must prevent an older version from starting. */
 export const startMarkers: Readonly<Record<string, Marker>> = {
-  'store.json': (store) => edit(join(store, 'store.json'), (text) => text.replace(/"format": \d+/, '"format": 99')),
+  'store.json': (store) =>
+    edit(join(store, 'store.json'), (text) => text.replace(/("crc32c": \d+,\s+)?"format": \d+/, '"format": 99')),
   'the identity of a volume': (store) => edit(join(volumeOf(store), 'identity.json'), newerIdentity),
   'the header of a segment': (store) => {
     const segments = join(volumeOf(store), 'segments');

@@ -49,6 +49,20 @@ test('only a new secret replaces the root key, and only a finished replacement i
   expect(site.server.credentials.secretAccessKey).not.toBeOneOf([stolen, 'the-second-secret']);
 });
 
+test('an older or damaged root-key.json does not overwrite the copies of the current key', async () => {
+  await using site = await TestSite.start('a');
+  const path = join(site.directory, 'root-key.json');
+  const older = await readFile(path, 'utf8');
+  await replace(site, 'the-second-secret');
+  await restart(site);
+  const current = await readFile(path, 'utf8');
+  for (const text of [older, current.replace('second', 'recond')]) {
+    await writeFile(path, text);
+    await restart(site);
+    expect(await readFile(path, 'utf8')).toBe(current);
+  }
+});
+
 test('status reports a root key that was changed without the command, and both remedies work', async () => {
   await using site = await TestSite.start('a', { rootAccessKeyId: 'ROOT', rootSecretKey: 'the-first-secret' });
   const status = () => site.admin.status({});

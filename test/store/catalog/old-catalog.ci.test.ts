@@ -18,7 +18,7 @@ const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 
 /** `other` becomes the data directory of another store. */
 async function expectWrongDatabasesDiagnosed(directory: string, other: string, catalog: string): Promise<void> {
-  const file = await readFile(join(directory, 'store.json'), 'utf8');
+  const file = (await readFile(join(directory, 'store.json'), 'utf8')).replace(/"crc32c".*/, '');
   await mkdir(other);
   await writeFile(join(other, 'store.json'), file.replace((await readStore(directory)).storeId, newId(systemRandom)));
   await expectDiagnosis('other_store', other, '--catalog', catalog);

@@ -7,7 +7,7 @@ import { afterAll, test } from 'vitest';
 import { seedsToRun, trace } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
 import { type FaultName, faults } from './faults.ts';
-import { runCase } from './run-case.ts';
+import { checkTheChecks, runCase } from './run-case.ts';
 import { type Shape, SweptStore } from './swept-store.ts';
 
 const [seed = 1] = seedsToRun(1, 1);
@@ -21,6 +21,7 @@ export async function sweep(shape: Shape): Promise<void> {
   await store.fill();
   const kinds = [...(await store.filesByKind())];
   const outcomes = new Map<string, string>();
+  if (shape === 'one server') test('the checks of the sweep can fail', () => checkTheChecks(store));
   for (const [index, [kind, paths]] of kinds.entries()) {
     for (const fault of rotated(faultNames, seed + index).slice(0, faultsPerKind)) {
       const name = `${kind}: ${fault}`;

@@ -3,6 +3,9 @@ import { execFile } from 'node:child_process';
 import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { promisify } from 'node:util';
+import { rotated } from '../../../src/base/encryption/master-keys.ts';
+import { systemRandom } from '../../../src/base/random.ts';
+import { changeMasterKeys } from '../../../src/store/startup/master-key-file.ts';
 import { until } from '../../support/until.ts';
 import { type Machine, ManagedSite, runHere } from '../managed-etcd/managed-site.ts';
 import { Content } from './content.ts';
@@ -37,14 +40,16 @@ export class SweptStore {
     return [join(this.victim.root, 'backup'), '--backup-key-file', join(this.victim.root, 'backup-key')];
   }
 
-  /** The last stop is a crash, which leaves more kinds of files than a clean one. */
+  /** Both moments follow a crash, which leaves more kinds of files than a clean stop. */
   async fill(): Promise<void> {
     await this.#found();
     await this.victim.json('bucket', 'create', 'copies');
     await this.victim.json('bucket', 'create', 'coded', '--erasure', this.shape === 'one server' ? '4+2' : '3+3');
     await this.#write(1);
-    await this.stop('SIGTERM');
+    await this.stop('SIGKILL');
     await this.#save('older');
+    await changeMasterKeys(join(this.#site.root, 'master-key'), (keys) => rotated(keys, systemRandom));
+    await this.#handOutMasterKey();
     for (const [round, signal] of [
       [2, 'SIGTERM'],
       [3, 'SIGKILL'],
@@ -59,9 +64,10 @@ export class SweptStore {
   start(machine: Machine, ...flags: readonly string[]): Promise<void> {
     const ofServer = ['--listen', new URL(machine.endpoint).host, '--volumes', machine.volumes.join()];
     const ofBackups = ['--backup-url', ...this.backup, '--backup-schedule', 'off', '--drill-schedule', 'off'];
+    const ofPruning = ['--backup-keep-all', '0ms', '--backup-keep-daily', '0', '--backup-keep-weekly', '0'];
     return machine.start([
       ...['--master-key-file', join(machine.root, 'master-key')],
-      ...(this.shape === 'one server' ? [...ofServer, ...ofBackups] : ['--catalog-copy-period', '5s']),
+      ...(this.shape === 'one server' ? [...ofServer, ...ofBackups, ...ofPruning] : ['--catalog-copy-period', '5s']),
       ...flags,
     ]);
   }
@@ -84,8 +90,14 @@ export class SweptStore {
       .filter((each) => each.isFile())
       .map((each) => relative(root, join(each.parentPath, each.name)));
     const kindOf = (path: string) =>
-      path.replace(/\b(?!db\b)[\da-f]{2,}\b|[\dA-Z]{16,}|\d+/g, 'N').replace(/N(\W?N)+/g, 'N');
+      path.replace(/\b(?!db\b|ca\.pem)[\da-f]{2,}\b|[\dA-Z]{16,}|\d+/g, 'N').replace(/N(\W?N)+/g, 'N');
     return Map.groupBy(paths.toSorted(), kindOf);
+  }
+
+  /** Stops the store, and puts back all files. */
+  async reset(): Promise<void> {
+    await this.stop('SIGKILL');
+    await Promise.all(this.machines.map((machine) => replace(machine.root, this.#saved('latest', machine))));
   }
 
   /** Puts back all files, and damages the first of `paths` to which the fault applies. Returns that path, if any. */
@@ -95,8 +107,7 @@ export class SweptStore {
       const older = await readFile(join(this.#saved('older', this.victim), path)).catch(() => undefined);
       const damaged = faults[fault]({ bytes, older, seed });
       if (damaged?.equals(bytes)) continue;
-      await this.stop('SIGKILL');
-      for (const machine of this.machines) await replace(machine.root, this.#saved('latest', machine));
+      await this.reset();
       const file = join(this.victim.root, path);
       await (damaged === undefined ? rm(file) : writeFile(file, damaged));
       return path;
@@ -116,10 +127,8 @@ export class SweptStore {
   async #found(): Promise<void> {
     const site = this.#site;
     await runHere('encryption', 'create-master-key', join(site.root, 'master-key'));
-    for (const { root } of this.machines) {
-      await mkdir(root);
-      await replace(join(root, 'master-key'), join(site.root, 'master-key'));
-    }
+    for (const { root } of this.machines) await mkdir(root);
+    await this.#handOutMasterKey();
     if (this.shape === 'one server') {
       await mkdir(join(this.victim.root, 'backup'));
       await runHere('backup', 'create-key', join(this.victim.root, 'backup-key'));
@@ -134,6 +143,10 @@ export class SweptStore {
     await this.stop('SIGTERM');
     await Promise.all(this.machines.map((machine) => this.start(machine)));
     await this.#untilSafe();
+  }
+
+  async #handOutMasterKey(): Promise<void> {
+    for (const { root } of this.machines) await replace(join(root, 'master-key'), join(this.#site.root, 'master-key'));
   }
 
   async #write(round: number): Promise<void> {

@@ -61,7 +61,7 @@ test('a single server becomes the first node, although `node init` is killed at 
     expect(init.out + init.err).toBe('');
   };
   await a.start(single);
-  const rootKey = JSON.parse(await textOf('root-key.json'));
+  const { crc32c: _, ...rootKey } = JSON.parse(await textOf('root-key.json'));
   site.rootKey = rootKey;
   expect((await a.run('node', 'init', ...a.flags)).err).toMatch(/A server is running/);
   await a.stop();

@@ -1,8 +1,8 @@
 /** The commands for backups. With a URL, `ls` and `verify` read the backups themselves and need no store. */
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { SnapshotStatus } from '../../../clients/admin/backup-service.ts';
@@ -40,7 +40,7 @@ const createKey = defineCommand({
   run: async ({ args: [given = ''] }, { output }) => {
     const path = resolve(given);
     await using file = await open(path, 'wx', 0o600);
-    await file.writeFile(`${hex(systemRandom.bytes(32))}\n`);
+    await file.writeFile(`${newCheckedKey('backup', systemRandom)}\n`);
     await file.sync();
     output.value({ keyFile: path }, () => `Created ${path}\n`);
     output.note('Copy this key to a safe place away from this machine now. Without it, no backup can be restored.');

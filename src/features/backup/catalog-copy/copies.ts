@@ -6,6 +6,8 @@
  * 1. It makes sure that the catalog is not an old one, which would displace the good copy.
  * 2. If the catalog has a new mark, it adds a snapshot of the records and prunes the earlier ones.
  * 3. It records the result in the catalog.
+ *
+ * After a start, once an hour and in a scrub, step 2 first verifies the copy. A damaged one is written anew.
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
@@ -13,7 +15,9 @@ import type { Clock } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
+import type { Log } from '../../../base/observe/log.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
@@ -30,7 +34,9 @@ import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/v
 import { createSnapshot } from '../create-snapshot.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { prune } from '../prune.ts';
+import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
+import { findDamagedFiles } from './find-damage.ts';
 import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
 
 export type CatalogCopiesOptions = {
@@ -45,10 +51,15 @@ export type CatalogCopiesOptions = {
   readonly workDir: string;
   readonly clock: Clock;
   readonly runner: JobRunner;
+  readonly log: Log;
 };
 
+/** With `find`, the copy is verified and updated even if that is not due. */
+type Round = CallOptions & Partial<Pick<JobControl, 'find'>>;
+
 const maxPauseMs = 5_000;
-/** An unchanged catalog is copied this often, which replaces a copy that was lost. */
+const busyPauseMs = 100;
+/** A copy is verified and updated this often even if the catalog is unchanged, which replaces a lost copy. */
 const refreshMs = 60 * 60_000;
 /** A few earlier snapshots stay, in case the newest is damaged. */
 const keptPeriods = 5;
@@ -61,6 +72,7 @@ export class CatalogCopies {
   /** One job for each copy, so that an engine that hangs delays no other. */
   readonly #jobs: JobRunner;
   readonly #running = new Set<VolumeId>();
+  readonly #verifiedAtMs = new Map<VolumeId, number>();
   readonly #startedAtMs: number;
 
   constructor(options: CatalogCopiesOptions) {
@@ -78,7 +90,7 @@ export class CatalogCopies {
       stalledAfterMs: dayMs,
     };
     for (let at = 0; at < (usesDisks ? 2 * maxCopies : maxCopies); at++)
-      this.#jobs.every('copy of the catalog', rules, (call) => this.#round(at, call));
+      this.#jobs.every('copy of the catalog', rules, (call) => this.#round(this.#holders()[at], call));
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
@@ -93,6 +105,22 @@ export class CatalogCopies {
       return { volume: id, exists: currentAtMs !== undefined, ageMs, isOverdue, failure };
     };
     return Promise.all(this.#holders().map(describe));
+  }
+
+  /** Verifies and repairs the existing copies that this node writes. */
+  async scrub(job: JobControl): Promise<void> {
+    const { registry, history, clock } = this.#options;
+    const { signal } = job;
+    for (const holder of this.#holders().filter((each) => this.#isWriterOf(each))) {
+      const { id, path } = holder;
+      if (history.isOld || (await this.#read(id, { signal }))?.currentAtMs === undefined) continue;
+      while (this.#running.has(id) && !registry.isOffline(id)) await clock.sleep(busyPauseMs, { signal });
+      if (registry.isOffline(id)) continue;
+      await this.#round(holder, { signal, find: (finding) => job.find(finding) }).catch((error: unknown) => {
+        throwIfAborted(signal);
+        job.find({ where: path, problem: `its copy of the catalog was not renewed: ${toCopysetError(error).message}` });
+      });
+    }
   }
 
   async stop(): Promise<void> {
@@ -115,8 +143,7 @@ export class CatalogCopies {
     return (await readRecord(this.#options.source.kv, catalogCopyCodec, catalogCopyKey(volume), call))?.record;
   }
 
-  async #round(at: number, call: CallOptions): Promise<void> {
-    const holder = this.#holders()[at];
+  async #round(holder: VolumeEntry | undefined, call: Round): Promise<void> {
     if (holder === undefined || !this.#isWriterOf(holder) || this.#running.has(holder.id)) return;
     this.#running.add(holder.id);
     try {
@@ -126,14 +153,14 @@ export class CatalogCopies {
     }
   }
 
-  async #updateIfDue(holder: VolumeEntry, call: CallOptions): Promise<void> {
+  async #updateIfDue(holder: VolumeEntry, call: Round): Promise<void> {
     const { source, clock, periodMs } = this.#options;
     const last = await this.#read(holder.id, call);
     const triedAtMs = Math.floor(clock.wallMs());
     // A disk gets its first copy at once, because the catalog of a new site has no other.
     const sinceMs = last?.triedAtMs ?? (isUrl(holder.path) ? holder.addedAtMs : 0);
     // The difference is negative if the clock was set back.
-    if (Math.abs(triedAtMs - sinceMs) < periodMs) return;
+    if (Math.abs(triedAtMs - sinceMs) < periodMs && call.find === undefined) return;
     const save = (change: Partial<CatalogCopyRecord>) => {
       const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...change });
       return source.kv.commit({ put: [{ key: catalogCopyKey(holder.id), value }], isEssential: true }, call);
@@ -148,8 +175,8 @@ export class CatalogCopies {
   }
 
   /** Steps 1 and 2. Returns the fields of the record that change. */
-  async #update({ id, path }: VolumeEntry, last: CatalogCopyRecord | undefined, call: CallOptions) {
-    const { source, registry, history, clock, periodMs, workDir } = this.#options;
+  async #update({ id, path }: VolumeEntry, last: CatalogCopyRecord | undefined, { find, ...call }: Round) {
+    const { source, registry, history, clock, periodMs, workDir, log } = this.#options;
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
     if (volume === undefined) throw new CopysetError('volume.gone', 'the volume is offline');
     // A volume issues a token only if the catalog has the volume's mark.
@@ -158,25 +185,32 @@ export class CatalogCopies {
     const newest = await readNewestMark(source.kv, call);
     const rootSecret = this.#options.rootSecret();
     const [mark, rootKeyId] = [`${newest?.writer} ${newest?.count}`, rootKeyIdOf(rootSecret)];
-    const nowMs = Math.floor(clock.wallMs());
-    const isFresh = Math.abs(nowMs - (last?.writtenAtMs ?? 0)) < refreshMs;
-    if (last?.mark === mark && last.rootKeyId === rootKeyId && isFresh) return {};
+    const verifiedAtMs = this.#verifiedAtMs.get(id) ?? Number.NEGATIVE_INFINITY;
+    const verifies = find !== undefined || clock.monotonicMs() - verifiedAtMs >= refreshMs;
+    if (last?.mark === mark && last.rootKeyId === rootKeyId && !verifies) return {};
     // A full disk needs its remaining space for compaction.
     if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
     const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
+      const damaged = verifies ? await findDamagedFiles(repository, call) : [];
+      if (damaged.length > 0) {
+        log.warn('A copy of the catalog is damaged. Writing it anew.', { volume: id, file: damaged[0] });
+        find?.({ where: path, problem: `its copy of the catalog is written anew, because ${damaged[0]} is damaged` });
+        await noteDamage(repository, source, damaged, call);
+      }
       await createSnapshot(repository, source, { ...call, scope: 'catalog' });
       await confirmCatalog(call);
-      const keep = { allForMs: keptPeriods * periodMs, daily: 0, weekly: 0 };
+      const keep = { allForMs: damaged.length > 0 ? 0 : keptPeriods * periodMs, daily: 0, weekly: 0 };
       await prune(repository, source, { ...call, keep, nowMs: source.stamps.nowMs() });
     } finally {
       await repository.close();
     }
+    if (verifies) this.#verifiedAtMs.set(id, clock.monotonicMs());
     const replaced = last?.rootKeyId === rootKeyId ? undefined : last?.rootKeyId;
     // A root key that cannot decrypt the data key may be a mistake, so the copy of the previous key stays then.
     if (replaced !== undefined && (await readDataKey(source.kv, rootSecret, call)) !== undefined)
       await deleteCopy(path, replaced, call);
-    return { mark, rootKeyId, writtenAtMs: nowMs };
+    return { mark, rootKeyId };
   }
 }
 

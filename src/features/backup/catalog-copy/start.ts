@@ -16,7 +16,7 @@ export type CatalogCopySettings = {
 const defaultPeriodMs = 60_000;
 
 export function startCatalogCopies(host: Host<CatalogCopySettings>, history: CatalogHistory): Feature {
-  const { stack, storage, store, duties, account, options, runner } = host;
+  const { stack, storage, store, duties, account, options, runner, log } = host;
   const { kv, blocks, writes, stamps } = storage.context;
   const copies = new CatalogCopies({
     source: { kv, blocks, writes, stamps, storeId: store.id },
@@ -29,10 +29,12 @@ export function startCatalogCopies(host: Host<CatalogCopySettings>, history: Cat
     workDir: join(options.directory, 'catalog-copy'),
     clock: systemClock,
     runner,
+    log,
   });
   stack.defer(() => copies.stop());
   return {
     service: {},
+    scrub: (job) => copies.scrub(job),
     report: async (_, call) => {
       const catalogCopies = await copies.status(call);
       const overdue = catalogCopies.filter(({ isOverdue }) => isOverdue);

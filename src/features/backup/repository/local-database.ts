@@ -18,23 +18,22 @@ export function openScratch(directory: string, schema: string): DatabaseSync {
   return database;
 }
 
-/** A cache survives restarts. If its file cannot be opened, it begins empty. */
+/** A cache survives restarts. */
 export function openCache(directory: string, name: string, schema: string): DatabaseSync {
-  const path = pathIn(directory, name);
-  const open = () => {
-    const database = openPrivateDatabase(path, { timeout: 5_000 });
+  const database = openPrivateDatabase(pathIn(directory, name), { timeout: 5_000 });
+  try {
     database.exec(
       `PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -${cacheKiB}; ${schema}`,
     );
     return database;
-  };
-  try {
-    return open();
-  } catch {
-    // The second attempt reports the error if the file was not its cause.
-    for (const suffix of ['', '-wal', '-shm']) rmSync(path + suffix, { force: true });
-    return open();
+  } catch (error) {
+    database.close();
+    throw error;
   }
+}
+
+export function deleteCache(directory: string, name: string): void {
+  for (const suffix of ['-wal', '-shm', '']) rmSync(join(directory, name + suffix), { force: true });
 }
 
 export function inTransaction(database: DatabaseSync, work: () => void): void {

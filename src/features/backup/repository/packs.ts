@@ -23,6 +23,7 @@ export type PackParts = {
   /** Returns a name for a new file. */
   readonly newId: () => string;
   readonly packBytes: number;
+  readonly pause: (options: CallOptions) => Promise<void>;
 };
 
 const maxBlocksPerPack = 8_192;
@@ -50,7 +51,8 @@ export class Packs {
 
   /** Brings the index up to date with the repository. */
   async refresh(options: CallOptions): Promise<void> {
-    const { files, index } = this.#parts;
+    const { files, index, pause } = this.#parts;
+    await index.clearIfDamaged(() => pause(options));
     // The retired packs are read first, because their list is deleted after them.
     await this.#readRetired(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));

@@ -10,8 +10,7 @@ const fields = {
   failure: optional(2, textField),
   /** The last time at which the copy was known to be up to date. */
   currentAtMs: optional(3, uintField),
-  /** When the copy was last written, and the catalog's newest mark before that, as `WRITER COUNT`. */
-  writtenAtMs: optional(4, uintField),
+  /** The catalog's newest mark before the copy was last written, as `WRITER COUNT`. */
   mark: optional(5, textField),
   /** Identifies the root key from which the copy's key is derived. */
   rootKeyId: optional(6, textField),

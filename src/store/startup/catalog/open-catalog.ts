@@ -29,6 +29,7 @@ import type { JournalScrub, ScrubOptions } from '../../kv/journal/scrub.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { verifyCatalogFile } from '../../kv/sqlite/snapshots.ts';
 import type { SqliteKv } from '../../kv/sqlite/sqlite-kv.ts';
+import type { Verification, VerifyOptions } from '../../kv/verification.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
 import { forgetAcceptance, isLossAccepted, useAcceptance } from './accepted-loss.ts';
@@ -54,6 +55,8 @@ export type OpenCatalog = Pick<CatalogService, 'rebuildCatalog'> & {
   readonly kv: Kv;
   /** Only with journals: verifies their files and that of the database. */
   readonly verifyCatalog?: CatalogService['verifyCatalog'];
+  /** Only with journals: works like `kv.verify`, but never gives up a database that they could not rebuild. */
+  readonly verifyRecords?: Kv['verify'];
   /** Only without journals: describes the damage that `kv` has met since the last call, if any. */
   takeDamage?(): string | undefined;
   /** False if the catalog is in PostgreSQL or etcd. */
@@ -107,7 +110,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
   const parts = {
     databasePath: databasePath(folder),
     kv,
-    verifyJournals: (call: { signal: AbortSignal }) => verifyOpenJournals(kv, call),
+    verifyJournals: (call: CallOptions) => verifyOpenJournals(kv, call),
   };
   return {
     kv,
@@ -119,7 +122,9 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     checkSpace: (call) => database.maintain(call),
     journalVolumes: () => kv.journalStatus().members,
     journals: () => kv.journalStatus().places,
-    scrubJournals: (scrub) => kv.scrubJournals(scrub),
+    verifyRecords: async (call = {}) => verifyDatabase(parts, await verifyOpenJournals(kv, call), call),
+    // A journal is repaired from the database, and reading a damaged one would give that up.
+    scrubJournals: async (scrub) => ((await isDamagedLastCopy(parts, scrub)) ? [] : kv.scrubJournals(scrub)),
     moveJournals: async (volumes) => {
       await Promise.all(volumes.map((known) => createJournalFolder(known, clock)));
       await kv.changeJournals(volumes.map(journalPlace));
@@ -275,7 +280,7 @@ export type CatalogParts = {
   readonly databasePath: string;
   /** The open database, if a server is running. */
   readonly kv?: Kv;
-  readonly verifyJournals: (options: { readonly signal: AbortSignal }) => Promise<readonly JournalVerification[]>;
+  readonly verifyJournals: (options: CallOptions) => Promise<readonly JournalVerification[]>;
 };
 
 /** Checks the database and the journals, with or without a running server. Fails if anything is damaged or missing. */
@@ -303,15 +308,32 @@ function summaryOf([first, ...others]: readonly Finding[]): string {
  * An open database that finds damage is given up and rebuilt. While the journals could not rebuild it, only its file is
  * read, so that the server keeps serving the intact records.
  */
+function verifyDatabase(
+  { databasePath: path, kv }: CatalogParts,
+  journals: readonly JournalVerification[],
+  options: VerifyOptions,
+): Promise<Verification> {
+  return kv !== undefined && canRebuild(journals) ? kv.verify(options) : verifyCatalogFile(path, options);
+}
+
+function canRebuild(journals: readonly JournalVerification[]): boolean {
+  const intact = journals.filter(({ state, problems }) => state === 'intact' && problems.length === 0);
+  return 2 * intact.length > journals.length;
+}
+
+async function isDamagedLastCopy(parts: CatalogParts, { signal }: CallOptions): Promise<boolean> {
+  const { problems } = await verifyCatalogFile(parts.databasePath, { signal });
+  return problems.length > 0 && !canRebuild(await parts.verifyJournals({ signal }));
+}
+
 async function checkDatabase(
-  { databasePath: where, kv }: CatalogParts,
+  parts: CatalogParts,
   journals: readonly JournalVerification[],
   { signal }: CallOptions,
 ): Promise<Finding[]> {
-  const intact = journals.filter(({ state, problems }) => state === 'intact' && problems.length === 0);
-  const mayRebuild = kv !== undefined && 2 * intact.length > journals.length;
+  const where = parts.databasePath;
   try {
-    const { problems } = await (mayRebuild ? kv.verify({ signal }) : verifyCatalogFile(where, { signal }));
+    const { problems } = await verifyDatabase(parts, journals, { signal });
     return problems.map((problem) => ({ where, problem }));
   } catch (error) {
     throwIfAborted(signal);

@@ -14,7 +14,7 @@ const memberFindings = {
 } as const;
 
 /** Counts records as the job's progress, and reports all findings. Damage does not make it reject. */
-export async function surveyCatalog(kv: Kv, job: JobControl): Promise<Verification> {
+export async function surveyCatalog(kv: Pick<Kv, 'verify'>, job: JobControl): Promise<Verification> {
   let counted = 0;
   const onProgress = (records: number) => {
     job.advance(Math.max(0, records - counted));
@@ -50,7 +50,11 @@ export function describeDamage([first = '', ...others]: readonly string[], place
 }
 
 function remedyAt(place: string | undefined): string {
-  if (place === undefined) return 'The server restarts, and rebuilds the database from the journals.';
+  if (place === undefined)
+    return (
+      'The server restarts, and rebuilds the database from the journals. If most of them are damaged too, it keeps ' +
+      'running, and `copyset catalog recover` names the remedy.'
+    );
   if (place.startsWith(socketScheme)) return 'A development site has no other copy, so start a new one.';
   if (place.startsWith('postgres'))
     return 'Promote an intact standby of PostgreSQL, take the row from a backup, or delete the row.';

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
+import { nodeConfigName } from '../../../base/config/node-file.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { absoluteLocation, isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -16,6 +17,7 @@ import { devSiteOf } from '../../../clients/admin/dev-site.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { socketScheme } from '../catalog/catalog-url.ts';
+import { databasePath } from '../catalog/database.ts';
 import { assertHasDisk, discoverVolumes, discoverVolumesAt, type VolumeContext } from '../volumes/volumes.ts';
 import { StoreDirectory } from './store-directory.ts';
 import { readStoreFile, type StoreFile } from './store-file.ts';
@@ -42,6 +44,7 @@ export async function openDirectory(options: DirectoryOptions, call: CallOptions
   const configuredPaths = pathsOf(initialVolumes);
   const directory = await readStoreDirectory(options, configuredPaths);
   refuseOtherCatalog(directory, options);
+  if (directory.known.length === 0) await refuseLostVolumes(options);
   if (!directory.initialised) {
     if (typeof initialVolumes !== 'number') assertHasDisk(initialVolumes);
     await makeFirstVolumes(directory, options);
@@ -66,7 +69,9 @@ function refuseOtherCatalog({ catalog }: StoreDirectory, { path }: DirectoryOpti
   if (catalog === unfinishedRestore)
     throw new CopysetError('precondition_failed', `${path} has ${catalog}; run that command again`);
   if (catalog === managedCatalog) {
-    const advice = 'Run `copyset node join`, or `copyset node init` again if that was interrupted';
+    const advice =
+      `If its ${nodeConfigName} is missing or incomplete, restore that file, or adapt a copy from another node. ` +
+      'Otherwise run `copyset node join`, or `copyset node init` again if that was interrupted';
     throw new CopysetError('precondition_failed', `${path} belongs to a site, but is not set up as a node. ${advice}`);
   }
   if (catalog.startsWith(socketScheme)) {
@@ -129,6 +134,15 @@ export async function readStoreDirectory(
     own ?? (await discoverStore(volumesIn(path), shared.clock)) ?? (await recoverStore(path, configuredPaths, shared));
   const file = known ?? { storeId: newId<StoreId>(shared.random), initialised: false, volumes: [] };
   return new StoreDirectory(home, shared, file, own !== undefined);
+}
+
+/** A new store must not take the place of one whose volumes are merely unknown. */
+async function refuseLostVolumes({ home, path }: DirectoryOptions): Promise<void> {
+  if ((await readOwnFile(home, silentLog)) !== undefined) return;
+  const file = join(path, 'store.json');
+  if (!existsSync(file) && !existsSync(databasePath(join(path, 'catalog')))) return;
+  const advice = 'Restore it from a copy, or start the server with all its volumes in the option volumes';
+  throw new CopysetError('format.damaged', `${file} is damaged or missing, and no volumes were found. ${advice}`);
 }
 
 function volumesIn(path: string): string {

@@ -4,10 +4,11 @@
  * disk would make all of them unusable.
  */
 import { resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { raceAbort } from '../../../base/async/abort.ts';
-import { fromUtf8, hex, utf8 } from '../../../base/bytes.ts';
+import { hex } from '../../../base/bytes.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
-import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { devSiteOf, firstDevSiteOr } from '../../../clients/admin/dev-site.ts';
@@ -16,6 +17,7 @@ import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { identify } from '../volumes/volumes.ts';
+import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 import type { KnownVolume } from './store-file.ts';
 
 const fileName = 'root-key.json';
@@ -24,7 +26,7 @@ const nextFileName = 'next-root-key.json';
 /** Returns undefined if the directory has no root key, for example because the key is in the configuration. */
 export async function readRootKey(disk: Disk): Promise<AccessKey | undefined> {
   const bytes = await readWholeFile(disk, fileName);
-  return bytes && parseKey(disk, bytes);
+  return bytes && parseKey(disk, fileName, bytes);
 }
 
 /**
@@ -41,7 +43,7 @@ export async function saveNextRootKey(disk: Disk, key: AccessKey | undefined): P
 async function takeNextRootKey(disk: Disk): Promise<void> {
   const bytes = await readWholeFile(disk, nextFileName);
   if (bytes === undefined) return;
-  await writeRootKey(disk, parseKey(disk, bytes));
+  await writeRootKey(disk, parseKey(disk, nextFileName, bytes));
   await disk.remove(nextFileName);
 }
 
@@ -49,8 +51,8 @@ export async function writeRootKey(disk: Disk, key: AccessKey): Promise<void> {
   await replaceFile(disk, fileName, printKey(key));
 }
 
-function printKey(key: AccessKey): Uint8Array {
-  return utf8(`${JSON.stringify(key, null, 2)}\n`);
+function printKey({ accessKeyId, secretAccessKey }: AccessKey): Uint8Array {
+  return printCheckedJson({ accessKeyId, secretAccessKey });
 }
 
 /** Reads the root key for a command. Any user who can read the data directory has full control of the store. */
@@ -61,15 +63,15 @@ export async function keyOfDirectory(directory: string): Promise<AccessKey | und
   return own ?? (site === undefined ? undefined : readRootKey(openOsDisk(site)));
 }
 
-function parseKey(disk: Disk, bytes: Uint8Array): AccessKey {
-  const match = /"accessKeyId":\s*"([A-Z0-9]{3,128})",\s*"secretAccessKey":\s*"([^"]{8,128})"/.exec(
-    fromUtf8(bytes) ?? '',
-  );
-  if (match?.[1] !== undefined && match[2] !== undefined) return { accessKeyId: match[1], secretAccessKey: match[2] };
-  throw new CopysetError(
-    'format.damaged',
-    `${disk.root}/${fileName} does not contain a key; restore it, or delete it to create a new key`,
-  );
+function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
+  const { accessKeyId = '', secretAccessKey = '' } = parseCheckedJson<AccessKey>(bytes);
+  if (/^[A-Z0-9]{3,128}$/.test(accessKeyId) && /^.{8,128}$/.test(secretAccessKey))
+    return { accessKeyId, secretAccessKey };
+  const advice =
+    name === fileName
+      ? 'Restore it from another node, a volume or your own copy. Without the file, a single server creates a new key'
+      : 'Delete it, start the server, and repeat `copyset key replace-root`';
+  throw new CopysetError('format.damaged', `${disk.root}/${name} is damaged. ${advice}`);
 }
 
 /** A volume that does not answer within this time is skipped. */
@@ -80,19 +82,28 @@ export type RootKeyOptions = {
   readonly volumes: readonly KnownVolume[];
   readonly random: Random;
   readonly log: Log;
+  /** Recognizes the key in an older version of a file, which must not overwrite the copies of its successor. */
+  readonly isReplaced?: (key: AccessKey) => Promise<boolean>;
 };
 
 /**
- * Returns the key from the data directory, or else a copy from a volume, or else a new key. Missing and outdated key
- * files are rewritten.
+ * Returns the key from the data directory, or else a copy from a volume, or else a new key. Missing, damaged and
+ * outdated key files are rewritten. A damaged key is never replaced by a new one.
  */
-export async function loadRootKey({ home, volumes, random, log }: RootKeyOptions): Promise<AccessKey> {
+export async function loadRootKey({ home, volumes, random, log, isReplaced }: RootKeyOptions): Promise<AccessKey> {
   await takeNextRootKey(home);
-  const own = await readRootKey(home);
   const copies = await Promise.all(volumes.map((volume) => onVolume(volume, readRootKey, log)));
-  const key = own ?? copies.find((copy) => copy !== undefined) ?? newAccessKey(random);
-  if (own === undefined) await writeRootKey(home, key);
-  const outdated = volumes.filter((_, at) => copies[at]?.secretAccessKey !== key.secretAccessKey);
+  const own = await readRootKey(home).catch((error: unknown) => {
+    if (!isCopysetError(error, 'format.damaged') || copies.every((copy) => copy === undefined)) throw error;
+    return undefined;
+  });
+  const found = [own, ...copies].filter((each) => each !== undefined);
+  const replaced = await Promise.all(found.map(async (each) => isReplaced?.(each)));
+  const key = found.find((_, at) => replaced[at] !== true) ?? found[0] ?? newAccessKey(random);
+  if (key !== own) await writeRootKey(home, key);
+  if (key !== own && found.length > 0)
+    log.warn('The root key was missing, damaged or outdated. It was restored from a volume.', { path: home.root });
+  const outdated = volumes.filter((_, at) => !isDeepStrictEqual(copies[at], key));
   await Promise.all(outdated.map((volume) => onVolume(volume, (disk) => writeRootKey(disk, key), log)));
   return key;
 }

@@ -88,6 +88,12 @@ describe('a data directory', () => {
     await expect(open(places)).rejects.toMatchObject({ code: 'volume.foreign' });
   });
 
+  it('does not become a new store if its own file is damaged and no volumes are found', async () => {
+    await identityOf(await open([{ path: join(path, 'disk') }]));
+    await writeFile(join(path, 'store.json'), '');
+    await expect(open()).rejects.toThrow('no volumes were found');
+  });
+
   it('can be moved', async () => {
     const before = await identityOf(await open());
     const moved = `${path}-moved`;

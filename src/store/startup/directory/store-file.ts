@@ -3,13 +3,13 @@
  * catalog may have to be rebuilt from their journals. If the file is lost, the volumes under `volumes/` are found by
  * their identity files. The format is described in docs/formats/data-directory.md.
  */
-import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 
 /**
  * `path` is absolute. In the file, paths inside the data directory are relative to it, so that the directory can be
@@ -28,14 +28,19 @@ export type StoreFile = {
   readonly node?: string | undefined;
 };
 
+type Content = StoreFile & { readonly format: number };
+
 const fileName = 'store.json';
 
 /** Returns undefined if the file does not exist. */
 export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> {
   const bytes = await readWholeFile(disk, fileName);
   if (bytes === undefined) return undefined;
-  const content = parse(bytes);
-  if (content === undefined) throw new CopysetError('format.damaged', `${disk.root}/${fileName} is damaged`);
+  const content = parseCheckedJson<Content>(bytes);
+  if (!isComplete(content)) {
+    const advice = 'Restore it from a copy, or move it away and start the server with all its volumes configured';
+    throw new CopysetError('format.damaged', `${disk.root}/${fileName} is damaged. ${advice}`);
+  }
   requireFormatLevel(content.format, `The store in ${disk.root}`, 'store');
   return {
     ...content,
@@ -43,26 +48,19 @@ export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> 
   };
 }
 
-function parse(bytes: Uint8Array): (StoreFile & { readonly format: number }) | undefined {
-  try {
-    const value = JSON.parse(fromUtf8(bytes) ?? '') as Partial<StoreFile & { format: number }>;
-    if (
-      typeof value.format !== 'number' ||
-      typeof value.storeId !== 'string' ||
-      typeof value.initialised !== 'boolean' ||
-      !Array.isArray(value.volumes)
-    )
-      return undefined;
-    return value as StoreFile & { format: number };
-  } catch {
-    return undefined; // JSON.parse throws only SyntaxError
-  }
+function isComplete(content: Partial<Content>): content is Content {
+  return (
+    typeof content.format === 'number' &&
+    typeof content.storeId === 'string' &&
+    typeof content.initialised === 'boolean' &&
+    Array.isArray(content.volumes)
+  );
 }
 
 export async function writeStoreFile(disk: Disk, file: StoreFile): Promise<void> {
   const volumes = file.volumes.map(({ id, path }) => ({ id, path: relativeTo(disk.root, path) }));
   const content = { format: firstFormatLevel, ...file, volumes };
-  await replaceFile(disk, fileName, utf8(`${JSON.stringify(content, null, 2)}\n`));
+  await replaceFile(disk, fileName, printCheckedJson(content));
 }
 
 function relativeTo(root: string, path: string): string {

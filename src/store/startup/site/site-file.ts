@@ -2,13 +2,12 @@
  * `site.json` in the data directory has what a node of a site with managed etcd must know before its catalog answers.
  * The format is described in docs/formats/data-directory.md.
  */
-import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
-import { crc32c } from '../../../base/hash.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { parseCheckedJson, printCheckedJson } from '../directory/checked-json.ts';
 
 /** A member of etcd on this node. `folder` is relative to the data directory, and is never used for another member. */
 export type OwnMember = { readonly id: string; readonly folder: string };
@@ -56,10 +55,7 @@ export async function findSiteFile(directory: string): Promise<SiteFile | undefi
   const bytes = await readWholeFile(openOsDisk(directory), fileName);
   if (bytes === undefined) return undefined;
   const path = `${directory}/${fileName}`;
-  const { crc32c: expected, ...content } = parse(bytes);
-  // An operator who edits the file removes its checksum.
-  if (expected !== undefined && expected !== checksumOf(content)) throw damaged(path);
-  const { format, ...file } = content;
+  const { format, ...file } = parseCheckedJson<SiteFile & { format: number }>(bytes);
   if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`, 'store');
   const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
   if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
@@ -87,19 +83,5 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
 }
 
 export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
-  const content = { format: firstFormatLevel, ...file };
-  const text = JSON.stringify({ crc32c: checksumOf(content), ...content }, null, 2);
-  await replaceFile(openOsDisk(directory), fileName, utf8(`${text}\n`));
-}
-
-function checksumOf(content: object): number {
-  return crc32c(utf8(JSON.stringify(content)));
-}
-
-function parse(bytes: Uint8Array): Partial<SiteFile & { format: number; crc32c: number }> {
-  try {
-    return JSON.parse(fromUtf8(bytes) ?? '') ?? {};
-  } catch {
-    return {}; // JSON.parse throws only SyntaxError.
-  }
+  await replaceFile(openOsDisk(directory), fileName, printCheckedJson({ format: firstFormatLevel, ...file }));
 }

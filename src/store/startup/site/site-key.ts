@@ -4,7 +4,7 @@
  * never on a volume, in the catalog or in a backup.
  */
 import { fromUtf8, hex, utf8 } from '../../../base/bytes.ts';
-import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
+import { isDamagedKey, newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -13,14 +13,13 @@ import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 
 const fileName = 'site-key';
 const nextFileName = 'next-site-key';
-const prefix = 'copyset-site-key-';
 const minLength = 32;
 const howToRestore =
   `Copy it from another node of the site. If there is none, write a new random word of ${minLength} or more ` +
   'characters into it';
 
 export function newSiteKey(random: Random): string {
-  return printChecked(prefix, random.bytes(32));
+  return newCheckedKey('site', random);
 }
 
 /**
@@ -37,10 +36,7 @@ export function parseSiteKey(text: string, source: string): string {
 }
 
 function isComplete(key: string): boolean {
-  // A valid checksum shows that a key is one of Copyset's even if its prefix is damaged.
-  const bytes = readChecked('', key.slice(prefix.length));
-  if (bytes !== undefined) return key === printChecked(prefix, bytes);
-  return !key.startsWith(prefix) && key.length >= minLength && !/[\s\p{Cc}]/u.test(key);
+  return !isDamagedKey('site', key) && key.length >= minLength && !/[\s\p{Cc}]/u.test(key);
 }
 
 /** Rejects with `not_found` if the data directory has no site key. */
