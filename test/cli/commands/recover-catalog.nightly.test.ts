@@ -1,9 +1,11 @@
 /** The tests of each kind of damage check its diagnosis. This file has the cases that belong to none of them. */
 import { cp, glob, readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, test } from 'vitest';
 import { newId, type StoreId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
+import { dataKeyKey } from '../../../src/store/catalog/records/data-key.ts';
 import { restoreCatalog } from '../../../src/store/startup/catalog/restore-catalog.ts';
 import { withFolder } from '../../store/disks/with-folder.ts';
 import { expectDiagnosis, followDiagnosis } from '../../support/advice.ts';
@@ -88,7 +90,9 @@ describe('a single server', { timeout: 60_000 }, () => {
   test('is not given up by a scrub while the journals could not rebuild it', async () => {
     await using site = await start();
     await damageSnapshots(site, '*');
-    await remove(site, 'catalog');
+    using database = new DatabaseSync(join(site.directory, 'catalog/catalog.sqlite'));
+    const loseRecord = () => database.prepare('DELETE FROM entries WHERE key = ?').run(dataKeyKey).changes;
+    await expect.poll(loseRecord).toBe(1);
     const scrub = (await Array.fromAsync(site.admin.scrub({}))).at(-1);
     expect(scrub?.state).toBe('failed');
     expect((await site.admin.status({})).problems.join()).toContain('The catalog is damaged');

@@ -49,6 +49,7 @@ export async function runCase(store: SweptStore, path: string): Promise<Outcome>
   await readEverything(store);
   if (path.includes('catalog-copy')) await checkCatalogCopies(store);
   const isReported = path.startsWith('backup/') && (await isBackupDamaged(store));
+  expect(isReported).toBe(/^backup\/(catalog|packs|snapshots)\//.test(path));
   if (path.includes('backup')) await checkNextBackup(store);
   if (wasRefused) return 'refused';
   if (lacksKey) return 'key missing';

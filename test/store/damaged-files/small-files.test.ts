@@ -1,5 +1,5 @@
 /** The sweep tries one place in each file. These files are small enough to try all. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -44,6 +44,8 @@ test.each<[string, Use, Use]>([
   const [bytes, content] = [readFileSync(path), await read(path)];
   const flipped = [...bytes].map((byte, at) => bytes.with(at, byte ^ 1));
   for (const damaged of [...flipped, new Uint8Array(bytes.length), bytes.subarray(0, -5)]) {
+    // Truncating the file instead would make some file systems sync it.
+    rmSync(path);
     writeFileSync(path, damaged);
     const found = await read(path).catch((error: Error) => error);
     if (found instanceof Error) expect(found.message).toContain(path);

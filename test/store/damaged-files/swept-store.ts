@@ -1,6 +1,6 @@
 /** A store whose files were saved at two moments, so that every case of the sweep can begin with the same ones. */
 import { execFile } from 'node:child_process';
-import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { link, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import { rotated } from '../../../src/base/encryption/master-keys.ts';
@@ -59,6 +59,7 @@ export class SweptStore {
       await this.stop(signal);
     }
     await this.#save('latest');
+    for (const { root, directory } of this.machines) await link(join(directory, 'lock'), `${root}-lock`);
   }
 
   start(machine: Machine, ...flags: readonly string[]): Promise<void> {
@@ -98,6 +99,11 @@ export class SweptStore {
   async reset(): Promise<void> {
     await this.stop('SIGKILL');
     await Promise.all(this.machines.map((machine) => replace(machine.root, this.#saved('latest', machine))));
+    // With another lock file, a server would take its data directory for a copy.
+    for (const { root, directory } of this.machines) {
+      await rm(join(directory, 'lock'));
+      await link(`${root}-lock`, join(directory, 'lock'));
+    }
   }
 
   /** Puts back all files, and damages the first of `paths` to which the fault applies. Returns that path, if any. */

@@ -88,8 +88,7 @@ async function verifyOffline(
   scope: VerifyScope,
   job: JobControl,
 ): Promise<void> {
-  const verifyJournals = (options: { readonly signal: AbortSignal }) =>
-    verifyPlaces(store.local.map(journalPlace), store.storeId, options);
+  const verifyJournals = (options: CallOptions) => verifyPlaces(store.local.map(journalPlace), store.storeId, options);
   await verifyCatalog({ databasePath: databasePath(folder), verifyJournals }, scope, job);
 }
 

@@ -313,7 +313,15 @@ function verifyDatabase(
   journals: readonly JournalVerification[],
   options: VerifyOptions,
 ): Promise<Verification> {
-  return kv !== undefined && canRebuild(journals) ? kv.verify(options) : verifyCatalogFile(path, options);
+  return kv !== undefined && canRebuild(journals) ? kv.verify(options) : verifyFile(path, options);
+}
+
+/** A file that cannot be opened is a finding, too. */
+function verifyFile(path: string, options: VerifyOptions): Promise<Verification> {
+  return verifyCatalogFile(path, options).catch((error: unknown) => {
+    throwIfAborted(options.signal);
+    return { revision: 0, records: 0, problems: [toCopysetError(error).message], members: [] };
+  });
 }
 
 function canRebuild(journals: readonly JournalVerification[]): boolean {
@@ -322,7 +330,7 @@ function canRebuild(journals: readonly JournalVerification[]): boolean {
 }
 
 async function isDamagedLastCopy(parts: CatalogParts, { signal }: CallOptions): Promise<boolean> {
-  const { problems } = await verifyCatalogFile(parts.databasePath, { signal });
+  const { problems } = await verifyFile(parts.databasePath, { signal });
   return problems.length > 0 && !canRebuild(await parts.verifyJournals({ signal }));
 }
 
