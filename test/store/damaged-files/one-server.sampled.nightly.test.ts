@@ -1,3 +1,4 @@
+import { sized } from '../../support/size.ts';
 import { sweep } from './sweep.ts';
 
-await sweep('one server');
+await sweep('one server', sized({ sample: 1, full: 5 }));

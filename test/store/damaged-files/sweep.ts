@@ -5,17 +5,15 @@
  */
 import { afterAll, test } from 'vitest';
 import { seedsToRun, trace } from '../../support/seeds.ts';
-import { sized } from '../../support/size.ts';
 import { type FaultName, faults } from './faults.ts';
 import { checkTheChecks, runCase } from './run-case.ts';
 import { type Shape, SweptStore } from './swept-store.ts';
 
 const [seed = 1] = seedsToRun(1, 1);
 const faultNames = Object.keys(faults) as FaultName[];
-const faultsPerKind = sized({ sample: 1, full: faultNames.length });
 
 /** Fills a store, and declares a test for each case. */
-export async function sweep(shape: Shape): Promise<void> {
+export async function sweep(shape: Shape, faultsPerKind: number): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const store = stack.use(await SweptStore.create(shape));
   await store.fill();

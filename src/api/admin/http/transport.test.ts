@@ -210,7 +210,7 @@ describe('over the socket', () => {
   test.each([
     [{}, 'drainVolume: volume is missing'],
     [{ volume: 1 }, 'drainVolume: volume must be of type string'],
-    [{ volume: 'a', force: true }, 'drainVolume: unknown field "force"'],
+    [{ volume: 'a', hurry: true }, 'drainVolume: unknown field "hurry"'],
     [[], 'drainVolume: the input must be an object'],
   ])('the input %j is refused', async (input, message) => {
     const draining = connectAdmin(folder).drainVolume(input as { volume: string });

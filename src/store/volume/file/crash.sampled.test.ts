@@ -8,11 +8,11 @@ describe('a file volume', () => {
   });
 
   test('keeps it if disk calls fail, and is retired by a failed sync', async () => {
-    await surviveFaults(sized({ sample: 25, full: 2_000 }));
+    await surviveFaults(sized({ sample: 40, full: 2_000 }));
   });
 
   test('loses at most one block to a damaged byte, and never returns damaged data', async () => {
-    await surviveDamage(sized({ sample: 10, full: 2_000 }));
+    await surviveDamage(sized({ sample: 25, full: 2_000 }));
   });
 
   /** A disk without a promise that the volume builds on must show in these tests, or they show nothing. */
