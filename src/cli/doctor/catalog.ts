@@ -117,13 +117,14 @@ type PostgresState = {
   readonly instance: string;
   readonly version: number;
   readonly fsync: string;
+  readonly checksums: string;
   readonly synchronous: string;
   readonly now: Date;
 };
 
 const stateQuery = `SELECT pg_is_in_recovery() AS standby, current_setting('server_version_num')::int AS version,
   current_setting('fsync') AS fsync, current_setting('synchronous_standby_names') AS synchronous,
-  clock_timestamp() AS now, ${currentInstance} AS instance`;
+  current_setting('data_checksums') AS checksums, clock_timestamp() AS now, ${currentInstance} AS instance`;
 
 async function checkPostgres(url: string): Promise<readonly Diagnosis[]> {
   const [primary, name] = [await findPrimary(url), serverName(url)];
@@ -161,7 +162,10 @@ async function queryRow(url: string, query: string, values: unknown[] = []): Pro
   }
 }
 
-function checkPrimary(name: string, { version, fsync, synchronous, now }: PostgresState): readonly Diagnosis[] {
+function checkPrimary(
+  name: string,
+  { version, fsync, checksums, synchronous, now }: PostgresState,
+): readonly Diagnosis[] {
   const difference = Math.abs(now.getTime() - systemClock.wallMs());
   const found: (Diagnosis | false)[] = [
     version < oldestPostgres && {
@@ -175,6 +179,12 @@ function checkPrimary(name: string, { version, fsync, synchronous, now }: Postgr
       state: 'problem',
       message: `${name} runs with fsync=off: a power failure can destroy the catalog.`,
       fix: 'Set fsync = on in postgresql.conf.',
+    },
+    checksums === 'off' && {
+      check: 'catalog',
+      state: 'warning',
+      message: `${name} runs with data_checksums=off: damage to its files can hide records from requests.`,
+      fix: 'Stop each server of PostgreSQL in turn, and run `pg_checksums --enable` on its data directory.',
     },
     synchronous === '' && {
       check: 'catalog',

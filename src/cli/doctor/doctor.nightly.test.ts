@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { copyset, startDev } from '../../../test/support/dev-process.ts';
+import { createWithoutChecksums } from '../../../test/support/postgres-checksums.ts';
 import { runWithText } from '../../../test/support/run-command.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
@@ -111,11 +112,13 @@ const noPostgres = whyNoPostgres();
 const skipped = noPostgres === undefined ? '' : `, skipped: ${noPostgres}`;
 
 test.skipIf(noPostgres !== undefined)(`checks PostgreSQL and its settings${skipped}`, async () => {
+  await createWithoutChecksums(join(folder, 'postgres'));
   const server = await startLocalPostgres({ directory: join(folder, 'postgres'), settings: ['fsync=off'] });
   const found = await checkCatalog({ catalog: server.url });
   await server.stop();
   expect(found.map(({ message }) => message)).toEqual([
     expect.stringContaining('fsync=off'),
+    expect.stringContaining('data_checksums=off'),
     expect.stringContaining('no synchronous standby'),
   ]);
   expect(await checkCatalog({ catalog: server.url })).toMatchObject([{ state: 'problem', fix: expect.any(String) }]);

@@ -15,7 +15,7 @@ import { newId, type ProcessId } from '../../base/ids.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { rootKeyIdOf } from '../access/data-key.ts';
+import { isReplacedKey, rootKeyIdOf } from '../access/data-key.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -102,9 +102,10 @@ export async function openNode(
   const options = { ...given, ...environment };
   const own = { ...options.own, isShared: true };
   const { clock, random, log, memory } = own;
-  const key = await rootKeyOf(options);
+  requireRootKey(options);
   const { kv: database, close } = await waitForDatabase(options, call);
   stack.defer(close);
+  const key = options.rootKey ?? (await storedRootKey(options, database, call));
   const process = newId<ProcessId>(random);
   const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
   const transport = { encryptsBlocks, memory, silenceMs: leaseMs };
@@ -171,14 +172,15 @@ function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {
 }
 
 /** A PostgreSQL server in the data directory has only this node, so the key can be in the data directory too. */
-async function rootKeyOf({ rootKey, url, own }: NodeOptions): Promise<AccessKey> {
-  if (rootKey !== undefined) return rootKey;
-  if (url !== 'postgres') {
-    const advice = 'set root-access-key-id and root-secret-key-file';
-    throw new CopysetError('request.invalid', `the nodes of a site need the same root key: ${advice}`);
-  }
+function requireRootKey({ rootKey, url }: NodeOptions): void {
+  if (rootKey !== undefined || url === 'postgres') return;
+  const advice = 'set root-access-key-id and root-secret-key-file';
+  throw new CopysetError('request.invalid', `the nodes of a site need the same root key: ${advice}`);
+}
+
+async function storedRootKey({ own }: NodeOptions, kv: Kv, call: CallOptions): Promise<AccessKey> {
   const volumes = (await readOwnFile(own.home, own.log))?.volumes.filter(({ path }) => !isUrl(path)) ?? [];
-  return loadRootKey({ ...own, volumes });
+  return loadRootKey({ ...own, volumes, isReplaced: (key) => isReplacedKey(kv, key.secretAccessKey, call) });
 }
 
 async function waitForDatabase(options: Starting, call: CallOptions): Promise<Database> {

@@ -1,7 +1,7 @@
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
@@ -34,3 +34,21 @@ test.skipIf(missing !== undefined)(
     }
   },
 );
+
+test.skipIf(missing !== undefined)(`an older root-key.json is replaced by a volume's copy${skipped}`, async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'copyset-dev-postgres-'));
+  onTestFinished(() => rm(directory, { recursive: true, force: true }));
+  const path = join(directory, 'root-key.json');
+  const keyOfRun = async (...command: string[]) => {
+    await using server = await startDev(directory, '--catalog', 'postgres');
+    const key = await readFile(path, 'utf8');
+    if (command.length > 0) expect(await copyset(...command, '--dir', directory)).toMatchObject({ code: 0 });
+    await server.end();
+    return key;
+  };
+  const older = await keyOfRun('key', 'replace-root');
+  const current = await keyOfRun();
+  expect(current).not.toBe(older);
+  await writeFile(path, older);
+  expect(await keyOfRun()).toBe(current);
+});

@@ -59,7 +59,7 @@ test.skipIf(missing !== undefined)(
     expect((await commandOn(node, 'catalog', 'verify')).code).not.toBe(0);
     const key = /\b4f[0-9a-f]+/.exec(message)?.[0];
     const page = await readFile(new URL('../../../docs/operating/damaged-catalog.md', import.meta.url), 'utf8');
-    const remedy = page.match(/^ {4,}(DELETE|BEGIN|UPDATE)\b.*$/gm)?.join('\n') ?? '';
+    const remedy = page.match(/^ {4,}(REINDEX|DELETE|BEGIN|UPDATE)\b.*$/gm)?.join('\n') ?? '';
     const before = () => sql.query(remedy.replace('KEY', String(key)));
     await followAdvice('catalog.damaged', node.directory, { before });
     const blocks = async () => (await node.status()).volumes.reduce((sum, volume) => sum + volume.blocks, 0);

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { createWithoutChecksums } from '../../../../test/support/postgres-checksums.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { type LocalPostgres, startLocalPostgres } from '../../startup/catalog/local-postgres.ts';
@@ -14,13 +15,14 @@ import { openPostgresKv } from './postgres-kv.ts';
 const missing = whyNoPostgres();
 if (missing !== undefined) test.skip(`damage in PostgreSQL: skipped: ${missing}`);
 
+const pageBytes = 8192;
 const record = put('the key', 'the value');
 const { key } = record;
 let directory: string;
 let server: LocalPostgres;
 let stores = 0;
 
-const start = () => startLocalPostgres({ directory, settings: ['fsync=off', 'ignore_checksum_failure=on'] });
+const start = () => startLocalPostgres({ directory, settings: ['fsync=off'] });
 
 async function sql(text: string): Promise<Record<string, string> | undefined> {
   const client = new pg.Client({ connectionString: server.url, options: `-c search_path=store${stores}` });
@@ -48,6 +50,10 @@ async function newStore(): Promise<Kv> {
 
 async function withDamagedFile(relation: string, damage: (image: Buffer) => void): Promise<Kv> {
   await (await newStore()).close();
+  return reopenDamaged(relation, damage);
+}
+
+async function reopenDamaged(relation: string, damage: (image: Buffer) => void): Promise<Kv> {
   const row = await sql(
     `SELECT current_setting('data_directory') || '/' || pg_relation_filepath('${relation}') AS path`,
   );
@@ -64,9 +70,15 @@ async function expectReported(kv: Kv): Promise<void> {
   await refused(kv.confirmReads(2), 'catalog.damaged');
 }
 
+async function followAdvice(kv: Kv): Promise<void> {
+  await sql(/REINDEX TABLE \S+/.exec(String((await kv.verify()).problems))?.[0] ?? '');
+  expect((await kv.verify()).problems).toEqual([]);
+}
+
 describe.skipIf(missing !== undefined)('damage in PostgreSQL', () => {
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), 'copyset-postgres-'));
+    await createWithoutChecksums(directory);
     server = await start();
   });
 
@@ -100,8 +112,51 @@ describe.skipIf(missing !== undefined)('damage in PostgreSQL', () => {
   test('a flipped bit in the index is noticed, and the advice repairs it', async () => {
     const kv = await withDamagedFile('entries_pkey', (image) => image.write('u', image.indexOf('the key')));
     await expectReported(kv);
-    await sql(/REINDEX TABLE \S+/.exec(String((await kv.verify()).problems))?.[0] ?? '');
-    await kv.confirmReads(2);
+    await followAdvice(kv);
+  });
+
+  test('the advice repairs an index that lacks a record', async () => {
+    // The field `pd_lower` of the only leaf is the end of its list of items.
+    const at = pageBytes + 12;
+    const kv = await withDamagedFile('entries_pkey', (image) => image.writeUInt16LE(image.readUInt16LE(at) - 4, at));
+    await expectReported(kv);
+    await followAdvice(kv);
+  });
+
+  test('a flipped bit in the high key of a leaf does not cut ranges short', async () => {
+    const filled = await newStore();
+    await Promise.all(Array.from({ length: 600 }, (_, at) => filled.commit({ put: [put(`key-${1000 + at}`, '')] })));
+    await filled.close();
+    let lastOfLeaf = 0;
+    const kv = await reopenDamaged('entries_pkey', (image) => {
+      // The high key is the first item of the leaf, and a copy of the first key of the next leaf.
+      const at = image.indexOf('key-', pageBytes + (image.readUInt16LE(pageBytes + 24) & 0x7fff));
+      lastOfLeaf = Number(image.toString('latin1', at + 4, at + 8)) - 1;
+      image.write('o', at);
+    });
+    const [from, to] = [utf8(`key-${lastOfLeaf}+`), utf8('l')];
+    await refused(kv.range({ from: utf8('k'), to, limit: 1000 }), 'catalog.damaged');
+    await refused(kv.range({ from, to, limit: 1 }), 'catalog.damaged');
+    expect(await kv.commit({ expect: [{ kind: 'empty-range', from, to }] })).toMatchObject({ committed: false });
+    await expectReported(kv);
+    await followAdvice(kv);
+  });
+
+  const damageAndRepair = async (kv: Kv) => {
+    await sql('CREATE TABLE saved AS TABLE entries; DELETE FROM entries');
+    await expectReported(kv);
+    await sql('INSERT INTO entries TABLE saved');
+  };
+  test.each([
+    ['the index was rebuilt', () => sql('REINDEX TABLE entries')],
+    ['rows were restored', damageAndRepair],
+  ])('reads are not confirmed if %s since they began', async (_, repair) => {
+    const kv = await newStore();
+    const { revision } = await kv.status();
+    await repair(kv);
+    await refused(kv.confirmReads(revision), 'busy');
+    await kv.commit({ put: [record] });
+    await kv.confirmReads((await kv.status()).revision);
   });
 
   const readLog = (kv: Kv) => kv.changes(0, 10);

@@ -33,11 +33,12 @@ import { damage, runVerification, sharedConfirmation, type VerifiedSoFar } from 
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { commitBatch } from './commit-batch.ts';
 import {
+  boundedScan,
   type EntryRow,
   entryColumns,
   entryOf,
-  type HeadRow,
   headColumn,
+  type RangeRow,
   rangeOf,
   rangeStatement,
   readHead,
@@ -99,9 +100,12 @@ export class PostgresKv implements Kv {
   /** Essential commits have their own queue, so that they can pass the commits that wait after a failover. */
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
   readonly #confirm = sharedConfirmation(this);
-  /** The highest revision that `status` has returned, and the highest that it has returned from a former primary. */
+  /** The highest revision that `status` has returned. */
   #newestStatus: Revision = -1;
-  #newestOfFormerPrimary: Revision = -1;
+  /** Reads that began at this revision or earlier are never confirmed. */
+  #newestDoubted: Revision = -1;
+  #indexFile: number | undefined;
+  #hasFailedVerification = false;
   #session: Promise<Session> | undefined;
   /** The last session that was opened, even if it was lost since. */
   #latest: Session | undefined;
@@ -136,8 +140,8 @@ export class PostgresKv implements Kv {
       const isShort = to !== undefined && limit <= maxShortRange;
       const rows = isShort
         ? await this.#shortRanges.read({ from, to }, options)
-        : await this.#read<HeadRow & EntryRow>(rangeStatement(this.#names, query));
-      return rangeOf(rows, query);
+        : await this.#read<RangeRow>(rangeStatement(this.#names, query));
+      return rangeOf(this.#names, rows, query);
     });
   }
 
@@ -173,13 +177,21 @@ export class PostgresKv implements Kv {
   }
 
   verify(options: VerifyOptions = {}): Promise<Verification> {
-    return this.#admit(options, () => runVerification(this.#verifySteps(options), options));
+    return this.#admit(options, async () => {
+      const found = await runVerification(this.#verifySteps(options), options);
+      // The damage may have lasted until this verification.
+      if (this.#hasFailedVerification) this.#doubtEarlierReads();
+      this.#hasFailedVerification = found.problems.length > 0;
+      return found;
+    });
   }
 
   async confirmReads(since: Revision, options: CallOptions = {}): Promise<void> {
     await this.#confirm(options);
-    if (since <= this.#newestOfFormerPrimary)
-      throw new CopysetError('busy', `PostgreSQL has failed over since revision ${since}; read the catalog again`);
+    await this.status(options); // This call notices a rebuilt index.
+    if (since > this.#newestDoubted) return;
+    const problem = `PostgreSQL has failed over or was repaired since revision ${since}`;
+    throw new CopysetError('busy', `${problem}; read the catalog again`);
   }
 
   members(options: CallOptions = {}): Promise<DatabaseMembers> {
@@ -206,6 +218,11 @@ export class PostgresKv implements Kv {
   #refuseEnded({ signal }: CallOptions): void {
     throwIfAborted(signal);
     if (this.#closing !== undefined) throw new CopysetError('closed', 'the catalog was closed');
+  }
+
+  /** A verification says nothing about reads from a former primary, or from files that were repaired since. */
+  #doubtEarlierReads(): void {
+    this.#newestDoubted = this.#newestStatus;
   }
 
   async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
@@ -236,16 +253,13 @@ export class PostgresKv implements Kv {
   }
 
   /** The statement has a constant limit, so that PostgreSQL never plans to read and sort a whole range. */
-  async #readRanges(ranges: readonly ShortRange[]): Promise<readonly (HeadRow & EntryRow)[][]> {
-    const { entries, head } = this.#names;
-    const rows = await this.#read<HeadRow & EntryRow & Numbered>({
+  async #readRanges(ranges: readonly ShortRange[]): Promise<readonly RangeRow[][]> {
+    const scan = boundedScan(this.#names, { from: 'asked.low', to: 'asked.high', limit: String(maxShortRange + 1) });
+    const rows = await this.#read<RangeRow & Numbered>({
       name: 'ranges',
-      text: `SELECT (SELECT ${headColumn} FROM ${head} AS head), asked.number::int, found.*
+      text: `SELECT (SELECT ${headColumn} FROM ${this.#names.head} AS head), asked.number::int, found.*
              FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS asked (low, high, number)
-             LEFT JOIN LATERAL (
-               SELECT ${entryColumns} FROM ${entries}
-               WHERE key >= asked.low AND key < asked.high ORDER BY key LIMIT ${maxShortRange + 1}
-             ) AS found ON true ORDER BY asked.number, found.key`,
+             LEFT JOIN LATERAL (${scan}) AS found ON true ORDER BY asked.number, found.key`,
       values: [ranges.map(({ from }) => asBuffer(from)), ranges.map(({ to }) => asBuffer(to))],
     });
     const byRange = Map.groupBy(rows, ({ number }) => number - 1);
@@ -254,7 +268,9 @@ export class PostgresKv implements Kv {
 
   async #status(): Promise<KvStatus> {
     const session = await this.#settled();
-    const { revision, trimmedTo } = await readHead(session, this.#names);
+    const { revision, trimmedTo, indexFile } = await readHead(session, this.#names);
+    if (indexFile !== this.#indexFile) this.#doubtEarlierReads();
+    this.#indexFile = indexFile;
     this.#newestStatus = Math.max(this.#newestStatus, revision);
     return { revision, trimmedTo, incarnation: session.incarnation };
   }
@@ -282,7 +298,7 @@ export class PostgresKv implements Kv {
   #reconnect(failed: Promise<Session> | undefined): Promise<Session> {
     if (this.#session !== failed) return this.#connected();
     const session = openSession(this.#options, this.#latest).then((opened) => {
-      if (opened.incarnation !== this.#latest?.incarnation) this.#newestOfFormerPrimary = this.#newestStatus;
+      if (opened.incarnation !== this.#latest?.incarnation) this.#doubtEarlierReads();
       this.#latest = opened;
       return opened;
     });

@@ -138,12 +138,7 @@ function createCommitBatch({ commitBatch, entries, log, head, varint }: Names): 
             deletes := deletes + 1;
             blocks := blocks || (${block('keys[i]')});
           ELSIF NOT has_held[originals[i]] THEN
-            IF kinds[i] = 'empty-range' THEN
-              SELECT key, value INTO seen_key, seen_value FROM ${entries}
-                WHERE key >= keys[i] AND key < operands[i] ORDER BY key LIMIT 1;
-            ELSE
-              SELECT key, value INTO seen_key, seen_value FROM ${entries} WHERE key = keys[i];
-            END IF;
+            ${findExpectedRow(entries)}
             IF seen_value IS DISTINCT FROM (CASE WHEN kinds[i] = 'value' THEN operands[i] END) THEN
               failed := i - first_step; seen := seen || ARRAY[seen_key, seen_value];
               EXIT;
@@ -171,4 +166,21 @@ function createCommitBatch({ commitBatch, entries, log, head, varint }: Names): 
     CREATE PROCEDURE ${commitBatch}(
       ends int[], kinds text[], keys bytea[], operands bytea[], originals int[], OUT results bigint[], OUT seen bytea[]
     ) LANGUAGE plpgsql AS ${pg.escapeLiteral(body)}`;
+}
+
+/** The part of the procedure that reads the row which decides the expectation `i`, if there is such a row. */
+function findExpectedRow(entries: string): string {
+  return `
+    IF kinds[i] = 'empty-range' THEN
+      SELECT key, value INTO seen_key, seen_value FROM ${entries}
+        WHERE key >= keys[i] AND key < operands[i] ORDER BY key LIMIT 1;
+      -- A damaged key in the index can end a scan early, but only if the scan has an upper bound.
+      IF NOT FOUND THEN
+        SELECT key, value INTO seen_key, seen_value
+          FROM (SELECT key, value FROM ${entries} WHERE key >= keys[i] ORDER BY key LIMIT 1) AS following
+          WHERE key < operands[i];
+      END IF;
+    ELSE
+      SELECT key, value INTO seen_key, seen_value FROM ${entries} WHERE key = keys[i];
+    END IF;`;
 }

@@ -9,7 +9,7 @@ import { compareBytes, emptyBytes, successor } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Entry, RangeResult, Revision } from '../kv.ts';
 import { damage, type VerifiedSoFar } from '../single-copy.ts';
-import { type EntryRow, type HeadRow, rangeOf, rangeStatement, readHead, readLog } from './rows.ts';
+import { damagedIndex, type RangeRow, rangeOf, rangeStatement, readHead, readLog } from './rows.ts';
 import type { Names } from './schema.ts';
 import type { Session } from './session.ts';
 
@@ -32,26 +32,34 @@ export async function* verifyTables(source: Source): AsyncGenerator<VerifiedSoFa
     from = page.more ? successor((page.entries.at(-1) as Entry).key) : undefined;
     yield { revision, records };
   }
-  if (sum !== revisionSum) throw damage('has lost records, or has outdated ones');
+  if (sum !== revisionSum)
+    throw damage(`has missing or outdated records; first try REINDEX TABLE ${source.names.entries} in PostgreSQL`);
   for (let verified = trimmedTo; verified < revision; ) {
     verified = await verifyLogPage(source, verified);
     yield { revision, records };
   }
 }
 
-/** The index has its own copies of the keys, which a scan does not compare, so each key is also looked up. */
+/**
+ * The index has its own copies of the keys, which a scan without an upper bound does not compare. Each key is therefore
+ * looked up, and must also be reached by a bounded scan from the previous key.
+ */
 async function readPage({ session, names }: Source, from: Uint8Array): Promise<RangeResult> {
   const query = { from, limit: pageRows };
   const range = rangeStatement(names, query);
-  const rows = await session.read<HeadRow & EntryRow & { readonly indexed: string | null }>({
+  const rows = await session.read<RangeRow & Record<'indexed' | 'reached', string | null>>({
     ...range,
     name: 'verify',
-    text: `SELECT page.*, (SELECT revision FROM ${names.entries} WHERE key = page.key LIMIT 1) AS indexed
-           FROM (${range.text}) AS page ORDER BY page.key`,
+    text: `SELECT head, key, value, revision,
+           (SELECT revision FROM ${names.entries} WHERE key = page.key LIMIT 1) AS indexed, (
+             SELECT revision FROM ${names.entries} WHERE key >= coalesce(previous, $1) AND key <= page.key
+             ORDER BY key OFFSET (previous IS NOT NULL)::int LIMIT 1
+           ) AS reached
+           FROM (SELECT *, lag(key) OVER (ORDER BY key) AS previous FROM (${range.text}) AS scanned) AS page
+           ORDER BY page.key`,
   });
-  const page = rangeOf(rows, query);
-  if (rows.some(({ revision, indexed }) => revision !== indexed))
-    throw damage(`has a damaged index; run REINDEX TABLE ${names.entries} in PostgreSQL`);
+  const page = rangeOf(names, rows, query);
+  if (rows.some((row) => row.indexed !== row.revision || row.reached !== row.revision)) throw damagedIndex(names);
   return page;
 }
 

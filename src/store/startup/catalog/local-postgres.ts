@@ -118,6 +118,7 @@ function createDatabase({ initdb }: Programs, data: string, passwordFile: string
     'UTF8',
     '--locale=C',
     '--wal-segsize=16',
+    '--data-checksums',
     ...login,
   ]);
   const { status, stderr, error } = spawnSync(program, args, { ...options, encoding: 'utf8' });

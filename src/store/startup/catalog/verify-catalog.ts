@@ -57,6 +57,6 @@ function remedyAt(place: string | undefined): string {
     );
   if (place.startsWith(socketScheme)) return 'A development site has no other copy, so start a new one.';
   if (place.startsWith('postgres'))
-    return 'Promote an intact standby of PostgreSQL, take the row from a backup, or delete the row.';
+    return 'If REINDEX does not help, promote an intact standby of PostgreSQL, or restore or delete the row.';
   return 'Start all members of etcd, so that a majority can decide. If none is down, restore the catalog from a copy.';
 }
