@@ -3,6 +3,7 @@ import { startLocalAdmin } from '../api/admin/http/server.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import type { JobProgress } from '../base/jobs/job-progress.ts';
 import { silentLog } from '../base/observe/log.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
@@ -57,15 +58,36 @@ function explainFullDisks(node: ManagedNode, service: AdminService): AdminServic
       try {
         return await service[name as 'status'](input, call);
       } catch (cause) {
-        if (!isCopysetError(cause, 'kv.unreachable', 'kv.unknown_outcome', 'timeout', 'not_serving')) throw cause;
-        const full = (node.file.halted ?? node.file.movedTo) === undefined ? await findFullDisks(node, call) : [];
-        if (full[0] === undefined) throw cause;
-        const message = [...full.map(({ problem }) => problem), `etcd needs that disk: ${cause.message}`].join('. ');
-        throw new CopysetError(cause.code, message, { cause, details: { ...cause.details, hint: full[0].remedy } });
+        throw await withFullDisks(node, cause, call);
       }
     };
-  const names = operationNames.filter((name) => operations[name].reply !== 'stream');
-  return { ...service, ...Object.fromEntries(names.map((name) => [name, explained(name)])) };
+  const explainedStream = (name: OperationName): AdminService['verifyCatalog'] =>
+    async function* (input, call) {
+      try {
+        for await (const item of service[name as 'verifyCatalog'](input, call))
+          yield item.state === 'failed' ? await explainFailedJob(node, item, call) : item;
+      } catch (cause) {
+        throw await withFullDisks(node, cause, call);
+      }
+    };
+  const wrap = (name: OperationName) => (operations[name].reply === 'stream' ? explainedStream(name) : explained(name));
+  return { ...service, ...Object.fromEntries(operationNames.map((name) => [name, wrap(name)])) };
+}
+
+/** The report of a job has no hint, so the remedy becomes part of its error. */
+async function explainFailedJob(node: ManagedNode, job: JobProgress, call: CallOptions | undefined) {
+  if (job.errorCode === undefined) return job;
+  const cause = new CopysetError(job.errorCode, job.error ?? '');
+  const error = await withFullDisks(node, cause, call);
+  return error === cause ? job : { ...job, error: `${error.message}. ${error.details?.hint}` };
+}
+
+async function withFullDisks<T>(node: ManagedNode, cause: T, call: CallOptions | undefined): Promise<T | CopysetError> {
+  if (!isCopysetError(cause, 'kv.unreachable', 'kv.unknown_outcome', 'timeout', 'not_serving')) return cause;
+  const full = (node.file.halted ?? node.file.movedTo) === undefined ? await findFullDisks(node, call) : [];
+  if (full[0] === undefined) return cause;
+  const message = [...full.map(({ problem }) => problem), `etcd needs that disk: ${cause.message}`].join('. ');
+  return new CopysetError(cause.code, message, { cause, details: { ...cause.details, hint: full[0].remedy } });
 }
 
 const reportTimeoutMs = 1_000;

@@ -78,13 +78,18 @@ async function migrateManaged(directory: string, to: string | undefined, context
 
 const catalogAcceptLoss = defineCommand({
   name: 'catalog accept-loss',
-  text: 'show what is lost with too many journals, and continue without them if you confirm',
+  text: 'show what is lost with too many journals or with damaged records of etcd, and continue if you confirm',
   arguments: [{ name: 'path', text: 'an empty directory on a new disk, if no disk is left', optional: true }],
-  options: ['dir', 'yes', 'json'],
-  question: () => 'Continue without these journals?',
+  options: ['dir', 'catalog', 'force', 'yes', 'json'],
+  fromServerFile: ['catalog'],
+  question: ({ options }) => `Continue without these ${options.catalog === undefined ? 'journals' : 'records'}?`,
   previews: () => true,
   run: async ({ args: [newDisk], options }, context) => {
     refuseRemote(context, 'catalog accept-loss');
+    if (options.catalog !== undefined) {
+      const { dropDamagedRecords } = await import('./drop-records.ts');
+      return dropDamagedRecords({ ...options, url: options.catalog, directory: resolve(options.dir) }, context);
+    }
     const { output } = context;
     const { acceptJournalLoss, findJournalLoss } = await import('../../store/startup/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);

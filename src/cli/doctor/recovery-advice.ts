@@ -185,6 +185,7 @@ function damageSteps(silent: readonly string[], { copyset }: Commands): readonly
   const lost = silent.length === 0 ? [] : ['--lost', silent.join()];
   return [
     { text: first },
+    { text: `With a sole member, \`${copyset('catalog accept-loss')}\` shows whether deleting records loses less.` },
     {
       text: 'If the damage remains, continue with the newest intact member or copy. The command asks first.',
       loses: 'the changes that only damaged or lost members have',

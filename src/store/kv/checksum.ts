@@ -39,3 +39,15 @@ export function verifiedValue(key: Uint8Array, stored: Uint8Array, revision = 0)
   const shown = hex(key.subarray(0, maxShownKeyBytes));
   throw new CopysetError('catalog.damaged', `the catalog's record with the key ${shown} fails its checksum`);
 }
+
+/** Returns the key that differs in one bit and fits the checksum, if there is one. This takes a checksum per bit. */
+export function keyBeforeFlip(key: Uint8Array, stored: Uint8Array): Uint8Array | undefined {
+  const value = stored.subarray(0, -checksumBytes);
+  for (const [at, byte] of key.subarray(0, maxShownKeyBytes).entries()) {
+    for (let bit = 0; bit < 8; bit++) {
+      const candidate = key.with(at, byte ^ (1 << bit));
+      if (checksumOf(candidate, value, 0) === checksumIn(stored)) return candidate;
+    }
+  }
+  return undefined;
+}

@@ -106,6 +106,7 @@ test('a full system disk is announced, is named as the cause, and keeps its memb
 
   await site.machine('b').stop();
   await expect.poll(async () => (await a.run('status')).err, patience).toMatch(/system disk of node c, .* is full/);
+  expect((await a.run('scrub')).err).toMatch(/system disk of node c, .* is full/);
   expect(await expectDiagnosis('waiting', a.directory)).toMatchObject([{ text: expect.stringContaining('that disk') }]);
   await site.machine('b').start();
   await remedyByHand('node.system_disk_full', a.directory, () => disks.empty(c.directory));

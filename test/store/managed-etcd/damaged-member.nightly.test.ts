@@ -65,9 +65,25 @@ test('a sole member with a damaged record is no source, and a copy takes its pla
   await flipBitInEtcd(await folderOf(a), (await a.file()).self.id);
   a.launch();
   await untilStatusFails(a, 'fails its checksum');
+  expect((await a.run('catalog', 'accept-loss', '--force', '--yes')).err).toContain('Other data may depend');
   const steps = await expectDiagnosis('members_damaged', a.directory);
   expect(steps.at(-1)?.command).toContain('catalog replace-etcd --force');
   expect((await a.run('catalog', 'replace-etcd', '--yes')).err).toMatch(/on node a cannot be read.*checksum/);
   expect(await a.json('catalog', 'replace-etcd', '--yes', '--force')).toHaveProperty('source.copy.atMs');
+  await expectObject(a, 'precious');
+});
+
+test('an operator deletes the damaged record of a sole member, and keeps all others', async () => {
+  await using site = await ManagedSite.create({ disks: 3 });
+  const a = site.machine('a');
+  await startNodes(site, 'a');
+  for (const key of ['victim', 'precious']) await put(a, key);
+  await a.stop();
+  await flipBitInEtcd(await folderOf(a), 'victim\0');
+  await a.start();
+  expect((await a.run('catalog', 'accept-loss', '--yes')).out).toMatch(/victim.*a version of an object/s);
+  expect((await a.run('catalog', 'verify')).code).not.toBe(0);
+  expect(await a.json('catalog', 'accept-loss', '--force', '--yes')).toHaveProperty('accepted', true);
+  expect((await a.run('catalog', 'verify')).code).toBe(0);
   await expectObject(a, 'precious');
 });

@@ -5,11 +5,12 @@ import { verifiedValue } from '../checksum.ts';
 import type { Change, Put, Revision } from '../kv.ts';
 import { Event_EventType } from './generated/kv_pb.js';
 import type { WatchResponse } from './generated/rpc_pb.js';
+import { decodeSum, sumOfKeys } from './key-sums.ts';
 import type { KeySpace } from './transaction.ts';
 
 /**
  * Collects changes until the revision `upTo` is reached or `limit` changes are complete. `upTo` must be a revision that
- * has events. Every revision ends with a put of the head key, so an event with a damaged revision is noticed.
+ * has events. Every revision ends with a put of the head key, whose sum shows a missing or damaged event.
  */
 export async function collectChanges(
   responses: AsyncIterable<WatchResponse>,
@@ -19,6 +20,7 @@ export async function collectChanges(
   const changes: Change[] = [];
   let open: { revision: Revision; puts: Put[]; deletes: Uint8Array[] } | undefined;
   let completed = 0;
+  let skippedSum = 0;
   for await (const response of responses) {
     checkNotCancelled(response);
     for (const { type, kv } of response.events) {
@@ -29,11 +31,17 @@ export async function collectChanges(
         open ??= { revision, puts: [], deletes: [] };
         if (value === undefined) open.deletes.push(space.ofEntry(kv.key));
         else open.puts.push({ key: space.ofEntry(kv.key), value });
-      } else if (equalBytes(kv.key, space.head)) {
-        if (revision > upTo) throw outOfOrder();
+      } else if (value === undefined) {
+        throw outOfOrder();
+      } else if (!equalBytes(kv.key, space.head)) {
+        skippedSum += decodeSum(value);
+      } else {
+        const sum = skippedSum + (open === undefined ? 0 : sumOfKeys({ put: open.puts, delete: open.deletes }));
+        if (revision > upTo || sum >>> 0 !== decodeSum(value)) throw outOfOrder();
         if (open !== undefined) changes.push(open);
         if (changes.length >= limit || revision === upTo) return changes;
         open = undefined;
+        skippedSum = 0;
         completed = revision;
       }
     }

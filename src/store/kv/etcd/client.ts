@@ -13,9 +13,10 @@ import { type Answer, type Header, orDamage, type Page, type Read, verifiedRecor
 import { generated, type HistoryRequest } from './endpoint.ts';
 import { type Damage, Exclusions } from './exclusions.ts';
 import { Cluster, KV, type WatchResponse } from './generated/rpc_pb.js';
-import { type Member, refuseOtherConnection } from './member.ts';
+import { type Member, refuseOtherConnection, transact } from './member.ts';
 import { type Purpose, Referee } from './referee.ts';
 import { Route } from './route.ts';
+import { pageTimeoutMs } from './scan.ts';
 import { Sources } from './sources.ts';
 import { Survey, type SurveyOptions } from './survey.ts';
 import { readOf, type Transaction } from './transaction.ts';
@@ -69,6 +70,12 @@ export class EtcdClient {
     }
     if (results === undefined) throw excludedError();
     return results;
+  }
+
+  /** Reads a page for a scan, which verifies the records one by one. */
+  async readUnverified(read: Read, options: CallOptions): Promise<Answer> {
+    const member = await this.#route.member(options);
+    return transact(member, { success: [readOf(read)] }, { ...options, timeoutMs: pageTimeoutMs });
   }
 
   /**

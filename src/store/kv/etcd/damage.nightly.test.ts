@@ -190,6 +190,33 @@ describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () =>
     await expect(kv.confirmReads(since)).rejects.toMatchObject(damaged);
   });
 
+  test.each([
+    ['a put that is left out', { put: [put('victim', '1')] }, 'store/dvictim'],
+    ['a delete that is left out', { delete: [utf8(key)] }, `store/d${key}`],
+    ['a delete of another key', { delete: [utf8(key)] }, key],
+  ])('the change log notices %s, among writes that did not happen', async (_, commit, bytes) => {
+    const { etcd, kv, since } = await startAlone();
+    const failing = { expect: [{ kind: 'absent', key: utf8('other') }], put: [put('never', '1')] } as const;
+    await Promise.all([failing, commit, { delete: [utf8('absent')] }].map((each) => kv.commit(each)));
+    expect(await kv.changes(since, 10)).toHaveLength(1);
+    await flip(etcd, bytes);
+    await expect(kv.changes(since, 10)).rejects.toMatchObject(damaged);
+  });
+
+  test('an old value that a damaged key has revived can be dropped without loss', async () => {
+    const { etcd, kv } = await startAlone();
+    await flip(etcd, key);
+    const searchAfterWrite = () => kv.commit({ put: [put('other', '1')] }).then(() => kv.damagedRecords());
+    await expect.poll(() => searchAfterWrite().catch(String), waiting).toContain('Restart etcd');
+    await kv.commit({ put: [put(key, 'newer')] });
+    await etcd.restart();
+    const found = (await firstResult(() => kv.damagedRecords())) ?? [];
+    expect(found).toMatchObject([{ isRedundant: true }]);
+    await kv.dropRecords(found);
+    await confirmNewPass(kv);
+    expect(await read(kv)).toBe('newer');
+  });
+
   test("damage in the history or in the driver's own keys starts a new change log", async () => {
     const { etcd, kv } = await startAlone();
     await kv.commit({ put: [put(key, 'newer')] });

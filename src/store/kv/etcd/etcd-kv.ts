@@ -34,8 +34,10 @@ import type { Verification, VerifyOptions } from '../verification.ts';
 import type { EtcdRecord, Read } from './answers.ts';
 import { collectChanges, compactionIn } from './changes.ts';
 import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
+import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-records.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import type { Damage } from './exclusions.ts';
+import type { WatchResponse } from './generated/rpc_pb.js';
 import { Reserve } from './reserve.ts';
 import { readSpace, type SpaceUsage } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
@@ -219,6 +221,15 @@ export class EtcdKv implements Kv {
     return this.#admit(options, () => this.#client.damagedMembers(options));
   }
 
+  /** Reads all records. Rejects with `precondition_failed` if `dropRecords` is not the remedy. */
+  damagedRecords(options: CallOptions = {}): Promise<DamagedRecord[]> {
+    return this.#admit(options, () => findDamagedRecords(this.#client, options));
+  }
+
+  dropRecords(records: readonly DamagedRecord[], options: CallOptions = {}): Promise<void> {
+    return this.#admit(options, () => dropRecords(this.#client, records, options));
+  }
+
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */
   space(options: CallOptions = {}): Promise<SpaceUsage | undefined> {
     return this.#admit(options, async () => {
@@ -324,8 +335,14 @@ export class EtcdKv implements Kv {
   async #collect(after: Revision, until: { upTo: Revision; limit: number }, options: CallOptions): Promise<Change[]> {
     const space = this.#space;
     const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1), fragment: true };
+    const collect = (responses: AsyncIterable<WatchResponse>) =>
+      collectChanges(responses, space, until).catch(async (error: unknown) => {
+        // A compaction removes events too, and must not make the member a suspect.
+        if (isCopysetError(error, 'catalog.damaged')) await this.#refuseCompacted(after, options);
+        throw error;
+      });
     try {
-      return await this.#client.history(request, (responses) => collectChanges(responses, space, until), options);
+      return await this.#client.history(request, collect, options);
     } catch (error) {
       if (!isCopysetError(error, 'catalog.damaged')) throw error;
       checkNotTrimmed(after, await this.#logBounds(options));

@@ -21,6 +21,7 @@ import {
   type CompareSchema,
   type RequestOpSchema,
 } from './generated/rpc_pb.js';
+import { encodeSum, sumOfKeys } from './key-sums.ts';
 
 type Compare = MessageInitShape<typeof CompareSchema>;
 type RequestOp = MessageInitShape<typeof RequestOpSchema>;
@@ -36,12 +37,13 @@ export type Transaction = {
  * nested transaction.
  */
 const maxOperations = 128;
-/** Every group also writes the head key and reads the marks. */
-const ownOperations = 2;
+/** Every group also writes the head key and reads the marks. A commit and a delete can each add a placeholder. */
+const ownOperations = 4;
 
 /**
  * The keys of a store in etcd, below its prefix. This layout is frozen:
  * - `c`, the head key, is written by every commit, so its mod_revision is the newest revision of this store;
+ * - `c` + a number is a placeholder for writes that did not happen (key-sums.ts);
  * - `d` + key is an entry;
  * - `m` lists the addresses that the cluster's members had when they were last seen (own-cluster.ts);
  * - `r` exists while a client has the turn to compare the members (turn.ts);
@@ -86,6 +88,17 @@ export class KeySpace {
 
   compared(id: string): Uint8Array {
     return concatBytes(this.#prefix, utf8(`v${id}`));
+  }
+
+  placeholder(index: number): Uint8Array {
+    return concatBytes(this.head, utf8(String(index)));
+  }
+
+  /** Whether the key is one that the driver keeps for itself. */
+  isOwn(etcdKey: Uint8Array): boolean {
+    const start = etcdKey.subarray(0, this.head.byteLength);
+    const own = [this.head, this.addresses, this.turn, this.trimmed, this.compared(''), this.marks];
+    return own.some((key) => equalBytes(key, start));
   }
 
   isEntry(etcdKey: Uint8Array): boolean {
@@ -143,9 +156,20 @@ function within(range: Interval): (key: string) => boolean {
   return (key) => covers(range, key);
 }
 
+/** Returns the put that stands for these writes in the change log if they do not happen. */
+type Placeholder = (writes: Commit) => RequestOp;
+
 export function groupTransaction(commits: readonly Commit[], space: KeySpace): Transaction {
-  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head)] : [];
-  const inner = commits.map((commit) => transactionOf(commit, space));
+  const sum = commits.reduce((total, commit) => total + sumOfKeys(commit), 0);
+  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head, encodeSum(sum))] : [];
+  let placeholders = 0;
+  const placeholder: Placeholder = (writes) => putOf(space.placeholder(placeholders++), encodeSum(sumOfKeys(writes)));
+  const inner = commits.map((commit) => {
+    const { compare, failure } = checksOf(commit.expect ?? [], space);
+    // A commit that fails alone makes no revision.
+    if (commits.length > 1 && compare.length > 0 && countWrites(commit) > 0) failure.push(placeholder(commit));
+    return { compare, success: effects(commit, space, placeholder), failure };
+  });
   const [first] = inner;
   if (first !== undefined && inner.length === 1) return { ...first, success: [...first.success, ...head] };
   return { success: [...inner.map((value): RequestOp => ({ request: { case: 'requestTxn', value } })), ...head] };
@@ -188,7 +212,7 @@ export function transactionWithSharedChecks(commits: readonly Commit[], space: K
     const isFailed = (own: Expectation) => isSameValue(own, failed);
     return commits.map(({ expect = [] }) => ({ committed: false, failed: expect.findIndex(isFailed) }));
   };
-  return { transaction: { ...transactionOf({ expect: shared }, space), ...groupTransaction(rest, space) }, resultsOf };
+  return { transaction: { ...checksOf(shared, space), ...groupTransaction(rest, space) }, resultsOf };
 }
 
 function isSameValue(left: Expectation, right: Expectation): boolean {
@@ -208,15 +232,10 @@ export function groupResults(commits: readonly Commit[], answer: Answer, space: 
   });
 }
 
-/**
- * Translates one commit. The caller adds the put of the head key. If a comparison fails, the reads in `failure` show
- * which expectation did not hold.
- */
-function transactionOf(commit: Commit, space: KeySpace): Transaction {
-  const expectations = commit.expect ?? [];
+/** If a comparison fails, the reads in `failure` show which expectation did not hold. */
+function checksOf(expectations: readonly Expectation[], space: KeySpace): { compare: Compare[]; failure: RequestOp[] } {
   return {
     compare: expectations.map((expectation) => comparison(expectation, space)),
-    success: effects(commit, space),
     failure: expectations.map((expectation) => readOf(readRequest(expectation, space))),
   };
 }
@@ -227,6 +246,11 @@ function transactionOf(commit: Commit, space: KeySpace): Transaction {
 export function unchangedSince(key: Uint8Array, modRevision: Revision): Compare {
   const targetUnion = { case: 'modRevision' as const, value: BigInt(modRevision) };
   return { result: Compare_CompareResult.EQUAL, target: Compare_CompareTarget.MOD, key, targetUnion };
+}
+
+/** Returns a comparison with the stored bytes, which include the checksum. It never holds for an absent key. */
+export function storedAs(key: Uint8Array, value: Uint8Array, result = Compare_CompareResult.EQUAL): Compare {
+  return { result, target: Compare_CompareTarget.VALUE, key, targetUnion: { case: 'value', value } };
 }
 
 /** Finds the first failed expectation from the reads of a failed transaction. Throws if any of them shows damage. */
@@ -248,8 +272,7 @@ function comparison(expectation: Expectation, space: KeySpace): Compare {
   const result = Compare_CompareResult.EQUAL;
   if (expectation.kind === 'value') {
     const key = space.inside(expectation.key);
-    const value = withChecksum(key, expectation.value);
-    return { result, target: Compare_CompareTarget.VALUE, key, targetUnion: { case: 'value', value } };
+    return storedAs(key, withChecksum(key, expectation.value));
   }
   const target = Compare_CompareTarget.CREATE;
   const targetUnion = { case: 'createRevision' as const, value: 0n };
@@ -264,11 +287,17 @@ function readRequest(expectation: Expectation, space: KeySpace): Read {
   return { key: space.inside(expectation.from), rangeEnd: space.inside(expectation.to), limit: 1n };
 }
 
-function effects({ put = [], delete: deletes = [] }: Commit, space: KeySpace): RequestOp[] {
-  return [
-    ...put.map(({ key, value }) => putOf(space.inside(key), value)),
-    ...deletes.map((key) => deleteOf(space.inside(key))),
-  ];
+function effects(commit: Commit, space: KeySpace, placeholder: Placeholder): RequestOp[] {
+  const { expect = [], put = [], delete: deletes = [] } = commit;
+  const removalOf = (key: Uint8Array): RequestOp => {
+    const inside = space.inside(key);
+    if (expect.some((each) => each.kind === 'value' && equalBytes(each.key, key))) return deleteOf(inside);
+    // No stored value is a single byte, so this holds for every record, even one with damaged revisions.
+    const exists = storedAs(inside, Uint8Array.of(0), Compare_CompareResult.NOT_EQUAL);
+    const value = { compare: [exists], success: [deleteOf(inside)], failure: [placeholder({ delete: [key] })] };
+    return { request: { case: 'requestTxn', value } };
+  };
+  return [...put.map(({ key, value }) => putOf(space.inside(key), value)), ...deletes.map(removalOf)];
 }
 
 /** The number of keys that the commit writes. */

@@ -58,5 +58,8 @@ function remedyAt(place: string | undefined): string {
   if (place.startsWith(socketScheme)) return 'A development site has no other copy, so start a new one.';
   if (place.startsWith('postgres'))
     return 'If REINDEX does not help, promote an intact standby of PostgreSQL, or restore or delete the row.';
-  return 'Start all members of etcd, so that a majority can decide. If none is down, restore the catalog from a copy.';
+  return (
+    'Start all members of etcd, so that a majority can decide. If none is down, restore the catalog from a copy. ' +
+    'With a sole member, first see whether `copyset catalog accept-loss` loses less.'
+  );
 }
