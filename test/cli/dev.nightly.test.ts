@@ -75,6 +75,7 @@ test('can be stopped while it waits for journals, and starts when they are back'
   for (const path of away) await rename(path, `${path}-away`);
   const program = launchDev(folder, []);
   await expect.poll(() => program.err).toContain('Startup blocked');
+  expect((await runHere('status', '--dir', folder)).err).toContain('is still starting');
   const before = performance.now();
   program.signal('SIGTERM');
   expect(await program.ended).toBe(0);

@@ -17,8 +17,8 @@ export function AddVolumeDialog({
   const [path, setPath] = useInputState('');
   const [domain, setDomain] = useInputState('');
   const showResult = useShowResult();
-  const run = async () => {
-    const { name, sharesDiskWith } = await callAdmin('addVolume', { path, ...(domain && { domain }) });
+  const run = async ({ force }: { readonly force: boolean }) => {
+    const { name, sharesDiskWith } = await callAdmin('addVolume', { path, force, ...(domain && { domain }) });
     if (sharesDiskWith === undefined) return;
     const warning =
       `${path} is on the same file system as ${sharesDiskWith}. ` +

@@ -1,4 +1,5 @@
 /** A list of volumes with their state and fill, and the actions on each. */
+
 import { Stack, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { counted } from '../../../src/base/counted.ts';
@@ -103,7 +104,7 @@ const simpleJobs = [
     verb: 'drain',
     label: 'Drain',
     operation: 'drainVolume',
-    states: ['active', 'full'],
+    states: ['active', 'full', 'suspect'],
     explain: (volume: VolumeStatus) =>
       `Up to ${describeContents(volume)} will move to the other volumes, so that this one can be removed. ` +
       'It serves reads in the meantime.',
@@ -126,6 +127,12 @@ const simpleJobs = [
   },
 ] as const;
 
+/** A job is refused only after its dialog has closed, so its error must show the command that overrides the refusal. */
+async function* withForcingCommand(reports: AsyncIterable<JobProgress>, command: string): AsyncGenerator<JobProgress> {
+  for await (const report of reports)
+    yield report.error?.endsWith('--force') ? { ...report, error: `${report.error}: \`${command} --force\`` } : report;
+}
+
 function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[] {
   const { id, name, state } = volume;
   const simple = simpleJobs.map(
@@ -140,7 +147,11 @@ function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[]
           label={label}
           command={sh`copyset volume ${verb} ${name}`}
           confirmName={verb === 'heal' ? undefined : name}
-          run={() => job.start((signal) => streamAdmin(operation, { volume: id }, signal))}
+          run={() =>
+            job.start((signal) =>
+              withForcingCommand(streamAdmin(operation, { volume: id }, signal), sh`copyset volume ${verb} ${name}`),
+            )
+          }
           onClose={onClose}
         >
           <Text>{explain(volume)}</Text>
@@ -166,10 +177,10 @@ function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[]
 function WeightDialog({ volume, onClose }: Pick<ReplaceProps, 'volume' | 'onClose'>) {
   const { id, name, isWeightChosen } = volume;
   const [weight, setWeight] = useInputState(isWeightChosen ? String(volume.weight) : '');
-  const run = () =>
+  const run = ({ force }: { readonly force: boolean }) =>
     weight === ''
       ? callAdmin('reweightVolumes', { volume: id })
-      : callAdmin('setVolume', { volume: id, weight: Number(weight) });
+      : callAdmin('setVolume', { volume: id, weight: Number(weight), force });
   return (
     <ActionDialog
       title={`Change the weight of volume ${name}`}
@@ -199,15 +210,20 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
   const { id, name, node } = volume;
   const [path, setPath] = useInputState('');
   const { isAdministrator } = useSession();
+  const command = sh`copyset volume replace ${name}` + (path && sh` ${path}`);
   const isElsewhere = node !== store.node && isDirectory(volume.path) && isDirectory(path || volume.path);
   return (
     <ActionDialog
       title={`Replace volume ${name}`}
       label="Replace"
-      command={sh`copyset volume replace ${name}` + (path && sh` ${path}`)}
+      command={command}
       confirmName={isElsewhere ? undefined : name}
       isDisabled={isElsewhere}
-      run={() => job.start((signal) => streamAdmin('replaceVolume', { volume: id, ...(path && { path }) }, signal))}
+      run={() =>
+        job.start((signal) =>
+          withForcingCommand(streamAdmin('replaceVolume', { volume: id, ...(path && { path }) }, signal), command),
+        )
+      }
       onClose={onClose}
     >
       <Text>

@@ -25,7 +25,7 @@ import { type CodedClass, requireFit } from '../../store/replica/core/code-fit.t
 import { weakening } from '../../store/replica/core/may-fail.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
-import { refuseOverfilling } from './conversion-space.ts';
+import { whyOverfilled } from './conversion-space.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export type PlacementParts = Pick<ServiceParts, 'storage' | 'jobs'> & {
@@ -80,8 +80,6 @@ export async function* changePlacement(
   const { record } = await findBucket(kv, request.bucket, options);
   const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
   await storage.layouts.refresh(classOf(placement), options);
-  if (classOf(placement) !== classOf(record) && request.force !== true)
-    await refuseOverfilling(storage, record, classOf(placement), options);
   if (classOf(placement) !== classOf(record))
     await placeBucket(kv, record.name, { placement, stamp: stamps.next().stamp }, options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
@@ -104,7 +102,7 @@ async function prepareClass(
     const { data, parity } = codeOfClass(current) ?? {};
     if (data === code.data && parity === code.parity && coded?.kind === kind) return codedPlacement(current);
     const wanted = { classId: codedClassId(code), copies: fragmentCount(code), coded: { kind } };
-    if (request.force !== true) await refuseWeakerClass(storage, bucket, wanted, options);
+    if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
     const { classId, usableBytes } = await parts.prepareCode({ code, kind }, options);
     return { ...codedPlacement(classId), usableBytes };
   }
@@ -114,7 +112,7 @@ async function prepareClass(
   const rule = keepsKind ? [{ kind: placement, copies }] : parseRule(placement);
   checkPlacement(storage, { copies, rule });
   const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
-  if (request.force !== true) await refuseWeakerClass(storage, bucket, wanted, options);
+  if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
   const classId = await classWithRule(storage.context.kv, { copies, rule }, options);
   return { classId, copies, writeQuorum: copies === bucket.copies ? bucket.writeQuorum : defaultQuorum(copies) };
 }
@@ -129,12 +127,13 @@ function parseKind(placement: string): string | undefined {
 }
 
 /** Judges a preview of the class, because a store has room for only a few classes and never removes one. */
-async function refuseWeakerClass(
-  { context, layouts }: Storage,
+async function refuseRisks(
+  storage: Storage,
   bucket: BucketRecord,
   wanted: PlacementClass,
   options: CallOptions,
 ): Promise<void> {
+  const { context, layouts } = storage;
   const placement = await readPlacement(context.kv, options);
   const volumes = placement.volumes.map(({ record }) => record);
   const code = codeOfClass(wanted.classId);
@@ -143,7 +142,9 @@ async function refuseWeakerClass(
   const after = await previewClass(placement, wanted, options);
   if (after.layouts.every((layout) => printClass(layout) === printClass(current))) return;
   const loss = weakening({ volumes, layouts: [current] }, after);
-  if (loss !== undefined) throw needsForce([`Bucket ${bucket.name} ${loss}.`]);
+  const overfilled = await whyOverfilled(storage, bucket, after.layouts[0] as ClassLayout, options);
+  const risks = [loss && `Bucket ${bucket.name} ${loss}.`, overfilled].filter((risk) => risk !== undefined);
+  if (risks.length > 0) throw needsForce(risks);
 }
 
 type PlacementRequest = { readonly copies: number; readonly rule: PlacementRule };

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
@@ -112,6 +113,27 @@ test('a conversion must fit together with those that run, and waits for room if 
     expect(await place('pair')).toMatchObject({ state: 'done', done: 10_000 });
   };
   await time.run(work(), 10 * 60_000, 'a move without space');
+});
+
+test('a refusal names all risks, and a forced conversion that waits for room can be reversed', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const work = async () => {
+    const memory = await startMemoryStorage({ volumes: 3, clock });
+    const storage = { ...memory, layouts: memory.repair.layouts };
+    const service = bucketService({ store: memory.store, storage, prepareCode, jobs: new Jobs(clock) });
+    const place = async (copies: number, force = false) =>
+      (await Array.fromAsync(service.placeBucket({ bucket: 'models', copies, force }))).at(-1);
+    await storage.store.createBucket('models', { set: { copies: 3 } });
+    await storage.store.put('models', 'key', { body: bodyOf(randomBytes(100_000)), headers: noHeaders });
+    for (const volume of storage.registry.local()) (volume as MemoryVolume).setCapacity(110_000);
+    await expect(place(2)).rejects.toThrow(/1 disk instead of 2.*would not fit/);
+    const forced = place(2, true);
+    await clock.sleep(20_000);
+    expect(await place(3)).toMatchObject({ state: 'done' });
+    await forced;
+  };
+  await time.run(work(), 60_000, 'a reversed conversion');
 });
 
 test('the command of a conversion can be repeated after a disk was lost', async () => {

@@ -1,7 +1,6 @@
-/** Refuses a conversion for which some file system has too little space. */
+/** Finds out whether some file system has too little space for a conversion. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { partitionCount } from '../../base/block-name.ts';
-import { needsForce } from '../../base/errors.ts';
 import type { BucketId, VolumeId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
 import { diskOf } from '../../clients/admin/shared-disks.ts';
@@ -10,6 +9,7 @@ import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.t
 import { allMoves, moveCodec } from '../../store/catalog/records/move.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { collectRecords, scanRecords } from '../../store/catalog/stored.ts';
+import { type ClassLayout, printClass } from '../../store/layout/layout.ts';
 import { slotsNeeded } from '../../store/replica/core/spare.ts';
 import { clientReserveOf } from '../../store/replica/nearly-full.ts';
 import { tryVolume } from '../../store/replica/volume-registry.ts';
@@ -30,20 +30,26 @@ type FileSystem = {
   readonly shareOf: (classId: number) => number;
 };
 
+/** This id stands for a class that does not exist yet. */
+const newClassId = -1;
+
 /** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
-export async function refuseOverfilling(
+export async function whyOverfilled(
   storage: Storage,
   { id, name }: BucketRecord,
-  classId: number,
+  preview: ClassLayout,
   call: CallOptions,
-): Promise<void> {
+): Promise<string | undefined> {
+  const known = await storage.layouts.refreshAll(call);
+  const classId = known.find((layout) => printClass(layout) === printClass(preview))?.classId ?? newClassId;
+  const layouts = new Map(known.map((layout) => [layout.classId, layout])).set(newClassId, preview);
   const others = (await runningConversions(storage, call)).filter((other) => other.id !== id);
-  const fileSystems = await measureFileSystems(storage, call);
+  const fileSystems = await measureFileSystems(storage, layouts, call);
   const liveBytes = fileSystems.reduce((sum, each) => sum + each.liveBytes, 0);
   const hasRoomForAnything = ({ roomBytes, shareOf }: FileSystem) =>
     liveBytes * others.reduce((sum, other) => sum + shareOf(other.classId), shareOf(classId)) <= roomBytes;
   const doubtful = fileSystems.filter((each) => !hasRoomForAnything(each));
-  if (doubtful.length === 0) return;
+  if (doubtful.length === 0) return undefined;
   const own = await countBacklog(storage, { id, classId }, call);
   const backlogs = await Array.fromAsync(others, (other) => countBacklog(storage, other, call));
   for (const fileSystem of doubtful) {
@@ -51,12 +57,13 @@ export async function refuseOverfilling(
     const otherBytes = backlogs.reduce((sum, backlog) => sum + peakBytes(backlog, fileSystem), 0);
     if (ownBytes === 0 || ownBytes + otherBytes <= fileSystem.roomBytes) continue;
     const ofOthers = otherBytes === 0 ? '' : ` Other conversions need ${printMebibytes(otherBytes)} of that.`;
-    throw needsForce([
+    return (
       `Bucket ${name} would not fit: it needs ${printMebibytes(ownBytes)} more on the disk of volume ` +
-        `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
-        'The conversion would wait until you add volumes or delete objects.',
-    ]);
+      `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
+      'The conversion would wait until you add volumes or delete objects.'
+    );
   }
+  return undefined;
 }
 
 /** Old blocks are collected at once while space is short, but an object needs both forms until it has changed over. */
@@ -87,8 +94,12 @@ async function countBacklog({ context }: Storage, conversion: Conversion, call: 
 }
 
 /** Leaves out the volumes that do not answer. */
-async function measureFileSystems({ registry, layouts, repair }: Storage, call: CallOptions): Promise<FileSystem[]> {
-  const slots = new Map((await layouts.refreshAll(call)).map((layout) => [layout.classId, slotsByVolume(layout)]));
+async function measureFileSystems(
+  { registry, repair }: Storage,
+  layouts: ReadonlyMap<number, ClassLayout>,
+  call: CallOptions,
+): Promise<FileSystem[]> {
+  const slots = new Map([...layouts].map(([classId, layout]) => [classId, slotsByVolume(layout)]));
   const answers = await Promise.all(
     registry.answering().map(async (volume) => {
       const usage = await tryVolume(repair.clock, volume.id, call, (limit) => volume.usage(limit));
@@ -101,7 +112,7 @@ async function measureFileSystems({ registry, layouts, repair }: Storage, call: 
     roomBytes: Math.max(0, Math.min(...sharing.map((usage) => usage.freeBytes - clientReserveOf(usage)))),
     shareOf: (classId) => {
       const held = sharing.reduce((sum, { id }) => sum + (slots.get(classId)?.get(id) ?? 0), 0);
-      return held / partitionCount / slotsNeeded(classId);
+      return held / partitionCount / slotsNeeded(layouts.get(classId)?.classId ?? classId);
     },
   }));
 }

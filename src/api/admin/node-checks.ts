@@ -14,7 +14,7 @@ import { mostCopies } from '../../store/layout/layout.ts';
 import { findLostObjects } from '../../store/maintenance/loss-search.ts';
 import { classesInUse, planRemoval, type RemovalPlan } from '../../store/maintenance/removal-plan.ts';
 import { codeObstacle } from '../../store/replica/core/code-fit.ts';
-import { type Holdings, haveLastCopies, inClasses } from '../../store/replica/core/may-fail.ts';
+import { type Holdings, haveLastCopies, inClasses, weakenedClasses } from '../../store/replica/core/may-fail.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -106,16 +106,14 @@ export function whyCatalogNeeds(
 }
 
 /** A node is drained or replaced so that its machine can be switched off. */
-async function refuseIfCatalogNeeds(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
-  if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return;
+async function catalogRefusal(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
+  if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return undefined;
   if (parts.voters !== undefined) {
     const need = await parts.voters.whyNeeded(node, call);
-    if (need !== undefined) throw refusal(`${need} To continue anyway, add --force.`);
-    return;
+    return need && `${need} To continue anyway, add --force.`;
   }
   const inMaintenance = clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
-  const reason = whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
-  if (reason !== undefined) throw refusal(reason);
+  return whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
 }
 
 export async function checkNodeChange(
@@ -128,7 +126,7 @@ export async function checkNodeChange(
   await volumeMonitor.round(call.signal ?? new AbortController().signal);
   const found = findNode(parts, change.node);
   const disks = affectedDisks(parts, change, found);
-  await refuseIfCatalogNeeds(parts, change, call);
+  const ofCatalog = await catalogRefusal(parts, change, call);
   const ids = disks.map(({ entry }) => entry.id);
   const classes = await classesInUse(storage, call);
   const volumes = storage.registry.all().map(({ entry }) => entry);
@@ -137,6 +135,13 @@ export async function checkNodeChange(
   refuseLastCopies(storage, { node: found.name, ids, classes }, holdings);
   if (ids.some((id) => !storage.registry.isAvailable(id))) await refuseWhileDataIsMissing(parts, found.name, call);
   const plan = await planRemoval(storage, ids, { ...call, returns: change.undo });
+  // Giving up disks that have failed takes nothing away.
+  const mayWeaken = change.undo !== true && ids.some((id) => storage.registry.isAvailable(id));
+  if (ofCatalog !== undefined) {
+    // The refusal names everything that --force would accept.
+    const losses = mayWeaken ? weakenedClasses(placed, { volumes, layouts: plan.layouts }, classes) : [];
+    throw refusal([...losses, ofCatalog].join(' '));
+  }
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active')) {
     refuseTooFewForCodes(storage, { ...change, ids, classes }, placed);
     // A placement rule can leave a bucket with fewer nodes than the site has, so each layout is checked by itself.
@@ -151,8 +156,6 @@ export async function checkNodeChange(
           `${found.name}. Add a node or delete data first.`,
       );
   }
-  // Giving up disks that have failed takes nothing away.
-  const mayWeaken = change.undo !== true && ids.some((id) => storage.registry.isAvailable(id));
   const check = mayWeaken && change.force !== true ? refuseWeakening(classes) : undefined;
   check?.(placed, { volumes, layouts: plan.layouts });
   const copies = mostCopies(plan.layouts);

@@ -87,7 +87,8 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
     if (state === 'lost' || state === 'retired') return entry;
     // An offline disk is taken back if it returns before it has been removed, because it may have the only copies.
     if (!storage.registry.isAvailable(id)) return asLost(entry);
-    return state === 'active' ? { ...entry, state: 'draining', reason: operatorReason, cause: undefined } : entry;
+    const cause = change.change === 'replace' ? 'replaced' : undefined;
+    return state === 'active' ? { ...entry, state: 'draining', reason: operatorReason, cause } : entry;
   };
   await changeManyVolumes(
     storage.repair.kv,

@@ -4,14 +4,12 @@ import { CopysetError } from '../../base/errors.ts';
 import type { NodeService, StopCheck } from '../../clients/admin/node-service.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
 import { setMaintenance } from '../../store/catalog/nodes.ts';
-import { whenSettled } from '../../store/replica/core/may-fail.ts';
-import { type SurvivalQuestion, survivalOf } from '../../store/replica/survival.ts';
 import { whyCatalogStops, withCatalog } from './catalog-survival.ts';
 import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
 import { gatherReports } from './node-reports.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { nodePlaces } from './site-status.ts';
-import { currentQuestion, siteSurvival, usedClasses } from './survival.ts';
+import { currentQuestion, helpsToWait, siteSurvival } from './survival.ts';
 import { checkFreeSpace } from './volume-status.ts';
 
 /** Asks every node and every volume, and returns what the site survives without the given nodes. */
@@ -35,7 +33,7 @@ function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival)
 
 const waitingAdvice =
   'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
-  'no volume is full, and `copyset status` says that the data is safe.';
+  'no volume is full, conversions have ended, and `copyset status` says that the data is safe.';
 
 function nodesInMaintenance(parts: ServiceParts): string[] {
   return clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
@@ -86,7 +84,7 @@ export async function checkStop(parts: ServiceParts, call: CallOptions): Promise
   const without = [...new Set([name, ...(marked.length < nodes.length ? marked : [])])];
   const { database, question, survival } = await surveyWithout(parts, without, call);
   const ofData = whyDataNeeds(name, survival);
-  if (ofData !== undefined && (await helpsToWait(parts, question, call)))
+  if (ofData !== undefined && (await helpsToWait(parts.storage, cluster, question, call)))
     return { waitFor: `${ofData} ${waitingAdvice}` };
   // A restart of the node does not stop the servers of an external database.
   const ofCatalog = database?.managed && whyCatalogNeeds(name, database, without);
@@ -94,17 +92,4 @@ export async function checkStop(parts: ServiceParts, call: CallOptions): Promise
     return { waitFor: whyCatalogStops(database, without) };
   const lasting = 'Waiting does not help, because copies, nodes or space are missing. To stop it anyway, add --force.';
   return { refusal: ofData === undefined ? ofCatalog : `${ofData} ${lasting}` };
-}
-
-/** Whether some class needs this node now, but would not need it if all nodes were up and all repairs had ended. */
-async function helpsToWait(parts: ServiceParts, question: SurvivalQuestion, call: CallOptions): Promise<boolean> {
-  const { storage } = parts;
-  const { name: self, nodes } = clusterOf(parts);
-  const serving = nodes.map(({ name }) => ({ name, cannotReach: [] }));
-  const ideal = { holdings: whenSettled(question.holdings), serving, without: [self] };
-  return (await usedClasses(storage, call)).some((used) => {
-    const now = survivalOf(storage.registry, question, [used]);
-    const later = survivalOf(storage.registry, ideal, [used]);
-    return (now.nodesForReads < 0 && later.nodesForReads >= 0) || (now.nodesForWrites < 0 && later.nodesForWrites >= 0);
-  });
 }

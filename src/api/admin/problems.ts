@@ -2,6 +2,7 @@
 
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
@@ -64,7 +65,7 @@ export function storeProblems({
     ...volumes
       .filter((volume) => !explained.includes(volume))
       .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
-      .map(unusableVolume),
+      .map((volume) => unusableVolume(volume, storage.registry.isReadOnly(volume.id as VolumeId))),
     ...volumes.filter(({ isLost, node = '' }) => isLost && !lostNodes.includes(node)).map(lostVolume),
     ...(garbageObstacle === undefined
       ? []
@@ -106,13 +107,16 @@ function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
   ];
 }
 
-function unusableVolume({ id, node, path, state, reason = '', isAwaited }: VolumeStatus): Issue {
+function unusableVolume({ id, node, path, state, reason = '', isAwaited }: VolumeStatus, isReadOnly: boolean): Issue {
   const code = state === 'full' ? 'volume.full' : 'volume.offline';
   const mayBeNew = state === 'gone' && node !== undefined && !isUrl(path);
   return issue(code, { volume: id, node }, (offer) => {
+    const problem = `Volume ${id} at ${path} is ${state}: ${reason}`;
+    if (isReadOnly)
+      return `${problem} It can still be read. To move its data, run ${offer(`copyset volume drain ${id}`)}.`;
     const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(`copyset node replace ${node}`)}.` : '';
     const giveUp = isAwaited ? ` To give the volume up, run ${offer(`copyset volume retire ${id}`)}.` : '';
-    return `Volume ${id} at ${path} is ${state}: ${reason}${ifNew}${giveUp}`;
+    return problem + ifNew + giveUp;
   });
 }
 

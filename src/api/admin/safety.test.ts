@@ -14,6 +14,7 @@ const healthy: SafetyFacts = {
   sharesOneDisk: false,
 };
 const lost = { blocks: 1, objects: 2, examples: [] };
+const twoJournals = { ...status.catalog, journals: [journal, journal], survivesVolumes: 0 };
 const oneOffline = [volume('a'), { ...volume('b'), state: 'gone' } as const];
 const coded = (volumes: number) => ({
   classId: 0x8420,
@@ -40,6 +41,8 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ classes: [coded(2)] }, 'safe', 'every block has 3 copies or the code 4+2.'],
   [{ classes: [coded(1)], copies: [] }, 'degraded', 'blocks with the code 4+2 may lack fragments.'],
   [{ classes: [coded(-1)], lost, volumes: oneOffline }, 'lost', 'Data is unreadable, and lost unless volume b comes'],
+  [{ classes: [coded(0)], catalog: twoJournals }, 'degraded', 'with the code 4+2, no disk may fail.'],
+  [{ catalog: twoJournals }, 'safe', 'a disk failure stops the store'],
   [{ lost: undefined }, 'unknown', 'may be lost'],
   [{ lost }, 'lost', 'Data is lost: 1 block has no intact copy, which affects 2 objects.'],
   [{ lost, volumes: oneOffline }, 'lost', 'Data is lost unless volume b comes back: 2 objects have no other copy.'],

@@ -74,6 +74,8 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
       survives.volumes < Math.min(codeOfClass(classId)?.parity ?? 0, catalog.survivesVolumes ?? Infinity),
   );
   if (short !== undefined) return `blocks with the code ${short.name} may lack fragments`;
+  const exposed = codedClasses(facts).find(({ survives }) => survives.volumes === 0);
+  if (exposed !== undefined) return `with the code ${exposed.name}, no disk may fail`;
   const isInDoubt = facts.volumes.length > 0 && facts.classes.some(({ survives }) => survives.volumes < 0);
   return isInDoubt ? 'the copies of some blocks are not confirmed yet' : undefined;
 }
@@ -110,6 +112,8 @@ function describeSafe(facts: SafetyFacts): string {
   if (state === 'read-only') return `${start}, but writes are rejected.`;
   if (nodes?.some(({ disks }) => disks === 'lost')) return `${start}, but a lost node should be replaced.`;
   if (volumes.some(({ isLost }) => isLost)) return `${start}, but a lost volume should be replaced.`;
+  if (catalog.journals.length === 2 && !sharesOneDisk)
+    return 'Your data is intact, but a disk failure stops the store: the catalog needs a third disk.';
   if (database?.redundancy === 'none') return `${start}, but the catalog has no redundancy.`;
   return sharesOneDisk ? `${start}, but note that all volumes share one disk.` : `${start}.`;
 }

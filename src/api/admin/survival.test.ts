@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { placeBucket } from '../../store/catalog/buckets.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
-import { servingNodes, siteSurvival } from './survival.ts';
+import { helpsToWait, servingNodes, siteSurvival } from './survival.ts';
 
 type Trouble = {
   /** Pairs of nodes that cannot reach each other. */
@@ -49,4 +50,17 @@ test.each<[Trouble, number, number]>([
     nodesForReads: reads,
     racksForReads: reads,
   });
+});
+
+test('waiting helps a node with only copies once their bucket is being converted', async () => {
+  const memory = await startMemoryStorage({ volumes: 3, bucketDefaults: { copies: 1, writeQuorum: 1 } });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  await storage.store.createBucket('models');
+  for (const [at, disk] of storage.registry.all().entries()) disk.node = `${at}`;
+  const nodes = ['0', '1', '2'].map((name) => ({ name, cannotReach: [] }));
+  const question = { serving: nodes, without: ['0'], holdings: await readHoldings(storage, {}) };
+  const helps = () => helpsToWait(storage, { name: '0', nodes }, question, {});
+  expect(await helps()).toBe(false);
+  await placeBucket(storage.kv, 'models', { placement: { classId: 3, copies: 3, writeQuorum: 2 }, stamp: 1 });
+  expect(await helps()).toBe(true);
 });

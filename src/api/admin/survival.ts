@@ -9,7 +9,7 @@ import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-import { type Placed, weakenedClasses, withoutVolumes } from '../../store/replica/core/may-fail.ts';
+import { type Placed, weakenedClasses, whenSettled, withoutVolumes } from '../../store/replica/core/may-fail.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import { type ServingNode, type SurvivalQuestion, survivalOf, type UsedClass } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/startup/failure-domain.ts';
@@ -68,6 +68,25 @@ export async function siteSurvival(storage: Storage, question: SurvivalQuestion,
   const hasRacks = storage.registry.holding().some(({ entry }) => namedLevel(entry.domain, 'rack') !== undefined);
   const numbers = { ...spare, racksForReads: hasRacks ? spare.racksForReads : undefined };
   return { ...numbers, summary: describeSurvival(numbers) };
+}
+
+type OwnSite = { readonly name: string; readonly nodes: readonly { readonly name: string }[] };
+
+/** Whether some class needs this node now, but not when all nodes are up and all repairs and conversions have ended. */
+export async function helpsToWait(
+  storage: Storage,
+  { name: self, nodes }: OwnSite,
+  question: SurvivalQuestion,
+  call: CallOptions,
+): Promise<boolean> {
+  const serving = nodes.map(({ name }) => ({ name, cannotReach: [] }));
+  const ideal = { holdings: whenSettled(question.holdings), serving, without: [self] };
+  return (await usedClasses(storage, call)).some((used) => {
+    const now = survivalOf(storage.registry, question, [used]);
+    // A class without a write quorum has only data that is being converted.
+    const later = survivalOf(storage.registry, ideal, used.writeQuorum === undefined ? [] : [used]);
+    return (now.nodesForReads < 0 && later.nodesForReads >= 0) || (now.nodesForWrites < 0 && later.nodesForWrites >= 0);
+  });
 }
 
 /** Returns a check for a change of the volumes, which asks for --force if one of the classes would survive less. */

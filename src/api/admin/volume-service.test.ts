@@ -10,6 +10,7 @@ import { enqueueRepairs } from '../../store/catalog/repair-queue.ts';
 import { repairRound } from '../../store/maintenance/repair.ts';
 import { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import { cannotWrite } from '../../store/volume/failures.ts';
 import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
 import type { BlockStat } from '../../store/volume/volume.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -107,4 +108,15 @@ test.each([
   await Array.fromAsync(serviceOf(memory).retireVolume({ volume: leaving.entry.id }));
   // Only a lost volume can be added again with its data.
   expect(leaving.entry.state).toBe(state);
+});
+
+test('a volume that takes no writes hands over its only copies when it is retired', async () => {
+  const memory = await startMemoryStorage({ volumes: 2, bucketDefaults: { copies: 1, writeQuorum: 1 } });
+  await memory.store.createBucket('models');
+  await memory.store.put('models', 'only', { body: bodyOf(Buffer.alloc(10_000)), headers: { metadata: {} } });
+  const leaving = memory.registry.all().find(({ volume }) => volume?.blocks === 1) as RegisteredVolume;
+  leaving.isOffline = true;
+  leaving.checkError = cannotWrite();
+  await Array.fromAsync(serviceOf(memory).retireVolume({ volume: leaving.entry.id }));
+  expect(memory.registry.all().find((other) => other !== leaving)?.volume?.blocks).toBe(1);
 });

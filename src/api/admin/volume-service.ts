@@ -41,6 +41,7 @@ import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { refuseWeakening } from './survival.ts';
+import { countDomains, movedWithout, refuseEndOfTrial, withDomains } from './trials.ts';
 import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
@@ -77,7 +78,12 @@ export function findRegistered(storage: Storage, id: string): RegisteredVolume {
   return registered;
 }
 
-async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOptions): Promise<AddedVolume> {
+async function addVolume(
+  parts: ServiceParts,
+  { force, ...input }: NewVolume & Forcing,
+  options: CallOptions,
+): Promise<AddedVolume> {
+  if (force !== true) await refuseEndOfTrial(parts, input.path, options);
   const added = await parts.adopt(input, options);
   const registered = await register(parts, added, options);
   if (added.volume.blocks > 0) await parts.compareVolumes([added.entry.id], options);
@@ -101,7 +107,7 @@ async function setVolume(
   const registered = findRegistered(parts.storage, volume);
   const { id } = registered.entry;
   const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
-  await changeVolume(parts.storage, id, to, { ...options, force });
+  await changeVolume(parts, id, to, { ...options, force });
   registered.entry = { ...registered.entry, ...to };
   await refreshLayouts(parts, options);
   return volumeStatus(parts.storage, parts.volumeMonitor, registered);
@@ -112,17 +118,19 @@ async function setVolume(
  * survive less. The checks are part of the commit, so that two drains cannot both take the last spare disk.
  */
 async function changeVolume(
-  storage: Storage,
+  parts: ServiceParts,
   id: VolumeId,
   to: Partial<VolumeEntry>,
   { force, ...options }: CallOptions & Forcing,
 ): Promise<void> {
+  const { storage } = parts;
+  const moved = to.state === undefined ? [] : await movedWithout(parts, id, options);
   const classes = await classesInUse(storage, options);
   const change: VolumeChange = (before, layouts) => {
     const after = before.map((entry) => (entry.id === id ? { ...entry, ...to } : entry));
     const isGivenUp = (to.state === 'retired' || to.state === 'lost') && !storage.registry.isAvailable(id);
     const inUse = layouts.filter(({ classId }) => classes.has(classId));
-    if (!isGivenUp) refuseIfCodeNeeds(id, inUse, { before, after });
+    if (!isGivenUp) refuseIfCodeNeeds(id, inUse, { before, after: withDomains(after, moved) });
     const changed = after.filter((entry) => entry.id === id);
     if (changed.length === 0) throw new CopysetError('not_found', `there is no volume ${id}`);
     return changed;
@@ -181,13 +189,13 @@ async function emptyVolume(
   const { storage, volumeMonitor } = parts;
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
-    await refuseIfTooFew(storage, registered, job);
+    await refuseIfTooFew(parts, registered, job);
     const to = {
       state: state === 'retired' ? await retiredState(parts, registered, job) : state,
       reason: operatorReason,
       cause: undefined,
     };
-    await changeVolume(storage, registered.entry.id, to, { signal: job.signal, force });
+    await changeVolume(parts, registered.entry.id, to, { signal: job.signal, force });
     registered.entry = { ...registered.entry, ...to };
     await refreshLayouts(parts, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
@@ -197,22 +205,26 @@ async function emptyVolume(
     registered.entry = { ...registered.entry, ...unwanted };
     await refreshLayouts(parts, job);
   }
-  if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
+  // A volume that takes no writes stops counting as offline once it is draining.
+  if (registered.entry.state === 'draining') await volumeMonitor.look(registered, job.signal);
+  else if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
   await waitUntilEmpty(parts, [registered.entry.id], job);
 }
 
 /**
  * Chooses the state for a volume that an operator retires. A volume that may have last copies is marked lost instead of
  * retired, because only a lost volume can be added again with its data. With an erasure code, that applies to every
- * offline volume, because its fragments are needed as soon as enough others are missing too.
+ * offline volume, because its fragments are needed as soon as enough others are missing too. A volume that only
+ * takes no writes is drained, because a lost one is no longer read.
  */
 async function retiredState(
   { storage }: ServiceParts,
   registered: RegisteredVolume,
   job: JobControl,
-): Promise<'retired' | 'lost'> {
+): Promise<'draining' | 'retired' | 'lost'> {
   const { id } = registered.entry;
   if (storage.registry.isAvailable(id)) return 'retired';
+  if (storage.registry.isReadOnly(id)) return 'draining';
   const holdings = inClasses(await readHoldings(storage, job), await classesInUse(storage, job));
   const hasCodes = storage.layouts.allCached().some(({ classId }) => isCodedClass(classId));
   return hasCodes || mayFail(holdings, { only: storedOn([id]) }) < 0 ? 'lost' : 'retired';
@@ -222,9 +234,10 @@ async function retiredState(
  * Throws if the remaining volumes would have fewer failure domains than the number of copies of any bucket, or than the
  * store's default. That data would then stay short of copies.
  */
-async function refuseIfTooFew(storage: Storage, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
+async function refuseIfTooFew(parts: ServiceParts, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
+  const { storage } = parts;
   const left = activeEntries(storage).filter(({ id }) => id !== leaving.entry.id);
-  const domains = new Set(left.map(({ id }) => storage.registry.domainOf(id))).size;
+  const domains = countDomains(withDomains(left, await movedWithout(parts, leaving.entry.id, options)));
   const { copies } = storage.context.bucketDefaults;
   const without = `Without volume ${leaving.entry.id} there are ${domains} failure domains`;
   const next =
@@ -288,19 +301,22 @@ async function replaceVolume(
   const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
   const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));
   if (!isDone || old.entry.state === 'active') {
+    if (force !== true) await refuseEndOfTrial(parts, target, job);
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
     else if (force !== true) await refuseUsedDisk(parts, old, target, job);
     const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
-    const replaced = {
+    const state = await stateAfter(parts, old, job);
+    const replaced: VolumeEntry = {
       ...old.entry,
-      ...(await stateAfter(parts, old, job)),
+      state,
       reason: `replaced by ${entry.id}`,
-      cause: undefined,
+      cause: state === 'draining' ? 'replaced' : undefined,
     };
     await register(parts, { entry, volume: opened, replaced }, job);
     old.entry = replaced;
   }
-  if (old.entry.state !== 'draining') {
+  if (old.entry.state === 'draining') await volumeMonitor.look(old, job.signal);
+  else {
     await volumeMonitor.releaseIfSilent(old, job.signal);
     await volumeMonitor.round(job.signal);
     await waitUntilRestored(parts, [old.entry.id], job);
@@ -312,10 +328,10 @@ async function replaceVolume(
  * Chooses the state of a replaced volume. A volume that still works is drained, so that it serves its copies until the
  * new volume has them.
  */
-async function stateAfter(parts: ServiceParts, old: RegisteredVolume, job: JobControl) {
-  if (old.entry.state !== 'active') return { state: old.entry.state };
+async function stateAfter(parts: ServiceParts, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
+  if (old.entry.state !== 'active') return old.entry.state;
   const { state } = await parts.volumeMonitor.look(old, job.signal);
-  return { state: state === 'ok' ? 'draining' : await retiredState(parts, old, job) } as const;
+  return state === 'ok' ? 'draining' : retiredState(parts, old, job);
 }
 
 async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {
@@ -327,7 +343,7 @@ async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, j
       `Volume ${id} is in use. Run \`copyset volume drain ${id}\` first, or \`copyset volume retire ${id}\` if the ` +
         'disk is broken.',
     );
-  await refuseIfTooFew(storage, registered, job);
+  await refuseIfTooFew(parts, registered, job);
   await waitUntilEmpty(parts, [id], job);
   const add = `copyset volume add ${registered.entry.path}`;
   const remedy = `reconnect the disk. If the store does not pick it up automatically, run \`${add}\``;

@@ -29,14 +29,15 @@ const volumeAdd = defineCommand({
         's3://BUCKET/PREFIX?endpoint=URL&credentials=FILE or hdfs://HOST/PATH',
     },
   ],
-  options: ['weight', 'domain', 'kind', 'allowUnbalanced', 'dir', 'json'],
-  run: async ({ args: [path = ''], options: { dir, weight, domain, kind, allowUnbalanced } }, context) => {
+  options: ['weight', 'domain', 'kind', 'allowUnbalanced', 'force', 'dir', 'json'],
+  run: async ({ args: [path = ''], options: { dir, weight, domain, kind, allowUnbalanced, force } }, context) => {
     const input = {
       path: locationOnServer(path, context),
       ...(weight && { weight }),
       ...(domain && { domain }),
       ...(kind && { kind }),
       ...(allowUnbalanced && { allowUnbalanced }),
+      ...(force && { force }),
     };
     const added = await context.connect(dir).addVolume(input);
     context.output.rows([added], volumeColumns);

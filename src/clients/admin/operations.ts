@@ -114,7 +114,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   addVolume: {
     ...change,
     summary: 'Add a volume',
-    input: { path, weight, domain: v.optional(domain), kind: v.optional(kind), allowUnbalanced: flag },
+    input: { path, weight, domain: v.optional(domain), kind: v.optional(kind), allowUnbalanced: flag, force: flag },
     needsAdministrator: true,
   },
   setVolume: {

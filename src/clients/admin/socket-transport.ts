@@ -1,5 +1,5 @@
 /** Reaches a server through the Unix socket in its data directory. */
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
@@ -37,12 +37,17 @@ async function send(directory: string, { method, path, body, signal }: AdminRequ
   }
 }
 
-/** A missing socket or a refused connection means that no server is running. */
+/** A missing socket or a refused connection means that no server is running, or that it has not started yet. */
 function translate(error: unknown, directory: string): unknown {
   const { code } = error as NodeJS.ErrnoException;
   if (code === 'ENOENT' || code === 'ECONNREFUSED') {
     const store = firstDevSiteOr(directory);
     const details = { directory, isStore: existsSync(join(store, 'store.json')) || countDevNodes(directory) > 0 };
+    if (isInUse(store)) {
+      const hint = 'if this lasts, its log says what it waits for, such as a missing disk';
+      const message = `the server for ${store} is still starting, or is stopping`;
+      return new CopysetError('not_serving', message, { cause: error, details: { ...details, hint } });
+    }
     return new CopysetError('not_serving', `no server is running for ${store}`, { cause: error, details });
   }
   if (code === 'EACCES') {
@@ -50,4 +55,17 @@ function translate(error: unknown, directory: string): unknown {
     return new CopysetError('request.invalid', message, { cause: error });
   }
   return error;
+}
+
+/** Whether Linux lists the store's lock as held. Trying the lock instead could make the start of a server fail. */
+function isInUse(store: string): boolean {
+  try {
+    const { dev, ino } = statSync(join(store, 'lock'), { bigint: true });
+    const [major, minor] = [(dev >> 8n) & 0xfffn, (dev & 0xffn) | ((dev >> 12n) & 0xfff00n)];
+    const device = [major, minor].map((part) => part.toString(16).padStart(2, '0')).join(':');
+    return readFileSync('/proc/locks', 'utf8').includes(` ${device}:${ino} `);
+  } catch {
+    // The store has never run, or the system has no such list.
+    return false;
+  }
 }

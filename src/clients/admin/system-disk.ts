@@ -37,13 +37,18 @@ export function systemDiskIssues(disk: SystemDiskStatus | undefined, node?: stri
 /** Adds the issues of the disks. Where a disk explains why a member of etcd is down, it replaces the usual advice. */
 export function withSystemDisks(issues: readonly Issue[], ofDisks: readonly Issue[]): Issue[] {
   const full = ofDisks.flatMap(({ code, about }) => (code === 'node.system_disk_full' ? (about.node ?? []) : []));
+  // A catalog that is full gives up its reserve, so its disk looks only nearly full.
+  const isCatalogFull = issues.some(({ code }) => code === 'catalog.disk_full');
+  const low = isCatalogFull ? ofDisks.find(({ code }) => code === 'node.system_disk_low') : undefined;
   const explain = (found: Issue) => {
     const { code, about } = found;
+    if (code === 'catalog.disk_full' && low !== undefined)
+      return issue(code, about, `${found.message}. ${low.message}`);
     if (code !== 'catalog.member_down' || !full.includes(about.member ?? '')) return found;
     const message =
       `The member of etcd on node ${about.member} is down, and the system disk there cannot be written. ` +
       'Repair that first, and stop no other node that has a member.';
     return issue(code, about, message);
   };
-  return [...ofDisks, ...issues.map(explain)];
+  return [...ofDisks.filter((each) => each !== low), ...issues.map(explain)];
 }

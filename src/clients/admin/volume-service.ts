@@ -68,9 +68,9 @@ export type VolumeSettings = Forcing & { readonly volume: string; readonly kind?
 export type VolumeService = {
   /**
    * Creates a volume in an empty directory, or adds a former volume of this store again. The directory may be
-   * missing, but not its parent.
+   * missing, but not its parent. It needs `force` if it ends a trial on one disk, and writes would then fail.
    */
-  addVolume(input: NewVolume, options?: CallOptions): Promise<AddedVolume>;
+  addVolume(input: NewVolume & Forcing, options?: CallOptions): Promise<AddedVolume>;
   /**
    * Changes the weight of a volume, or the kind of storage that placement rules refer to. Data moves in the
    * background if the weight changes, or if a rule names the old or the new kind.

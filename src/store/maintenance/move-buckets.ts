@@ -73,6 +73,7 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
   let fullSinceMs: number | undefined;
   let leftBytes = 0;
   let wasFull = false;
+  let target: number | undefined;
   return {
     expect: (bytes) => {
       leftBytes = bytes;
@@ -86,6 +87,9 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       await throttle();
     },
     mustWait: async (classId) => {
+      // A conversion that was reversed may need no room at all.
+      if (classId !== target) full.clear();
+      target = classId;
       const obstacle = await obstacleToMove(storage.repair, classId, full, job);
       if (obstacle !== undefined) fullSinceMs = undefined;
       job.waitFor(obstacle);

@@ -50,6 +50,16 @@ export class SharedDisks {
     return { entry: changed.find(({ id }) => id === entry.id) ?? entry, volume };
   }
 
+  /** Returns the entries whose domains would change if the store had just these. `added` has the disks of new ones. */
+  async preview(
+    entries: readonly VolumeEntry[],
+    call: CallOptions,
+    added: MachineDisks['ofVolumes'] = new Map(),
+  ): Promise<VolumeEntry[]> {
+    const disks = await this.#measure([], call);
+    return planDiskDomains(entries, { ...disks, ofVolumes: new Map([...disks.ofVolumes, ...added]) });
+  }
+
   #entries(): VolumeEntry[] {
     return this.#storage.registry.all().map(({ entry }) => entry);
   }

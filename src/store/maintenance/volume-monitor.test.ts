@@ -218,6 +218,19 @@ describe('volumes that are offline for too long', () => {
     }));
 
   it.each([
+    [3, 'draining'],
+    [5, 'active'],
+  ])('stay open if their only copies are readable (beside %i copies: %s)', (copies, state) =>
+    keep(async ({ storage, first, lost, fail, pass }) => {
+      await storage.store.createBucket('scratch', { set: { copies: 1 } });
+      await storage.store.createBucket('models', { set: { copies } });
+      fail(cannotWrite());
+      for (let look = 0; look < 3; look++) await pass(30_000);
+      expect([first.entry.state, lost]).toEqual([state, []]);
+    }),
+  );
+
+  it.each([
     ['error', 'active'],
     ['unknown', 'lost'],
   ] as const)('agree with the catalog when they return after the commit of their loss failed (%s)', (fault, state) => {

@@ -6,6 +6,7 @@
  *
  * In a site, the volumes of other nodes are checked only while there is a doubt; see cluster/volume-reports.ts.
  */
+
 import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
@@ -16,9 +17,17 @@ import { type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/vol
 import { readRecord } from '../catalog/stored.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes, setVolumeState } from '../replica/change-volumes.ts';
-import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
+import {
+  haveLastCopies,
+  inClasses,
+  mayFail,
+  type Placed,
+  storedOn,
+  weakenedClasses,
+} from '../replica/core/may-fail.ts';
 import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from '../replica/core/volume-health.ts';
 import { atCommit, readHoldings } from '../replica/holdings.ts';
+import { LayoutPlanner } from '../replica/layout-planner.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -93,6 +102,7 @@ export type Outage = {
 };
 
 const lastCopiesError = new CopysetError('precondition_failed', 'it may have the last copy of some data');
+const readableCopiesError = new CopysetError('precondition_failed', 'its last copies can still be read');
 
 const healthy: VolumeHealth = { state: 'ok', sinceMs: 0 };
 
@@ -110,6 +120,8 @@ export class VolumeMonitor {
   /** The volumes that have answered their last check, and to which no call has failed since. */
   readonly #answering = new WeakSet<Volume>();
   readonly #engineChecks: SlowCalls<Volume, CheckResult | 'pending'>;
+  /** A drain that is refused in every round is planned only once. */
+  readonly #planner = new LayoutPlanner();
   #restUntilMs = 0;
 
   constructor(options: VolumeMonitorOptions) {
@@ -206,7 +218,9 @@ export class VolumeMonitor {
   /** Closes a volume that the operator has given up, if it does not answer now. No call then has to wait for it. */
   async releaseIfSilent(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
     const result = await this.#check(registered, signal);
-    const isSilent = result === 'silent' || (result === 'pending' && registered.isOffline);
+    // A lost volume is not checked again, so moves would wait forever for one that stays open while it is offline.
+    const staysOffline = registered.isOffline && (result === 'pending' || registered.entry.state === 'lost');
+    const isSilent = result === 'silent' || staysOffline;
     if (result === 'gone' || isSilent) this.#release(registered, this.#options.onLost);
   }
 
@@ -295,6 +309,7 @@ export class VolumeMonitor {
       onLayoutChange();
     } catch (thrown) {
       if (thrown === lastCopiesError) return this.#reportLastCopies(registered);
+      if (thrown === readableCopiesError) return this.#drain(registered, signal);
       if (registered.entry.state !== state) this.#maybeLost.add(id);
       const error = toCopysetError(thrown);
       if (signal.aborted) throw error;
@@ -322,10 +337,36 @@ export class VolumeMonitor {
     const change = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]): VolumeEntry[] => {
       const entry = volumes.find((volume) => volume.id === id);
       if (entry === undefined || entry.state === 'lost') return [];
-      if (haveLastCopies(inClasses(atCommit(holdings, volumes, layouts), classes), [id])) throw lastCopiesError;
+      const held = inClasses(atCommit(holdings, volumes, layouts), classes);
+      if (haveLastCopies(held, [id])) throw lastCopiesError;
+      const mayDrain = loss === losses.offline && storage.registry.isReadOnly(id);
+      if (mayDrain && mayFail(held, { only: storedOn([id]) }) < 0) throw readableCopiesError;
       return [{ ...entry, state: 'lost', ...loss }];
     };
     return await changeVolumes(storage.repair.kv, change, { signal });
+  }
+
+  /** Unlike a loss, a drain does not end when the disk recovers. So a volume that some bucket needs is kept instead. */
+  async #drain(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
+    const { storage, log, onLayoutChange } = this.#options;
+    const { id, path } = registered.entry;
+    const to = { state: 'draining', cause: 'errors', reason: 'it took no writes for too long' } as const;
+    const classes = await classesInUse(storage, { signal });
+    const change = (volumes: readonly VolumeEntry[]) =>
+      volumes.flatMap((entry) => (entry.id === id && entry.state === 'active' ? { ...entry, ...to } : []));
+    const check = (before: Placed, after: Placed) => {
+      if (weakenedClasses(before, after, classes).length > 0) throw lastCopiesError;
+    };
+    try {
+      await changeVolumes(storage.repair.kv, change, { signal, check, planner: this.#planner });
+    } catch (error) {
+      if (error !== lastCopiesError) throw error;
+      return this.#reportLastCopies(registered);
+    }
+    if (registered.entry.state === 'active') registered.entry = { ...registered.entry, ...to };
+    await storage.layouts.refreshAll({ signal });
+    log.error('Volume takes no writes. Moving its blocks to other volumes.', { volume: id, path });
+    onLayoutChange();
   }
 
   #reportLastCopies({ entry: { id, path } }: RegisteredVolume): void {

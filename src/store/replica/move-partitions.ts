@@ -227,11 +227,13 @@ class MovePass {
   }
 }
 
-/** Whether the block has fewer copies or fragments than its slots, wherever they are. */
+/** Whether the block has fewer copies or fragments than its slots, apart from those on replaced or failing disks. */
 function needsRepair({ registry }: MoveContext, { layout, item }: MovingBlock): boolean {
-  const counting = item.stored.filter(
-    ({ volume, isDamaged }) => !isDamaged && registry.get(volume)?.entry.state !== 'retired',
-  );
+  const counting = item.stored.filter(({ volume, isDamaged }) => {
+    const { state, cause } = registry.get(volume)?.entry ?? {};
+    const mustLeave = state === 'retired' || cause === 'replaced' || cause === 'errors' || registry.isReadOnly(volume);
+    return !isDamaged && !mustLeave;
+  });
   const different = new Set(counting.map(({ volume, address }) => (layout.coded ? address.fragment : volume)));
   return different.size < copysetOf(layout, item.address.name).length;
 }

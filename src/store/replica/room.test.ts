@@ -86,17 +86,21 @@ describe.each(['copies', 'fragments'])('with %s', (form) => {
     expect([counts(), causes()]).toEqual([before, []]);
   });
 
-  test("a drain leaves the clients' reserve, but the repair of a lost volume may take it", async () => {
-    const { kv, volumes, pass, registered, causes } = await start();
-    const [leaving, small, ...others] = volumes;
-    const { liveBytes, blocks } = await small.usage();
-    small.setCapacity(1.2 * liveBytes);
-    await setVolumeState(kv, leaving.id, { state: 'draining', reason: 'test' });
-    await pass();
-    expect([await pass(), small.blocks, causes()]).toEqual([0, blocks, ['reserve']]);
-    expect(others.map((volume) => volume.blocks)).toEqual([30, 30, 30]);
-    registered(leaving).volume = undefined;
-    await pass();
-    expect(small.blocks).toBeGreaterThan(blocks);
-  });
+  test.each(['lost', 'replaced'] as const)(
+    "a drain leaves the clients' reserve, unless the disk is %s",
+    async (fate) => {
+      const { kv, volumes, pass, registered, causes } = await start();
+      const [leaving, small, ...others] = volumes;
+      const { liveBytes, blocks } = await small.usage();
+      small.setCapacity(1.2 * liveBytes);
+      await setVolumeState(kv, leaving.id, { state: 'draining', reason: 'test' });
+      await pass();
+      expect([await pass(), small.blocks, causes()]).toEqual([0, blocks, ['reserve']]);
+      expect(others.map((volume) => volume.blocks)).toEqual([30, 30, 30]);
+      if (fate === 'lost') registered(leaving).volume = undefined;
+      else registered(leaving).entry = { ...registered(leaving).entry, cause: fate };
+      await pass();
+      expect(small.blocks).toBeGreaterThan(blocks);
+    },
+  );
 });

@@ -148,6 +148,11 @@ export class VolumeRegistry {
     return this.isOffline(id) && !isStillReadable(this.#registry.get(id)?.checkError);
   }
 
+  /** Whether the volume takes no writes, but can be read. */
+  isReadOnly(id: VolumeId): boolean {
+    return this.volume(id) !== undefined && isStillReadable(this.#registry.get(id)?.checkError);
+  }
+
   isOffline(id: VolumeId): boolean {
     return this.#registry.get(id)?.isOffline ?? false;
   }

@@ -34,10 +34,17 @@ test.skipIf(!canMount)('six directories on two file systems are two disks for co
 test.skipIf(!canMount)('a trial on one disk accepts coded writes, and promises nothing about disks', async () => {
   await using stack = new AsyncDisposableStack();
   const volumes = 'abcdef'.split('').map((name) => `d0/${name}`);
-  const { directory, client, run } = await startOnDisks(stack, { sizes: [400], volumes });
+  const { folder, directory, client, run } = await startOnDisks(stack, { sizes: [400, 400], volumes });
   await connectAdmin(directory).createBucket({ bucket: 'coded', erasure: '4+2' });
   await client.put('coded', 'key', Buffer.alloc(500_000, 'x'));
   const printed = async () => JSON.stringify(await run('status'));
   await expect.poll(printed, waiting).toMatch(/all volumes share one disk.*Any 2 volumes may fail.*trial/);
   expect(await printed()).not.toMatch(/disks? may fail/);
+
+  expect((await run(`volume add ${folder}/d1/g`)).err).toContain('would fail until you add 3 more disks');
+  expect(await run(`volume add ${folder}/d1/g --force`)).toMatchObject({ code: 0 });
+  await expect.poll(printed, waiting).toContain('needs 6 disks, but has 2');
+  expect(await run('volume drain g --force')).toMatchObject({ code: 0 });
+  await expect.poll(printed, waiting).toContain('Any 2 volumes may fail');
+  await client.put('coded', 'again', Buffer.alloc(500_000, 'y'));
 });

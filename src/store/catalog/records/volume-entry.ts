@@ -45,8 +45,8 @@ const fields = {
   isWeightChosen: optional(11, flagField),
   /** The number of finished scrubs. It selects the coded blocks that the next one checks in full. */
   scrubs: optional(12, uintField),
-  /** The code of `reason`, if the store has changed the state by itself. The two fields always change together. */
-  cause: optional(13, enumField(['offline', 'offline-while-draining', 'sync-failed', 'errors'])),
+  /** The code of `reason`, if the store acts on it. The two fields always change together. */
+  cause: optional(13, enumField(['offline', 'offline-while-draining', 'sync-failed', 'errors', 'replaced'])),
   /** The last name of `domain` as it was given, while the volume is in the domain of another one on its disk. */
   givenDisk: optional(14, textField),
 };

@@ -30,8 +30,10 @@ export function planDiskDomains(entries: readonly VolumeEntry[], disks: MachineD
     const disksOf = ({ id }: VolumeEntry) => disks.ofVolumes.get(id) ?? [];
     // A store does not become a trial by losing its other disks.
     const hasLostDisks = measured.length < ofNode.length && ofNode.some(({ givenDisk }) => givenDisk !== undefined);
-    const isOnSystemDisk = measured.flatMap(disksOf).some((disk) => disks.ofDataDirectory?.includes(disk) ?? true);
-    const isTrial = connected(measured, disksOf).length === 1 && !hasLostDisks && (nodes.size === 1 || isOnSystemDisk);
+    const active = measured.filter(({ state }) => state === 'active');
+    const staying = active.length > 0 ? active : measured;
+    const isOnSystemDisk = staying.flatMap(disksOf).some((disk) => disks.ofDataDirectory?.includes(disk) ?? true);
+    const isTrial = connected(staying, disksOf).length === 1 && !hasLostDisks && (nodes.size === 1 || isOnSystemDisk);
     if (isTrial) return measured.flatMap((entry) => movedTo(entry, givenDomainOf(entry)[4]));
     const awaited = new Set(ofNode.flatMap((entry) => (isHolding(entry) && !isMeasured(entry) ? entry.domain[4] : [])));
     const linksOf = (entry: VolumeEntry) => [...disksOf(entry), givenDomainOf(entry).join('/')];

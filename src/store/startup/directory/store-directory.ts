@@ -181,7 +181,10 @@ export class StoreDirectory {
   /** Removes the volume from store.json and closes it. The next start does not try to open it. */
   async forget(id: VolumeId): Promise<void> {
     await this.#write((file) => ({ ...file, volumes: file.volumes.filter((known) => known.id !== id) }));
-    await this.release(id);
+    // Nothing on the volume is needed any more, so a disk that hangs or is read-only does not make this fail.
+    await this.release(id).catch((error: unknown) =>
+      this.#shared.log.warn('Volume could not be closed.', { volume: id, error: toCopysetError(error) }),
+    );
   }
 
   /** Creates a volume in an empty directory, or registers the volume at `path` if it already belongs to this store. */
