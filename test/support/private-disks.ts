@@ -1,11 +1,17 @@
-/** Small ext4 file systems in a mount namespace of their own, which a test can freeze and fill. */
+/** Small file systems in a mount namespace of their own. */
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, rm, stat, statfs } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { mkdir, mkdtemp, rm, stat, statfs } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { expect } from 'vitest';
 import { assert } from '../../src/base/assert.ts';
+import { connectAdmin } from '../../src/clients/admin/client.ts';
+import { S3Client } from './client.ts';
+import { launchDev, whenReady } from './dev-process.ts';
 import { whyNoMounts } from './mounts.ts';
+import { runWithText } from './run-command.ts';
 
 export const whyNoPrivateDisks =
   whyNoMounts ?? (spawnSync('unshare', ['--mount', 'fsfreeze', '-V']).status === 0 ? undefined : 'needs namespaces');
@@ -14,6 +20,7 @@ const run = promisify(execFile);
 /** The input of this shell has the mount points. It ends, and the shell thaws them, even if the test is killed. */
 const holderScript = 'echo; paths=$(cat); echo "$paths" | while read -r path; do fsfreeze -u "$path"; done';
 
+/** These disks have ext4, so a test can freeze them. */
 export class PrivateDisks {
   readonly #holder = spawn('unshare', ['--mount', 'sh', '-c', holderScript], { detached: true });
   readonly #ready = once(this.#holder.stdout, 'data');
@@ -67,4 +74,43 @@ export class PrivateDisks {
   #run(...command: readonly string[]) {
     return run('nsenter', [...this.under.slice(1), ...command]);
   }
+}
+
+export type Disk = { readonly path: string; readonly mebibytes: number };
+
+/** The command that runs a server with these disks in memory. They can be resized, and end with the process. */
+export function withDisks(disks: readonly Disk[]): string[] {
+  const mounts = disks.map(
+    ({ path, mebibytes }) => `mkdir '${path}'; mount -t tmpfs -o size=${mebibytes}M d '${path}'`,
+  );
+  return ['unshare', '--mount', 'sh', '-ec', `${mounts.join('; ')}; exec "$@"`, 'sh'];
+}
+
+export function resize(pid: number, { path, mebibytes }: Disk): void {
+  const args = ['-t', String(pid), '-m', 'mount', '-o', `remount,size=${mebibytes}M`, path];
+  expect(String(spawnSync('nsenter', args).stderr)).toBe('');
+}
+
+type Machine = {
+  /** The sizes of the disks `d0`, `d1` and so on, in MiB. */
+  readonly sizes: readonly number[];
+  /** The paths of the first volumes, such as `d0/v`. */
+  readonly volumes: readonly string[];
+  readonly args?: readonly string[];
+};
+
+/** Starts a store that has the bucket `models`. */
+export async function startOnDisks(stack: AsyncDisposableStack, { sizes, volumes, args = [] }: Machine) {
+  const folder = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-disks-')), (path) => rm(path, { recursive: true }));
+  const disks = sizes.map((mebibytes, at) => ({ path: join(folder, `d${at}`), mebibytes }));
+  const directory = join(folder, 'store');
+  const allArgs = [...args, '--volumes', volumes.map((path) => join(folder, path)).join()];
+  const program = stack.adopt(launchDev(directory, allArgs, { under: withDisks(disks) }), async (each) => {
+    each.signal('SIGKILL');
+    await each.ended;
+  });
+  const client = stack.use(new S3Client((await whenReady(program)).ready));
+  await client.createBucket('models');
+  const run = (line: string) => runWithText([...line.split(' '), '--dir', directory]);
+  return { folder, directory, disks, program, client, run, status: () => connectAdmin(directory).status({}) };
 }

@@ -5,7 +5,7 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionOf } from '../../base/block-name.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
@@ -14,23 +14,29 @@ import { allParts, partCodec } from '../catalog/records/part.ts';
 import { blockOfRepairKey } from '../catalog/records/repair-entry.ts';
 import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';
 import { allVolumePositions, volumePositionCodec } from '../catalog/records/volume-position.ts';
-import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
+import { enqueueRepairs, type RepairEntry, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Change, Revision } from '../kv/kv.ts';
-import { type ClassLayout, copysetOf, copysetOfPartition } from '../layout/layout.ts';
+import { type ClassLayout, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark-phase.ts';
 import { walkContent } from '../object/content/manifest.ts';
 import type { ComparisonScope } from '../replica/compare-partitions.ts';
-import { inClasses, mayFail, storedOn } from '../replica/core/may-fail.ts';
+import { haveLastCopies, inClasses, mayFail, storedOn } from '../replica/core/may-fail.ts';
 import { slotsNeeded } from '../replica/core/spare.ts';
 import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
+import { readHoldings } from '../replica/holdings.ts';
 import { hasCopy, isStored } from '../replica/readability.ts';
 import { isVolumeUnavailable } from '../replica/scrub.ts';
+import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
+import type { Volume } from '../volume/volume.ts';
+import { classesInUse } from './removal-plan.ts';
 
 const changesPerPage = 500;
 const lostPerBatch = 1_000;
+/** A longer repair queue must not delay the opening of a volume. */
+const maxRecalledEntries = 10_000;
 
 /**
  * Whether the commit may depend on new copies. Only its keys are examined, because it may contain records that only a
@@ -135,39 +141,85 @@ export type LostOptions = CallOptions & {
 };
 
 /** Queues the blocks in use that have no copy, or too few fragments. Reads the whole catalog. */
-export async function enqueueLost(storage: Storage, options: LostOptions): Promise<void> {
-  const { kv, clock } = storage.repair;
-  const call = { signal: options.signal };
-  const batch: RepairEntry[] = [];
-  for await (const entry of findLost(storage, options.includes, call)) {
-    batch.push(entry);
-    if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), call);
-  }
-  await enqueueRepairs(kv, batch, clock.wallMs(), call);
-}
-
-async function* findLost(
-  storage: Storage,
-  includes: LostOptions['includes'],
-  options: CallOptions,
-): AsyncGenerator<RepairEntry> {
-  const { kv, layouts } = storage.repair;
+export function enqueueLost(storage: Storage, { includes, signal }: LostOptions): Promise<void> {
   // A volume that stops answering must not end the search. Repair finds out whether the block is really lost.
   const asMissing = (error: unknown) => {
-    throwIfAborted(options.signal);
+    throwIfAborted(signal);
     if (!isVolumeUnavailable(error)) throw error;
     return false;
   };
-  const lostOf = async function* (content: Content): AsyncGenerator<RepairEntry> {
-    for await (const address of blocksIn(storage, content, options)) {
-      const layout = await layouts.current(address.classId, options);
-      if (includes?.(layout, partitionOf(address.name)) === false) continue;
-      if (!(await isStored(storage, layout, address, options).catch(asMissing)))
-        yield { ...address, volumes: copysetOf(layout, address.name) };
+  const findLacking: FindLacking = async (layout, address) => {
+    if (includes?.(layout, partitionOf(address.name)) === false) return undefined;
+    const isThere = await isStored(storage, layout, address, { signal }).catch(asMissing);
+    return isThere ? undefined : copysetOf(layout, address.name);
+  };
+  return enqueueBlocksInUse(storage, findLacking, { signal });
+}
+
+/** Whether silent volumes cannot be given up, because too few of the other holders are trusted. */
+export async function dependsOnSilentVolumes(storage: Storage, options: CallOptions): Promise<boolean> {
+  const { registry } = storage;
+  const silent = registry.holding().flatMap(({ entry: { id } }) => (registry.isSilent(id) ? id : []));
+  if (silent.length === 0) return false;
+  return haveLastCopies(inClasses(await readHoldings(storage, options), await classesInUse(storage, options)), silent);
+}
+
+/**
+ * Queues the blocks in use that these volumes lack. Unlike a comparison, this needs no other holder, but it reads the
+ * whole catalog. During a move, it is enough that either end has the block.
+ */
+export function enqueueLacking(storage: Storage, volumes: readonly VolumeId[], options: CallOptions): Promise<void> {
+  const { registry, clock } = storage.repair;
+  const isOn = async (id: VolumeId, address: BlockAddress) => {
+    const volume = registry.isOffline(id) ? undefined : registry.volume(id);
+    if (volume === undefined && volumes.includes(id)) throw new CopysetError('volume.gone', `volume ${id} is offline`);
+    return volume !== undefined && (await withVolumeTimeout(clock, options, (call) => hasCopy(volume, address, call)));
+  };
+  const findLacking: FindLacking = async (layout, { name }) => {
+    const movesCopies = layout.coded === undefined && layout.moving.has(partitionOf(name));
+    const lacking: VolumeId[] = [];
+    for (const { address, holders } of wanted(layout, name)) {
+      const own = holders.filter((id) => volumes.includes(id));
+      if (own.length === 0) continue;
+      const asked = movesCopies ? holdersOf(layout, name) : holders;
+      if (!(await Promise.all(asked.map((id) => isOn(id, address)))).includes(true)) lacking.push(...own);
+    }
+    return lacking.length > 0 ? lacking : undefined;
+  };
+  return enqueueBlocksInUse(storage, findLacking, options);
+}
+
+/** Returns the volumes that lack the block, or undefined if it needs no repair. */
+type FindLacking = (layout: ClassLayout, address: BlockAddress) => Promise<readonly VolumeId[] | undefined>;
+
+async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, call: CallOptions): Promise<void> {
+  const { kv, layouts, clock } = storage.repair;
+  const batch: RepairEntry[] = [];
+  const visit = async (content: Content) => {
+    for await (const address of blocksIn(storage, content, call)) {
+      const volumes = await findLacking(await layouts.current(address.classId, call), address);
+      if (volumes !== undefined) batch.push({ ...address, volumes });
+      if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), call);
     }
   };
-  for await (const { record } of scanRecords(kv, partCodec, allParts, options)) yield* lostOf(record);
-  for await (const { record } of scanRecords(kv, versionCodec, allVersions, options)) yield* lostOf(record);
+  for await (const { record } of scanRecords(kv, partCodec, allParts, call)) await visit(record);
+  for await (const { record } of scanRecords(kv, versionCodec, allVersions, call)) await visit(record);
+  await enqueueRepairs(kv, batch, clock.wallMs(), call);
+}
+
+/** Tells volumes that were just opened which of their copies wait for repair, so that no PUT counts on those. */
+export async function recallDamage(storage: Storage, volumes: readonly Volume[], call: CallOptions): Promise<void> {
+  const { kv, layouts } = storage.repair;
+  let left = maxRecalledEntries;
+  for await (const { record } of scanRepairQueue(kv, call)) {
+    for (const volume of volumes.filter(({ id }) => record.volumes.includes(id))) {
+      const slots = wanted(await layouts.current(record.classId, call), record.name);
+      // Any node may have queued the block, so this is no evidence against the disk.
+      for (const { address, holders } of slots)
+        if (holders.includes(volume.id)) volume.reportDamage?.(address, { isFromPeer: true });
+    }
+    if (--left === 0) return;
+  }
 }
 
 function layoutsOf({ puts }: Change): ClassLayout[] {

@@ -9,10 +9,12 @@ import type { VolumeId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
-import { countQueuedRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
+import { countQueuedRepairs, enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
+import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
 import { readHoldings } from '../replica/holdings.ts';
+import { KnownDamage } from '../volume/known-damage.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../volume/volume.ts';
 import { partitionsMovingTo } from './missing-copies.ts';
@@ -112,6 +114,37 @@ test('the same holds if the block was written after the last checkpoint', async 
   for (const volume of volumes) await deleteBlock(volume, address);
   await restart();
   expect(await countQueuedRepairs(storage.kv)).toBe(1);
+});
+
+test.each([
+  [0, false],
+  [1, false],
+  [2, true],
+])('if %i of two distrusted volumes lack a block, the silent third is waited for: %s', async (count, isAwaited) => {
+  await write('one');
+  const [dead, ...survivors] = volumes as [MemoryVolume, ...MemoryVolume[]];
+  const [{ address }] = (await dead.list({ limit: 1 })) as [BlockStat];
+  for (const volume of survivors.slice(0, count)) await deleteBlock(volume, address);
+  present(storage.registry.get(dead.id), 'a volume').isOffline = true;
+  const state = { ...storage, layouts: storage.repair.layouts };
+  const isNeeded = async () => haveLastCopies(inClasses(await readHoldings(state, {}), [3]), [dead.id]);
+  const positions = startPositions();
+  await positions.compare(survivors.map(({ id }) => id));
+  await positions.round(signal);
+  expect(await isNeeded()).toBe(isAwaited);
+  await startPositions().opened(survivors);
+  expect(await isNeeded()).toBe(true);
+});
+
+test('a copy that waits for repair does not count after a restart', async () => {
+  await write('one');
+  const reopened = volumes.map((volume) => new KnownDamage().watch(volume));
+  const [first] = volumes as [MemoryVolume];
+  const [{ address }] = (await first.list({ limit: 1 })) as [BlockStat];
+  await enqueueRepairs(storage.kv, [{ ...address, volumes: [first.id] }], 0);
+  await startPositions().opened(reopened);
+  const stats = await Promise.all(reopened.map((volume) => volume.stat(address)));
+  expect(stats.map((stat) => stat?.isDamaged)).toEqual([true, undefined, undefined]);
 });
 
 describe('among many volumes', () => {

@@ -14,10 +14,15 @@
  * A volume's position is not recorded while its check is unfinished, so a restart repeats the check.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
-import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
+import {
+  isDistrusted,
+  type VolumePosition,
+  volumePositionCodec,
+  volumePositionKey,
+} from '../catalog/records/volume-position.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { KvStatus, Revision } from '../kv/kv.ts';
@@ -29,12 +34,15 @@ import type { Volume, VolumeContents } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
 import {
   addsCopies,
+  dependsOnSilentVolumes,
+  enqueueLacking,
   enqueueLost,
   findMissingSince,
   hasNewLayout,
   mayHaveLostBlocks,
   partitionsMovingTo,
   type RecentWrites,
+  recallDamage,
 } from './missing-copies.ts';
 
 export type VolumePositionsOptions = {
@@ -103,6 +111,8 @@ export class VolumePositions {
     const { kv } = storage.repair;
     const status = await kv.status(options);
     const layouts = duties?.waitForOtherWriters && (await storage.layouts.refreshAll(options));
+    // A queue that cannot be read is reported by the repair job, and must not keep the volumes closed.
+    await recallDamage(storage, volumes, options).catch(throwIfBug);
     const upToDate: VolumePosition[] = [];
     for (const volume of volumes) {
       const volumePosition = (await readRecord(kv, volumePositionCodec, volumePositionKey(volume.id), options))?.record;
@@ -184,6 +194,30 @@ export class VolumePositions {
     await this.#checkRecent({ signal });
     await this.#compare({ signal });
     await this.record({ signal });
+    await this.#checkAgainstCatalog({ signal });
+  }
+
+  /**
+   * A comparison waits for silent holders, and these are not given up while the others are distrusted. To end that
+   * cycle, the catalog says what the distrusted volumes lack. Once that is in the repair queue, they count again.
+   */
+  async #checkAgainstCatalog(options: CallOptions): Promise<void> {
+    const { storage, onMissing } = this.#options;
+    const pending = new Map([...this.#uncompared].filter(([id]) => storage.registry.isAvailable(id)));
+    const distrusted: VolumePosition[] = [];
+    for (const id of pending.keys()) {
+      const record = (await readRecord(storage.repair.kv, volumePositionCodec, volumePositionKey(id), options))?.record;
+      if (record !== undefined && isDistrusted(record)) distrusted.push(record);
+    }
+    const ids = distrusted.map(({ volume }) => volume);
+    if (ids.length === 0 || !(await dependsOnSilentVolumes(storage, options))) return;
+    await enqueueLacking(storage, ids, options);
+    const checked = distrusted.filter(({ volume }) => this.#uncompared.get(volume) === pending.get(volume));
+    await this.#write(
+      checked.map((record) => ({ ...record, isCheckedAlone: true })),
+      options,
+    );
+    onMissing();
   }
 
   /** Step 4. It can take as long as the longest upload, so it has a job of its own. */
@@ -256,7 +290,8 @@ export class VolumePositions {
     const isOld = volume.position !== undefined && volume.position < volumePosition.position;
     const isRestored = isOld || hasLostBlocks;
     this.#schedule(volume.id, { missing, isRestored, behindSince: volumePosition.revision });
-    await this.#write([{ ...volumePosition, isBehind: true, ...(isRestored && { hasLostBlocks: true }) }], options);
+    const flags = { isBehind: true, isCheckedAlone: undefined, ...(isRestored && { hasLostBlocks: true }) };
+    await this.#write([{ ...volumePosition, ...flags }], options);
     const path = storage.registry.get(volume.id)?.entry.path;
     if (isOld)
       log.warn('Volume was restored from an old copy, or has lost files. Its missing blocks will be repaired.', {

@@ -5,7 +5,7 @@ import { partitionOf } from '../../base/block-name.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
-import { allVolumePositions, volumePositionCodec } from '../catalog/records/volume-position.ts';
+import { allVolumePositions, isDistrusted, volumePositionCodec } from '../catalog/records/volume-position.ts';
 import { mayBeGarbage, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -18,7 +18,7 @@ export async function readHoldings({ registry, layouts, repair }: ReplicaState, 
   // The queue is read last, because a comparison or a move adds its findings there before it ends.
   const uncompared = new Set<VolumeId>();
   for await (const { record } of scanRecords(repair.kv, volumePositionCodec, allVolumePositions, call))
-    if (record.hasLostBlocks === true || record.hasReturned === true) uncompared.add(record.volume);
+    if (isDistrusted(record)) uncompared.add(record.volume);
   const current = await layouts.refreshAll(call);
   const queued = await readQueue(repair.kv, call);
   const holding = registry.holding().map(({ entry }) => entry.id);

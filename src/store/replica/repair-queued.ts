@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { codeOfClass, isCodedClass, spaceFactor } from '../../base/erasure-code.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { RepairRecord } from '../catalog/records/repair-entry.ts';
 import { dequeueRepair, mayBeGarbage, scanRepairsIn, updateRepair } from '../catalog/repair-queue.ts';
@@ -16,7 +16,9 @@ import { type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layou
 import { seemsDecodable } from './coded/find-fragments.ts';
 import { usualBlockBytes } from './coded/fragments.ts';
 import { slotsNeeded } from './core/spare.ts';
+import { wanted } from './core/wanted.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
+import { withVolumeTimeout } from './volume-registry.ts';
 
 export type RepairQueueContext = RepairContext & { readonly kv: Kv };
 
@@ -83,7 +85,7 @@ export async function processRepairQueue(
   const report = { repaired: 0, left: 0, unreadable: 0 };
   const repair = async ({ entry, target, lacking, mayBeLost }: QueuedRepair) => {
     const startedMs = clock.monotonicMs();
-    const need = { bytes: usualBlockBytes / slotsNeeded(entry.record.classId), isRepair: true };
+    const need = { bytes: await bytesToWrite(context, entry.record, lacking, call), isRepair: true };
     using claim = await context.room.claimForPut(lacking, need, call);
     const waitsForRoom = lacking.length > 0 && claim.refused.length === lacking.length && !mayBeLost;
     const bytes = waitsForRoom ? undefined : await repairEntry(context, entry, call);
@@ -100,6 +102,24 @@ export async function processRepairQueue(
   };
   await eachBounded(urgentFirst(context, options), { ...repairBounds, bytesOf: estimateMemory }, repair, call);
   return report;
+}
+
+/** An entry does not have the size of its block. A holder is asked for it only if the usual size would not fit. */
+async function bytesToWrite(
+  { room, layouts, registry, read }: RepairContext,
+  { classId, name }: RepairRecord,
+  lacking: readonly VolumeId[],
+  call: CallOptions,
+): Promise<number> {
+  const usualBytes = usualBlockBytes / slotsNeeded(classId);
+  if (!(await room.hasLessThan(lacking, usualBytes, call))) return usualBytes;
+  for (const { address, holders } of wanted(await layouts.current(classId, call), name)) {
+    for (const volume of holders.flatMap((id) => (registry.isOffline(id) ? [] : (registry.volume(id) ?? [])))) {
+      const stat = await withVolumeTimeout(read.clock, call, (limit) => volume.stat(address, limit)).catch(throwIfBug);
+      if (stat !== undefined) return stat.storedBytes;
+    }
+  }
+  return usualBytes;
 }
 
 /** Reads the queue once for each number of spares that occurs, because it may be too long to be sorted in memory. */

@@ -103,4 +103,14 @@ describe.each(['copies', 'fragments'])('with %s', (form) => {
       expect(small.blocks).toBeGreaterThan(blocks);
     },
   );
+
+  test('small blocks are repaired although a block of the usual size would not fit', async () => {
+    const { volumes, pass, empty, causes } = await start();
+    const [target] = volumes;
+    const { liveBytes, blocks } = await target.usage();
+    await empty(target);
+    target.setCapacity(liveBytes + KiB);
+    await pass();
+    expect([target.blocks, causes()]).toEqual([blocks, []]);
+  });
 });

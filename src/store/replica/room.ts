@@ -74,6 +74,12 @@ export class Room {
     }
   }
 
+  /** Whether one of the volumes has some free space, but less than `bytes`. */
+  async hasLessThan(volumes: readonly VolumeId[], bytes: number, call: CallOptions): Promise<boolean> {
+    const rooms = await Promise.all(volumes.map((id) => this.#look(id, call)));
+    return rooms.map((room) => room?.measured?.usage.freeBytes ?? 0).some((free) => free > 0 && free < bytes);
+  }
+
   /** Claims the space on each volume that has it. A volume whose space is unknown is not refused. */
   async claim(volumes: readonly VolumeId[], need: Need, call: CallOptions): Promise<Claim> {
     const rooms = await Promise.all(volumes.map((id) => this.#look(id, call)));
@@ -118,7 +124,8 @@ export class Room {
       await volume.put(block, options);
       room.failures = 0;
     } catch (error) {
-      if (isCopysetError(error, 'disk.full', 'disk.io', 'volume.retired', 'access.denied')) room.failures += 1;
+      if (isCopysetError(error, 'disk.full', 'disk.io', 'volume.gone', 'volume.retired', 'access.denied'))
+        room.failures += 1;
       room.triedAtMs = this.#parts.clock.monotonicMs();
       throw error;
     }

@@ -1,12 +1,18 @@
 /** Says what an error reveals about a volume. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 
+const processLimits = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM']);
 /** These errors of system calls are caused by limits or permissions, and say nothing about the disk. */
-const otherCauses = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'EACCES', 'EPERM']);
+const otherCauses = new Set<unknown>([...processLimits, 'EACCES', 'EPERM']);
 
 export function isDiskError(error: unknown): boolean {
   if (!isCopysetError(error, 'block.damaged', 'disk.io')) return false;
   return ![error, error.cause].some((each) => isCopysetError(each) && otherCauses.has(each.details.errno));
+}
+
+/** Whether a put has failed because of the volume's disk or directory. */
+export function isRefusedByDisk(error: unknown): boolean {
+  return isCopysetError(error, 'disk.io', 'volume.gone') && !processLimits.has(error.details.errno);
 }
 
 /** The error of a check whose volume can only be read. Without a cause, its writes hang. */

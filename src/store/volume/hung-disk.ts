@@ -4,7 +4,8 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { DiskFile } from '../disk/disk.ts';
 import type { WatchedDisk } from '../disk/progress.ts';
-import { cannotWrite, isDiskError } from './failures.ts';
+import { cannotWrite, isDiskError, isRefusedByDisk } from './failures.ts';
+import { RefusedPuts } from './refused-puts.ts';
 import type { Volume } from './volume.ts';
 import { wrapVolume } from './wrap-volume.ts';
 
@@ -15,6 +16,7 @@ const probePauseMs = 5_000;
 export async function watchDiskOf(volume: Volume, watched: WatchedDisk, clock: Clock): Promise<Volume> {
   const { writes, reads, lookups } = watched;
   const probe = new WriteProbe(watched, clock);
+  const refusals = new RefusedPuts(volume, { clock, isRefusal: isRefusedByDisk });
   await probe.runIfDue();
   const check = async (options?: CallOptions) => {
     if (reads.isHung || lookups.isHung) throw new CopysetError('disk.io', 'its reads make no progress');
@@ -24,7 +26,9 @@ export async function watchDiskOf(volume: Volume, watched: WatchedDisk, clock: C
     });
     if (writes.isHung) throw cannotWrite();
     void probe.runIfDue();
-    if (probe.failure !== undefined) throw cannotWrite(probe.failure);
+    void refusals.retryIfDue();
+    const failure = probe.failure ?? refusals.failure;
+    if (failure !== undefined) throw cannotWrite(failure);
   };
   // The writes that hang keep their memory, so no more are accepted.
   const refuse = () => Promise.reject(new CopysetError('volume.gone', `the disk of volume ${volume.id} hangs`));
@@ -34,7 +38,7 @@ export async function watchDiskOf(volume: Volume, watched: WatchedDisk, clock: C
   };
   return wrapVolume(volume, {
     check,
-    put: (block, options) => (writes.isHung ? refuse() : volume.put(block, options)),
+    put: (block, options) => (writes.isHung ? refuse() : refusals.put(block, options)),
     delete: (address, options) => (writes.isHung ? refuse() : volume.delete(address, options)),
     close: (options) => raceAbort(close(), options?.signal),
   });

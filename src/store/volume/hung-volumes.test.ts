@@ -24,6 +24,11 @@ async function onDisk({ schedule, clock }: Faults, passThreads = async () => {})
 const opens = {
   disk: onDisk,
   'disk without threads': (faults: Faults) => onDisk(faults, () => faults.clock.sleep(50_000)),
+  'disk that takes small writes': async ({ schedule, clock }: Faults) => {
+    const trial = await Trial.create();
+    const volume = withVolumeFaults(await trial.open({}, clock), { schedule, clock });
+    return watchDiskOf(volume, new WatchedDisk(trial.memory, { clock }), clock);
+  },
   engine: async (faults: Faults) =>
     watchEngineOf(
       withVolumeFaults(new MemoryVolume({ ...faults, id: '0000000000000001' as VolumeId }), faults),
@@ -49,6 +54,7 @@ test.each<[keyof typeof opens, keyof typeof loads, string, string[]]>([
   ['disk', 'written', 'sync:delay', works],
   ['disk', 'read', 'read:delay', works],
   ['disk without threads', 'written', 'sync:hang', works],
+  ['disk that takes small writes', 'written', 'put:error', fails],
   ['engine', 'written', 'put:hang', fails],
   ['engine', 'written', 'put:error', fails],
   ['engine', 'written', 'put:delay', works],

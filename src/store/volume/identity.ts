@@ -85,7 +85,7 @@ export type LineKind = { readonly format: string; readonly version: number };
  * Encodes a record as one line of JSON. The last member is always `crc32c`, the checksum of the JSON without that
  * member and without the newline.
  */
-export function encodeLine({ format, version }: LineKind, fields: Fields): Uint8Array {
+export function encodeLine({ format, version }: LineKind, fields: Readonly<Record<string, unknown>>): Uint8Array {
   const body = { format, version, ...fields };
   return utf8(`${JSON.stringify({ ...body, crc32c: checksum(body) })}\n`);
 }

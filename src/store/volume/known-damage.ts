@@ -7,7 +7,7 @@
  * - `stat` and `list` show it with `isDamaged`.
  * - Its chunks can still be read, because readers verify them. That does not hold for a copy that `isWrong`.
  *
- * Findings are only in memory. After a restart, the repair queue leads to the same copies again.
+ * Findings are only in memory. When a volume opens, they are recalled from the repair queue.
  */
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';

@@ -10,10 +10,10 @@ import { changeVolumes } from '../../../src/store/replica/change-volumes.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import type { S3Client } from '../../support/client.ts';
+import { type Disk, resize, startOnDisks, whyNoPrivateDisks, withDisks } from '../../support/private-disks.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { commandOn, untilSettled, waiting, withEtcd } from '../cluster/operated-site.ts';
 import { type ServedNode, ServedSite } from '../cluster/served-site.ts';
-import { canMount, type Disk, resize, startOnDisks, withDisks } from './private-disks.ts';
 
 async function usedBytesOf(pid: number, { path }: Disk): Promise<number> {
   const { blocks, bfree, bsize } = await statfs(`/proc/${pid}/root${path}`);
@@ -42,7 +42,7 @@ function expectEven(fills: readonly number[]): void {
   for (const fill of fills) expect(Math.abs(fill / mean - 1)).toBeLessThan(0.1);
 }
 
-describe.skipIf(!canMount)('one machine', () => {
+describe.skipIf(whyNoPrivateDisks)('one machine', () => {
   /** The store begins with four disks. Two more are mounted. */
   const startStore = (stack: AsyncDisposableStack) =>
     startOnDisks(stack, {
@@ -81,7 +81,7 @@ describe.skipIf(!canMount)('one machine', () => {
   });
 });
 
-describe.skipIf(!canMount)('nodes', () => {
+describe.skipIf(whyNoPrivateDisks)('nodes', () => {
   const catalogOf = withEtcd();
 
   async function startNodes(site: ServedSite, sizes: readonly number[], args: readonly string[] = []) {

@@ -29,6 +29,8 @@ const fields = {
   hasLostBlocks: optional(10, flagField),
   /** With `isBehind`: the volume had been given up or removed, so nothing is known about its blocks. */
   hasReturned: optional(11, flagField),
+  /** With `isBehind`: the volume was checked against the catalog, so the repair queue has all that it lacks. */
+  isCheckedAlone: optional(12, flagField),
 };
 
 export type VolumePosition = RecordOf<typeof fields>;
@@ -38,4 +40,9 @@ export const allVolumePositions = rangeOf('volumePosition');
 
 export function volumePositionKey(volume: VolumeId): Uint8Array {
   return keyOf('volumePosition', idKey(volume));
+}
+
+/** Whether the volume may lack blocks that are not in the repair queue. */
+export function isDistrusted({ hasLostBlocks, hasReturned, isCheckedAlone }: VolumePosition): boolean {
+  return (hasLostBlocks === true || hasReturned === true) && isCheckedAlone !== true;
 }

@@ -10,7 +10,7 @@ import type { Gather } from '../../../base/async/gather.ts';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
@@ -32,6 +32,7 @@ import {
 import type { GroupWriter } from './group-writer.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import { segmentPath, segmentsPath } from './paths.ts';
+import type { PositionFile } from './position-file.ts';
 import { writeSidecar } from './read-frames.ts';
 import { beginSegment, type SpareSegments } from './segment-files.ts';
 
@@ -71,6 +72,7 @@ export type AppendLogParts = {
   readonly guard: VolumeGuard;
   readonly writer: GroupWriter;
   readonly spares: SpareSegments;
+  readonly positionFile: PositionFile;
   readonly limits: AppendLimits;
   readonly active: ActiveSegment | undefined;
   readonly nextSegment: number;
@@ -172,17 +174,25 @@ export class AppendLog {
     return this.#runExclusive(() => this.#lose(segment, bytes));
   }
 
-  /**
-   * Updates a small sidecar early. After a crash, a damaged block is kept only if it is known to have been complete.
-   */
-  listRecentFrames(): void {
+  /** Call this regularly. After a crash, a damaged block is kept only if it is known to have been complete. */
+  async recordRecentFrames(): Promise<void> {
     if ((this.#active?.records.bytes.byteLength ?? 0) <= smallSidecarBytes) this.#writeSidecarIfDue(1);
+    await this.#saveSyncedEnd();
+  }
+
+  /** The sidecar cannot vouch for this, because it is not synced. A failure leaves an older record, which is valid. */
+  async #saveSyncedEnd(): Promise<void> {
+    const { ledger, positionFile } = this.#parts;
+    const newest = ledger.segment(this.#active?.segment ?? this.#nextSegment - 1);
+    const synced = newest && { segment: newest.segment, syncedBytes: newest.bytes };
+    await positionFile.save(synced ?? {}).catch(throwIfBug);
   }
 
   async close(): Promise<void> {
     this.#closed = true;
     while (this.#queue.length > 0) await this.#lastTask;
     await this.#runExclusive(async () => {
+      await this.#saveSyncedEnd();
       const active = this.#active;
       if (active === undefined) return;
       // If truncating fails, the next start scans the unused end of the file.
@@ -320,6 +330,8 @@ export class AppendLog {
     records.add(frame);
     if (content.kind === 'move') this.#parts.ledger.moved(content.from, frame);
     else {
+      const replaced = content.kind === 'put' ? this.#parts.ledger.find(frame.address) : undefined;
+      if (replaced !== undefined) this.#parts.positionFile.noteReplaced(replaced);
       this.#parts.ledger.appended(frame);
       this.#position = frame.sequence;
     }

@@ -34,9 +34,9 @@ import type { GroupWriter } from './group-writer.ts';
 import type { VolumeGuard } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
 import { segmentPath, segmentsPath, sidecarPath, sparePath } from './paths.ts';
+import type { PositionFile } from './position-file.ts';
 import { readSealed } from './read-frames.ts';
 import type { SpareLimits, SpareSegments } from './segment-files.ts';
-import { writePosition } from './start.ts';
 
 export type CompactionLimits = CompactionBounds & {
   /** How many bytes are copied between two pauses. */
@@ -58,6 +58,7 @@ export type CompactorParts = {
   readonly segments: OpenSegments;
   readonly spares: SpareSegments;
   readonly log: AppendLog;
+  readonly positionFile: PositionFile;
   readonly writer: GroupWriter;
   readonly limits: CompactionLimits & SpareLimits;
   readonly onDamage: (address: BlockAddress) => void;
@@ -232,15 +233,30 @@ export class Compactor {
     if (ledger.segment(segment) === undefined) return; // The segment was lost in the meantime.
     assert(ledger.segment(segment)?.liveBytes === 0, `segment ${segment} is not needed`);
     if (this.#hasCopiedDamage || holdsSequence(records, log.position)) await this.#savePosition();
+    if (await this.#mayHaveUnknownFrames(segment)) return await this.#leaveForNextStart(segment);
     await this.#remove(segment);
     ledger.segmentRemoved(segment, recordsIn(records));
   }
 
+  /** A truncated file that was put back has blocks that the ledger lacks, and they may be the only copies. */
+  async #mayHaveUnknownFrames(segment: number): Promise<boolean> {
+    const entry = await this.#parts.disk.stat(segmentPath(segment));
+    const account = this.#parts.ledger.segment(segment);
+    return account === undefined || account.wasCut === true || (entry !== undefined && entry.bytes > account.bytes);
+  }
+
+  async #leaveForNextStart(segment: number): Promise<void> {
+    const { log, segments, guard } = this.#parts;
+    await log.segmentLost(segment);
+    segments.drop(segment);
+    guard.forget(segment);
+  }
+
   async #savePosition(): Promise<void> {
-    const { disk, ledger, log } = this.#parts;
+    const { positionFile, ledger, log } = this.#parts;
     const { segment = 0, bytes = 0 } = ledger.segments.findLast(({ liveBytes }) => liveBytes > 0) ?? {};
     try {
-      await writePosition(disk, { sequence: log.position, segment, syncedBytes: bytes });
+      await positionFile.save({ sequence: log.position, segment, syncedBytes: bytes });
       this.#hasCopiedDamage = false;
     } catch (error) {
       // A full disk must not prevent the deletion of a segment.

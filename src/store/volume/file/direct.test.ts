@@ -37,8 +37,8 @@ describe('a segment written with direct I/O', () => {
     await volume.close();
     const before = trial.schedule.calls.get('read') ?? 0;
     expect(await readable(await trial.open(), [])).toEqual([]);
-    const [identity, trialOfDirect, sidecar] = [1, 1, 1];
-    expect((trial.schedule.calls.get('read') ?? 0) - before).toBe(identity + trialOfDirect + sidecar);
+    const [identityAndPosition, trialOfDirect, sidecar] = [2, 1, 1];
+    expect((trial.schedule.calls.get('read') ?? 0) - before).toBe(identityAndPosition + trialOfDirect + sidecar);
   });
 
   test('removes a torn frame completely, because its rest would hide later frames', async () => {

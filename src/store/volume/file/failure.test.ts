@@ -1,11 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import type { SealedBlock } from '../stored-form.ts';
 import type { FileVolume } from './file-volume.ts';
 import { segmentPath } from './paths.ts';
+import { watchPauseMs } from './segment-watch.ts';
 import { blockOf, blocksOf, moments, readable, Trial } from './trial.conformance.ts';
 
 const [gone, retired] = [{ code: 'volume.gone' }, { code: 'volume.retired' }];
@@ -94,6 +96,7 @@ describe('a volume whose path leads to another directory', () => {
     const trial = await Trial.create();
     const volume = await trial.open();
     await trial.memory.remove('segments');
+    await expect(volume.check()).rejects.toMatchObject(gone);
     await expect(volume.put(two)).rejects.toMatchObject(gone);
   });
 
@@ -106,6 +109,30 @@ describe('a volume whose path leads to another directory', () => {
     await expect(volume.put(three)).rejects.toMatchObject(gone);
     expect(Object.keys(await trial.files()).filter((name) => !(name in files))).toEqual([]);
   });
+});
+
+test.each(['open', 'closed'])('a segment that was truncated while %s and is put back is not deleted', async (state) => {
+  let nowMs = 0;
+  const trial = await Trial.create({ segmentBytes: 5000, minGarbageBytes: 1000, maxGarbageShare: 0 });
+  const blocks = blocksOf(4);
+  let volume = await trial.open({}, { ...systemClock, monotonicMs: () => nowMs });
+  for (const block of blocks) await volume.put(block);
+  const intact = await trial.bytesOf(1);
+  const putBack = () => trial.memory.corrupt(segmentPath(1), 0, intact);
+  await (await trial.memory.open(segmentPath(1), 'write')).truncate(2000);
+  if (state === 'closed') {
+    await volume.close();
+    volume = await trial.open();
+    putBack();
+  }
+  nowMs += watchPauseMs;
+  await volume.check();
+  await expect.poll(() => volume.blocks, { interval: 1 }).toBe(2);
+  await deleteBlock(volume, blockOf(0).address);
+  await volume.compact();
+  if (state === 'open') putBack();
+  await volume.close();
+  expect(await readable(await trial.open(), blocks)).toEqual([1, 2, 3]);
 });
 
 describe('a segment that disappears', () => {

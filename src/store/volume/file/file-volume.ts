@@ -31,6 +31,7 @@ import type { AppendLog } from './append-log.ts';
 import type { Compactor } from './compactor.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
+import { segmentsPath } from './paths.ts';
 import type { SpareSegments } from './segment-files.ts';
 import type { SegmentWatch } from './segment-watch.ts';
 
@@ -240,6 +241,7 @@ export class FileVolume implements Volume, PageCache {
     const { guard, disk, compactor } = this.#parts;
     // A disk with a long queue of reads is busy, and must not count as offline.
     await guard.check(disk.urgent, options);
+    if ((await disk.urgent.stat(segmentsPath, options)) === undefined) throw volumeGone(disk.root);
     if (guard.retired !== undefined) throw guard.retired;
     compactor.retryIfDue();
     compactor.noticeIdleness();

@@ -27,6 +27,7 @@ import { newGroupWriter, type SpanLimits } from './group-writer.ts';
 import { VolumeGuard, volumeGone } from './guard.ts';
 import { OpenSegments } from './open-segments.ts';
 import { identityPath, lockPath, newIdentityPath, segmentPath, segmentsPath } from './paths.ts';
+import { PositionFile } from './position-file.ts';
 import { type SpareLimits, SpareSegments } from './segment-files.ts';
 import { SegmentWatch } from './segment-watch.ts';
 import { loadSegments } from './start.ts';
@@ -145,11 +146,12 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   const [logDisk, compactionDisk, disk] = splitDiskCalls(options.disk, limits);
   const guard = await VolumeGuard.open(logDisk, clock);
   const writer = await newGroupWriter(logDisk, identityPath, limits);
-  const started = await loadSegments({ disk: logDisk, identity, guard, writer });
+  const positionFile = await PositionFile.open(compactionDisk, guard);
+  const started = await loadSegments({ disk: logDisk, identity, guard, writer, positionFile });
   const ledger = new Ledger(started.segments);
   const segments = new OpenSegments(disk, limits.maxOpenSegments, segmentPath);
   const spares = new SpareSegments({ disk: logDisk, isDirect: writer.direct, limits, found: started.spareFiles });
-  const shared = { clock, identity, ledger, guard, writer, limits, spares };
+  const shared = { clock, identity, ledger, guard, writer, limits, spares, positionFile };
   const log: AppendLog = new AppendLog({
     ...shared,
     ...started,
@@ -158,7 +160,8 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     onGroup: (roomBytes) => compactor.wake(roomBytes),
   });
   const { onDamage = () => undefined, onProblem = () => undefined } = options;
-  for (const frame of started.segments.flatMap(({ damaged }) => damaged))
+  const replaced = positionFile.replacedIn(started.segments);
+  for (const frame of [...started.segments.flatMap(({ damaged }) => damaged), ...replaced])
     if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
   const compactor = new Compactor({ ...shared, disk: compactionDisk, segments, log, onDamage, onProblem });
   compactor.wake();

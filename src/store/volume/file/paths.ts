@@ -5,9 +5,7 @@ export const newIdentityPath = 'identity.json.new';
 export const lockPath = 'lock';
 /** This file is created after a failed sync. The volume then accepts no puts until it is emptied. */
 export const retiredPath = 'retired.json';
-/**
- * This file stores the volume's position, in case compaction has removed the frame with the highest sequence number.
- */
+/** See position-file.ts. */
 export const positionPath = 'position.json';
 export const segmentsPath = 'segments';
 

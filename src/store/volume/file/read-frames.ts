@@ -7,7 +7,10 @@ import {
   decodeSidecar,
   encodeSidecarHeader,
   type Frame,
+  frameBytesOf,
   RecordList,
+  readRecord,
+  recordBytes,
   type Sidecar,
   segmentHeaderBytes,
   segmentSeed,
@@ -47,8 +50,10 @@ export async function readFrames(disk: Disk, identity: VolumeIdentity, target: S
   try {
     await checkHeader(file, identity, target);
     const seed = segmentSeed(identity.incarnation, target.segment);
-    const scan = await scanSegment(file, { ...target, seed, known, volumeId: identity.volumeId });
-    return { ...scan, sidecarBytes, isListed: false };
+    // A sidecar that was written while the file was truncated ends inside a frame.
+    const listed = { ...known, end: endOfFrames(known.records) };
+    const scan = await scanSegment(file, { ...target, seed, known: listed, volumeId: identity.volumeId });
+    return { ...scan, end: Math.max(scan.end, known.end), sidecarBytes, isListed: false };
   } finally {
     await file.close();
   }
@@ -67,6 +72,12 @@ export async function readSealed(
   if (isListed || readOnly) return { records: records.bytes, sidecarBytes, damaged };
   const missing = { ...target, records: records.bytes };
   return { records: records.bytes, sidecarBytes: await writeSidecar(disk, identity, missing), damaged };
+}
+
+function endOfFrames(records: Buffer): number {
+  if (records.byteLength === 0) return segmentHeaderBytes;
+  const last = readRecord(records, records.byteLength - recordBytes);
+  return last.position + frameBytesOf(last);
 }
 
 async function checkHeader(file: DiskFile, identity: VolumeIdentity, { segment }: SegmentFile): Promise<void> {

@@ -64,7 +64,7 @@ export class SegmentWatch {
     const { ledger, log } = this.#parts;
     if (this.#left.length === 0) this.#left = ledger.segments.map(({ segment }) => segment);
     for (const segment of this.#left.splice(-segmentsPerRound)) await this.#inspect(segment);
-    log.listRecentFrames();
+    await log.recordRecentFrames();
   }
 
   async #inspect(segment: number): Promise<void> {

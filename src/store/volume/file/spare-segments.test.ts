@@ -92,9 +92,9 @@ describe('an unused segment', () => {
     expect(await trial.files()).toMatchObject({ '00000003.seg': expect.any(Number) });
     const reads = trial.schedule.calls.get('read') ?? 0;
     const again = await trial.open();
-    const [identity, trialOfDirect] = [1, 1];
+    const [identityAndPosition, trialOfDirect] = [2, 1];
     const sidecars = Object.keys(await trial.files()).filter((name) => name.endsWith('.idx')).length;
-    expect((trial.schedule.calls.get('read') ?? 0) - reads).toBe(identity + trialOfDirect + sidecars);
+    expect((trial.schedule.calls.get('read') ?? 0) - reads).toBe(identityAndPosition + trialOfDirect + sidecars);
     expect(await readable(again, [blockOf(500)])).toEqual([0]);
   });
 

@@ -179,11 +179,11 @@ describe('a start finds', () => {
     const volume = await trial.open();
     for (const block of blocksOf(20)) await volume.put(block);
     await volume.close();
-    const [segments, identity] = [7, 1];
+    const [segments, identityAndPosition] = [7, 2];
     expect(Object.keys(await trial.files())).toHaveLength(2 * segments);
     const before = trial.schedule.calls.get('read') ?? 0;
     await trial.open();
-    expect((trial.schedule.calls.get('read') ?? 0) - before).toBe(identity + segments);
+    expect((trial.schedule.calls.get('read') ?? 0) - before).toBe(identityAndPosition + segments);
   });
 
   test('all blocks after a kill by the last checkpoint and a scan of newer data', async () => {
@@ -356,6 +356,30 @@ describe('damage', () => {
     const kept = at < 64 ? [] : [blocks[1]?.address];
     expect([again.blocks, trial.damaged]).toEqual([5 + kept.length, kept]);
     expect(await trial.bytesOf(1)).toEqual(before);
+  });
+
+  test('in the newest segment is no torn write after a close, even without a sidecar', async () => {
+    const trial = await Trial.create();
+    const volume = await trial.open();
+    for (const block of blocksOf(2)) await volume.put(block);
+    await volume.close();
+    await (await trial.memory.open('segments/00000001.idx', 'write')).truncate(0);
+    await trial.damage(1, segmentHeaderBytes + 500);
+    expect([(await trial.open()).blocks, trial.damaged]).toEqual([2, [blockOf(0).address]]);
+  });
+
+  test('is reported again if the segment with the repaired copy is lost', async () => {
+    const trial = await Trial.create({ segmentBytes: 5000, minGarbageBytes: 1e6 });
+    const volume = await trial.open();
+    for (const block of blocksOf(3)) await volume.put(block);
+    await trial.damage(1, segmentHeaderBytes + 500);
+    await volume.put(blockOf(0), { replace: true });
+    await volume.close();
+    await (await trial.open()).close();
+    expect(trial.damaged).toEqual([]);
+    await trial.memory.remove(segmentPath(2));
+    await trial.open();
+    expect(trial.damaged).toEqual([blockOf(0).address]);
   });
 
   test('in the header of a segment loses no blocks', async () => {

@@ -4,10 +4,9 @@
  * before it is used. Nothing is written to a retired volume, so its newest segment is treated as sealed.
  */
 import { alignUp } from '../../../base/bytes.ts';
-import { isCopysetError } from '../../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { decodeLine, encodeLine, type VolumeIdentity } from '../identity.ts';
+import type { VolumeIdentity } from '../identity.ts';
 import {
   type Frame,
   frameHeaderBytes,
@@ -22,13 +21,13 @@ import type { GroupWriter } from './group-writer.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import {
   parseSegmentFileName,
-  positionPath,
   type SegmentFileName,
   segmentPath,
   segmentsPath,
   sidecarPath,
   sparePath,
 } from './paths.ts';
+import type { PositionFile } from './position-file.ts';
 import { type FoundFrames, readFrames, readSealed, type SegmentFile } from './read-frames.ts';
 import type { Spare } from './segment-files.ts';
 
@@ -37,6 +36,7 @@ export type StartParts = {
   readonly identity: VolumeIdentity;
   readonly guard: VolumeGuard;
   readonly writer: GroupWriter;
+  readonly positionFile: PositionFile;
 };
 
 export type LoadedSegment = {
@@ -57,10 +57,10 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
   const names = await listSegmentFiles(parts);
   const numbers = names.filter(({ kind }) => kind === 'segment').map(({ segment }) => segment);
   const last = numbers.pop();
-  const saved = await readPosition(parts.disk);
+  const { saved } = parts.positionFile;
   const segments: LoadedSegment[] = [];
   for (const segment of numbers) segments.push(await loadSealed(parts, await findSegment(parts, segment)));
-  const active = last === undefined ? undefined : await loadLast(parts, last, segments, saved);
+  const active = last === undefined ? undefined : await loadLast(parts, last, segments);
   return {
     segments,
     active,
@@ -112,9 +112,9 @@ async function loadLast(
   parts: StartParts,
   segment: number,
   segments: LoadedSegment[],
-  saved: SavedPosition,
 ): Promise<ActiveSegment | undefined> {
   const file = await findSegment(parts, segment);
+  const { saved } = parts.positionFile;
   const syncedBytes = saved.segment === segment ? saved.syncedBytes : 0;
   const frames = await readFrames(parts.disk, parts.identity, { ...file, syncedBytes });
   if (frames.end === segmentHeaderBytes && parts.guard.retired === undefined) {
@@ -124,6 +124,8 @@ async function loadLast(
   }
   const active = await reopen(parts, file, frames);
   const bytes = active?.end ?? file.segmentBytes;
+  // The next writes to a file that was truncated can be torn like any others.
+  if (bytes < syncedBytes) await parts.positionFile.save({ syncedBytes: bytes }).catch(throwIfBug);
   const account = { segment, bytes, sidecarBytes: frames.sidecarBytes, sealed: active === undefined };
   segments.push({ account, records: frames.records.bytes, damaged: frames.damaged });
   return active;
@@ -175,32 +177,4 @@ function highestSequence(segments: readonly LoadedSegment[]): number {
     for (let at = 0; at < records.byteLength; at += recordBytes) highest = Math.max(highest, sequenceAt(records, at));
   }
   return highest;
-}
-
-/**
- * The position of a volume is the highest sequence number in its segments. If the newest frame is garbage and a
- * compaction removes it, the position would go back, and the volume would look as if it had been restored from an old
- * copy. Such a compaction therefore first writes the position to a separate file.
- */
-const positionKind = { format: 'copyset-position', version: 1 };
-
-/** The file also says how much of a segment was synced, so that a damaged frame there does not pass for a torn one. */
-type SavedPosition = { readonly sequence: number; readonly segment: number; readonly syncedBytes: number };
-
-const noPosition: SavedPosition = { sequence: 0, segment: 0, syncedBytes: 0 };
-
-/** Reads the saved position. A damaged file counts as missing, so that it does not prevent the start. */
-async function readPosition(disk: Disk): Promise<SavedPosition> {
-  const bytes = await readWholeFile(disk, positionPath);
-  if (bytes === undefined) return noPosition;
-  try {
-    return { ...noPosition, ...decodeLine(bytes, positionKind, `${disk.root}: the position of the volume`) };
-  } catch (error) {
-    if (isCopysetError(error, 'format.damaged')) return noPosition;
-    throw error;
-  }
-}
-
-export function writePosition(disk: Disk, position: SavedPosition): Promise<void> {
-  return replaceFile(disk, positionPath, encodeLine(positionKind, position));
 }

@@ -27,6 +27,8 @@ export type SegmentAccount = {
   readonly bytes: number;
   readonly sidecarBytes: number;
   readonly sealed: boolean;
+  /** Whether the file was found to be too short. It may be complete again by now. */
+  readonly wasCut?: boolean;
   /** Size of the live frames. */
   readonly liveBytes: number;
 };
@@ -177,6 +179,7 @@ export class Ledger {
     const lost = this.neededIn(segment).filter((frame) => frame.position + frameBytesOf(frame) > bytes);
     for (const { address } of lost) this.dropped(address);
     if (lost.some(({ kind }) => kind === 'put')) this.contents.losses += 1;
+    this.#account(segment).wasCut = true;
     this.segmentPadded(segment, Math.max(segmentHeaderBytes, bytes));
   }
 
