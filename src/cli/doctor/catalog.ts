@@ -15,6 +15,7 @@ import type { ServerOptions } from '../../server/running-server.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import { readVersions } from '../../store/kv/etcd/metrics.ts';
+import { verifiedValue } from '../../store/kv/checksum.ts';
 import { currentInstance, namesIn } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
 import { etcdOptions, openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
@@ -81,7 +82,7 @@ async function findStoreInPostgres(url: string): Promise<StoreEntry | undefined>
   if ((await queryRow(primary.url, 'SELECT 1 WHERE to_regclass($1) IS NOT NULL', [entries])) === undefined)
     return undefined;
   const row = await queryRow(primary.url, `SELECT value FROM ${entries} WHERE key = $1`, [storeKey]);
-  return row && storeCodec.decode((row as { value: Uint8Array }).value);
+  return row && storeCodec.decode(verifiedValue(storeKey, (row as { value: Uint8Array }).value));
 }
 
 async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {
