@@ -24,7 +24,8 @@ export const catalogReplaceEtcd = defineCommand({
     const { lost = [], force } = options;
     const command = (...words: string[]) => ['copyset', ...words, ...storeFlags({ options, origins })].join(' ');
     const { recoverSite, surveySite } = await import('../../store/managed-etcd/recovery/recover-site.ts');
-    const survey = () => surveySite(resolve(options.dir), { force });
+    const onStep = (text: string) => output.progress(text);
+    const survey = () => surveySite(resolve(options.dir), { force, onStep }).finally(() => onStep(''));
     let site = await survey();
     if (!options.yes) {
       const found = findingsOf(site);
@@ -39,7 +40,7 @@ export const catalogReplaceEtcd = defineCommand({
       // A node may have come back while the question was open.
       site = await survey();
     }
-    const { cluster, source } = await recoverSite(site, { lost, force, onStep: (text) => output.progress(text) });
+    const { cluster, source } = await recoverSite(site, { lost, force, onStep });
     output.progress('Waiting for this node to serve');
     const isServing = await untilServing(context.connect(options.dir));
     output.progress('');

@@ -194,7 +194,7 @@ async function examineManaged(directory: string, failure: CopysetError): Promise
   if (isStopped(failure)) return notServing(failure, 'The members of etcd were not examined.');
   const isInRecovery = replaced?.attempt !== undefined;
   try {
-    const { silent, answering } = await surveySite(directory, { force: false });
+    const { silent, answering } = await surveySite(directory, { force: false, maxVerifyMs: 60_000 });
     const names = silent.map(({ name }) => name);
     const [damage] = answering.flatMap((survey) => survey.damage ?? []);
     if (damage !== undefined) return { state: 'members_damaged', message: damage, silent: names };

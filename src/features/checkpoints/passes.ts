@@ -106,11 +106,11 @@ export class CheckpointPasses {
     const { kv, clock, stamps, random } = context;
     const { bucket } = pass;
     const onDeleted = (verdict: Verdict) => this.#reportDeleted(bucket.record, verdict);
-    const confirmation = this.#confirmation;
+    const confirm = () => this.#confirm(pass, { signal });
     const beganMs = clock.monotonicMs();
     try {
       for await (const folder of findRuns(kv, bucket.record, { after: pass.after, signal })) {
-        const pruning = { kv, clock, stamps, random, bucket, requireReadable, onDeleted, confirmation, signal };
+        const pruning = { kv, clock, stamps, random, bucket, requireReadable, onDeleted, confirm, signal };
         await visitRun(pruning, pass, folder);
         pass.after = folder;
         if (clock.monotonicMs() - beganMs >= sliceMs) return false;
@@ -118,6 +118,17 @@ export class CheckpointPasses {
       return true;
     } finally {
       pass.workedMs += clock.monotonicMs() - beganMs;
+    }
+  }
+
+  /** Confirmations limit their own cost. If they lengthened the pause, each would expire before the next pass. */
+  async #confirm(pass: Pass, call: CallOptions): Promise<void> {
+    const { clock } = this.#options.context;
+    const beganMs = clock.monotonicMs();
+    try {
+      await this.#confirmation.ensure(call);
+    } finally {
+      pass.workedMs -= clock.monotonicMs() - beganMs;
     }
   }
 

@@ -2,7 +2,6 @@
 
 import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
 import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { Kv, Revision } from '../../store/kv/kv.ts';
@@ -16,7 +15,7 @@ export type Pruning = Expiry & {
   readonly kv: Kv;
   readonly clock: Clock;
   /** Undefined once the catalog has been confirmed for this run. */
-  readonly confirmation: RecentConfirmation | undefined;
+  readonly confirm: (() => Promise<void>) | undefined;
   readonly requireReadable?: RequireReadable | undefined;
   readonly onDeleted: (verdict: Verdict) => void;
 };
@@ -45,10 +44,10 @@ export async function pruneRun(pruning: Pruning, { folder, earlier, remember }: 
   if (!verdicts.some(({ isDue }) => isDue)) return { run, remaining: verdicts };
   const grace = new Grace(earlier, clock.monotonicMs());
   const ripe = judgeRun(run, (each, rule) => isDurable(each, rule) && grace.observe(each, rule));
-  if (pruning.confirmation !== undefined && ripe.some(({ isDue }) => isDue)) {
+  if (pruning.confirm !== undefined && ripe.some(({ isDue }) => isDue)) {
     // A missing record could be that of the file whose tag or lock keeps a checkpoint.
-    await pruning.confirmation.ensure({ signal });
-    return await pruneRun({ ...pruning, confirmation: undefined }, { folder, earlier, remember });
+    await pruning.confirm();
+    return await pruneRun({ ...pruning, confirm: undefined }, { folder, earlier, remember });
   }
   remember(grace.sightings);
   const due = ripe.filter(({ isDue }) => isDue);

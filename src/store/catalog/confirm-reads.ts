@@ -3,8 +3,10 @@
  * record therefore calls `Kv.confirmReads` first. That costs a pass over the catalog, so these helpers share one call
  * between many deletions. See docs/decisions/confirmed-reads.md.
  */
+
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
 
 /**
@@ -46,6 +48,8 @@ export function absenceCheck<Id>(
 }
 
 const reusedPerTimeTaken = 9;
+/** A failure that says nothing about the records is reused for at most this long. */
+const maxRetryMs = 1_000;
 
 /**
  * For a job that deletes continuously, and so has no batch to confirm. It awaits `ensure`, and then reads again or
@@ -70,12 +74,16 @@ export class RecentConfirmation {
   async #confirm(call: CallOptions): Promise<void> {
     const beganMs = this.#clock.monotonicMs();
     this.#expiresMs = Number.POSITIVE_INFINITY;
+    let maxReuseMs = Number.POSITIVE_INFINITY;
     try {
       const confirm = await beginReads(this.#kv, call);
       await confirm();
+    } catch (error) {
+      if (!isCopysetError(error, 'catalog.damaged')) maxReuseMs = call.signal?.aborted === true ? 0 : maxRetryMs;
+      throw error;
     } finally {
       const nowMs = this.#clock.monotonicMs();
-      this.#expiresMs = call.signal?.aborted === true ? nowMs : nowMs + reusedPerTimeTaken * (nowMs - beganMs);
+      this.#expiresMs = nowMs + Math.min(maxReuseMs, reusedPerTimeTaken * (nowMs - beganMs));
     }
   }
 }

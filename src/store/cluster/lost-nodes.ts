@@ -21,8 +21,9 @@ import { classesInUse, planRemoval } from '../maintenance/removal-plan.ts';
 import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
 import { codeObstacle } from '../replica/core/code-fit.ts';
-import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
-import { atCommit, readHoldings } from '../replica/holdings.ts';
+import { type Holdings, haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
+import { atCommit } from '../replica/holdings.ts';
+import { HoldingsScan } from '../replica/holdings-scan.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -61,10 +62,21 @@ export function obstacleInCounts({ copies, remaining, engines = 0, down, ofCodes
 }
 
 type Parts = Pick<NodeParts, 'membership' | 'log' | 'clock'> & { readonly storage: Storage };
-type Watched = { downMs: number; obstacle?: string | undefined; failedCheck?: { atMs: number; obstacle: string } };
+type Watched = {
+  readonly sinceMs: number;
+  downMs: number;
+  obstacle?: string | undefined;
+  failedCheck?: { atMs: number; obstacle: string };
+};
+type Evidence = {
+  readonly ids: readonly VolumeId[];
+  readonly classes: ReadonlySet<number>;
+  readonly holdings: Holdings;
+};
 
 export class LostNodes {
   readonly #parts: Parts;
+  readonly #holdings: HoldingsScan;
   readonly #lostAfterMs: number;
   /** The nodes that are down and whose disks still have partitions, each with the time for which it has been down. */
   #watched = new Map<string, Watched>();
@@ -72,6 +84,7 @@ export class LostNodes {
 
   constructor(parts: Parts, lostAfterMs: number) {
     this.#parts = parts;
+    this.#holdings = new HoldingsScan(parts.storage);
     this.#lostAfterMs = lostAfterMs;
     this.#lastRoundMs = parts.clock.monotonicMs();
   }
@@ -92,7 +105,8 @@ export class LostNodes {
     const up = new Set(membership.nodes.flatMap(({ name, isLive }) => (isLive ? name : [])));
     const down = [...disksByNode(storage.registry)].filter(([name]) => !up.has(name));
     const awaited = down.filter(([, disks]) => disks.some((disk) => this.#hasPartitions(disk)));
-    this.#watched = new Map(awaited.map(([name]) => [name, this.#watched.get(name) ?? { downMs: -passedMs }]));
+    const fresh = { sinceMs: this.#lastRoundMs, downMs: -passedMs };
+    this.#watched = new Map(awaited.map(([name]) => [name, this.#watched.get(name) ?? { ...fresh }]));
     for (const watched of this.#watched.values()) watched.downMs += passedMs;
     if (awaited.length === 0 || membership.coordinator !== membership.name) return;
     const classes = await classesInUse(storage, call);
@@ -127,8 +141,11 @@ export class LostNodes {
     if (watched.obstacle !== undefined || watched.downMs < this.#lostAfterMs) return;
     watched.obstacle = watched.failedCheck?.obstacle;
     if (watched.failedCheck !== undefined && clock.monotonicMs() - watched.failedCheck.atMs < recheckMs) return;
+    const isRepeated = watched.failedCheck !== undefined;
+    const holdings = await this.#holdings.poll({ ...call, sinceMs: watched.sinceMs, isRepeated });
+    if (holdings === undefined) return;
     const ids = disks.map(({ entry }) => entry.id);
-    const obstacle = await this.#giveUp(name, { ids, classes }, call);
+    const obstacle = await this.#giveUp(name, { ids, classes, holdings }, call);
     watched.obstacle = obstacle;
     if (obstacle !== undefined) watched.failedCheck = { atMs: clock.monotonicMs(), obstacle };
   }
@@ -136,17 +153,12 @@ export class LostNodes {
   /**
    * Marks the node's disks as lost, unless it has returned. Returns the reason if the site cannot do without the node.
    */
-  async #giveUp(
-    node: string,
-    { ids, classes }: { readonly ids: readonly VolumeId[]; readonly classes: ReadonlySet<number> },
-    call: CallOptions,
-  ): Promise<string | undefined> {
+  async #giveUp(node: string, { ids, classes, holdings }: Evidence, call: CallOptions): Promise<string | undefined> {
     const { storage, membership, log } = this.#parts;
     assert(node !== membership.name, 'a node never gives up itself');
     const planning = { ...call, planner: new LayoutPlanner() };
     if ((await planRemoval(storage, ids, planning)).overfull.length > 0)
       return 'the other nodes lack the space for its data';
-    const holdings = await readHoldings(storage, call);
     const { nodes } = await membership.refresh(call);
     if (nodes.some(({ name, isLive, isInMaintenance }) => name === node && (isLive || isInMaintenance)))
       return undefined;
@@ -155,7 +167,9 @@ export class LostNodes {
         ({ id, state }) => ids.includes(id) && (state === 'active' || state === 'draining'),
       );
       const leaving = holding.map(({ id }) => id);
-      if (haveLastCopies(inClasses(atCommit(holdings, volumes, layouts), classes), leaving)) throw lastCopiesError;
+      // The layouts of the scan count too, because a move that has ended since may have added to the queue.
+      for (const held of [holdings, atCommit(holdings, volumes, layouts)])
+        if (haveLastCopies(inClasses(held, classes), leaving)) throw lastCopiesError;
       return this.#isUp(node) ? [] : holding.map(asLost);
     };
     try {

@@ -4,6 +4,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 export type VerifyOptions = CallOptions & {
   /** Receives the number of records verified so far, after each page. It is not called across a socket. */
   readonly onProgress?: ((records: number) => void) | undefined;
+  /** Rejects with `kv.unreachable` as soon as any voter of etcd cannot be compared. */
+  readonly needsAllMembers?: boolean;
 };
 
 export type Verification = {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
+import { beforeQueueReads } from '../../../test/support/watched-queue.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
@@ -203,6 +204,37 @@ describe('volumes that are offline for too long', () => {
       await storage.kv.commit({ delete: [repairKey(block)] });
       await pass(1_000);
       expect(statesOf(storage)).toContain('lost');
+    }));
+
+  it.each([100, 20_000])('share a scan of the queue that takes %i ms, and are kept if they return meanwhile', (ms) =>
+    keep(async ({ storage, fail, pass }) => {
+      const { kv, clock } = storage.repair;
+      let scans = 0;
+      beforeQueueReads(kv, async () => {
+        scans += 1;
+        await clock.sleep(ms);
+        fail(undefined);
+      });
+      failAll(storage.registry.all().slice(0, 2), gone);
+      const beganMs = clock.monotonicMs();
+      for (let round = 0; round < 30; round++) await pass(1_000);
+      expect([scans, ...statesOf(storage).slice(0, 2)]).toEqual([1, 'active', 'lost']);
+      expect(clock.monotonicMs() - beganMs).toBeLessThan(31_000);
+    }),
+  );
+
+  it('do not start the next scan right after a long one has failed', () =>
+    keep(async ({ storage: { repair }, first, fail, pass }) => {
+      let scans = 0;
+      beforeQueueReads(repair.kv, async () => {
+        await repair.clock.sleep(3_000);
+        if (scans++ === 0) throw new CopysetError('timeout', 'late');
+      });
+      fail(gone);
+      for (const state of ['active', 'lost']) {
+        for (let round = 0; round < 30; round++) await pass(1_000).catch(() => undefined);
+        expect(first.entry.state).toBe(state);
+      }
     }));
 
   it('are kept for a bucket with one copy, unless they have copies of a replicated bucket', () =>

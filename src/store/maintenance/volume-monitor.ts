@@ -26,7 +26,8 @@ import {
   weakenedClasses,
 } from '../replica/core/may-fail.ts';
 import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from '../replica/core/volume-health.ts';
-import { atCommit, readHoldings } from '../replica/holdings.ts';
+import { atCommit } from '../replica/holdings.ts';
+import { HoldingsScan } from '../replica/holdings-scan.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
@@ -56,8 +57,7 @@ const recheckTimeoutMs = 500;
 const engineTimeoutMs = 15_000;
 /** The checks of other volumes and `status` wait only this long for an engine. Until it answers, its state stays. */
 const engineWaitMs = 1_500;
-/** A volume that is kept is judged again and again. With a long repair queue, that takes a tenth of the time. */
-const restAfterReading = { factor: 9, minMs: 200 };
+const verdictPollMs = 200;
 const neverLost: HealthRule = { goneGraceMs: Number.POSITIVE_INFINITY, silentGraceMs: Number.POSITIVE_INFINITY };
 
 /** Why the store gives up a volume by itself. The cause is removed when an operator replaces the volume. */
@@ -101,6 +101,7 @@ export type Outage = {
   readonly hasLastCopies: boolean;
 };
 
+const postponedError = new CopysetError('busy', 'the repair queue is still being read, or the volume has returned');
 const lastCopiesError = new CopysetError('precondition_failed', 'it may have the last copy of some data');
 const readableCopiesError = new CopysetError('precondition_failed', 'its last copies can still be read');
 
@@ -122,10 +123,11 @@ export class VolumeMonitor {
   readonly #engineChecks: SlowCalls<Volume, CheckResult | 'pending'>;
   /** A drain that is refused in every round is planned only once. */
   readonly #planner = new LayoutPlanner();
-  #restUntilMs = 0;
+  readonly #holdings: HoldingsScan;
 
   constructor(options: VolumeMonitorOptions) {
     this.#options = options;
+    this.#holdings = new HoldingsScan(options.storage);
     this.#engineChecks = new SlowCalls(options.storage.repair.clock);
   }
 
@@ -211,8 +213,12 @@ export class VolumeMonitor {
   async giveUpIfGone(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
     const { id, path } = registered.entry;
     if (isUrl(path) || this.#options.isElsewhere?.(id) === true) return;
-    const { state } = await this.look(registered, signal);
-    if (state === 'gone' && registered.entry.state !== 'lost') await this.#recordFailure(registered, 'lost', signal);
+    const isHolding = () => registered.entry.state !== 'lost';
+    while ((await this.look(registered, signal)).state === 'gone' && isHolding()) {
+      await this.#recordFailure(registered, 'lost', signal);
+      if (!isHolding() || this.#withLastCopies.has(id)) return;
+      await this.#options.storage.repair.clock.sleep(verdictPollMs, { signal });
+    }
   }
 
   /** Closes a volume that the operator has given up, if it does not answer now. No call then has to wait for it. */
@@ -297,7 +303,7 @@ export class VolumeMonitor {
     const loss = state === 'lost' ? offlineLoss(registered.entry) : losses.syncFailed;
     try {
       const layouts = await (state === 'lost'
-        ? this.#recordLoss(id, loss, signal)
+        ? this.#recordLoss(registered, loss, signal)
         : setVolumeState(storage.repair.kv, id, { state, ...loss }, { signal }));
       registered.entry = { ...registered.entry, state, ...loss };
       this.#seen.set(id, { health: { state, sinceMs: storage.repair.clock.monotonicMs() }, addedAtMs });
@@ -308,6 +314,7 @@ export class VolumeMonitor {
       log.error('Volume lost. Re-replicating its blocks to other volumes.', { volume: id, path, reason: loss.reason });
       onLayoutChange();
     } catch (thrown) {
+      if (thrown === postponedError) return;
       if (thrown === lastCopiesError) return this.#reportLastCopies(registered);
       if (thrown === readableCopiesError) return this.#drain(registered, signal);
       if (registered.entry.state !== state) this.#maybeLost.add(id);
@@ -325,18 +332,22 @@ export class VolumeMonitor {
    * Marks the volume as lost, or rejects with `lastCopiesError` if it may have the last copy of some data. The commit
    * succeeds only if the layouts that this decision was based on have not changed.
    */
-  async #recordLoss(id: VolumeId, loss: Loss, signal: AbortSignal): Promise<readonly ClassLayout[]> {
+  async #recordLoss(registered: RegisteredVolume, loss: Loss, signal: AbortSignal): Promise<readonly ClassLayout[]> {
     const { storage } = this.#options;
-    const { clock } = storage.repair;
-    const startedMs = clock.monotonicMs();
-    if (this.#withLastCopies.has(id) && startedMs < this.#restUntilMs) throw lastCopiesError;
+    const { id } = registered.entry;
+    if (await this.#wasRecordedAsLost(id, signal)) return await changeVolumes(storage.repair.kv, () => [], { signal });
+    const sinceMs = this.healthOf(id).unwellSinceMs ?? storage.repair.clock.monotonicMs();
+    const holdings = await this.#holdings.poll({ sinceMs, isRepeated: this.#withLastCopies.has(id), signal });
+    if (holdings === undefined) throw postponedError;
     const classes = await classesInUse(storage, { signal });
-    const holdings = await readHoldings(storage, { signal });
-    const tookMs = clock.monotonicMs() - startedMs;
-    if (tookMs >= restAfterReading.minMs) this.#restUntilMs = clock.monotonicMs() + restAfterReading.factor * tookMs;
+    // The layouts of the scan count too, because a move that has ended since may have added to the queue.
+    const hadLastCopies = haveLastCopies(inClasses(holdings, classes), [id]);
+    if (!hadLastCopies && (await this.#check(registered, signal)) === 'ok') throw postponedError;
     const change = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]): VolumeEntry[] => {
       const entry = volumes.find((volume) => volume.id === id);
       if (entry === undefined || entry.state === 'lost') return [];
+      if (this.healthOf(id).state === 'ok') throw postponedError;
+      if (hadLastCopies) throw lastCopiesError;
       const held = inClasses(atCommit(holdings, volumes, layouts), classes);
       if (haveLastCopies(held, [id])) throw lastCopiesError;
       const mayDrain = loss === losses.offline && storage.registry.isReadOnly(id);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import type { BlockName } from '../../../src/base/block-name.ts';
 import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
@@ -11,11 +12,13 @@ import { readabilityCheck } from '../../../src/features/checkpoints/readable.ts'
 import { allCheckpointPasses } from '../../../src/features/checkpoints/records.ts';
 import { changeBucket, listBuckets } from '../../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
+import { enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
+import { beforeQueueReads } from '../../support/watched-queue.ts';
 import { checkpointPassesOf, filesOf, putFiles, putRule } from './support.ts';
 
 const everything = { prefix: '', delimiter: '', after: '', limit: 1000 };
@@ -270,7 +273,22 @@ test('a checkpoint stays if the record with its tag is hidden', async () => {
   expect(await keys()).toEqual(whole(1, 2));
 });
 
-test('a checkpoint is kept while its successor cannot be read', async () => {
+test('a slow confirmation does not delay the next pass', async () => {
+  const { context, time, save, keys } = await start();
+  const kv = withCommit(context.kv, (commit) => context.kv.commit(commit));
+  const confirmReads = (since: number) => {
+    time.monotonicMs += dayMs;
+    return context.kv.confirmReads(since);
+  };
+  const passes = checkpointPassesOf({ ...context, kv: { ...kv, confirmReads } }, 2 * dayMs);
+  for (const step of [1, 2, 3]) {
+    await save(step);
+    await passes.round();
+  }
+  expect([await keys(), time.monotonicMs]).toEqual([whole(3), dayMs]);
+});
+
+test.each([0, 2_000])('a checkpoint is kept while its successor cannot be read (%i repairs)', async (repairs) => {
   let wallMs = systemClock.wallMs();
   const memory = await startMemoryStorage({ volumes: 3, clock: { ...systemClock, wallMs: () => wallMs++ } });
   const { store, context, registry } = memory;
@@ -278,10 +296,18 @@ test('a checkpoint is kept while its successor cannot be read', async () => {
   await store.createBucket('runs');
   await putRule(store, {});
   await putFiles(store, [...filesOf(1), ...filesOf(2)], 10_000);
+  const volumes = registry.all().map(({ entry }) => entry.id);
+  for (let at = 0; at < repairs; at++) {
+    const name = `${String(at).padStart(64, '0')}1e` as BlockName;
+    await enqueueRepairs(memory.kv, [{ name, classId: 3, volumes }], 0);
+  }
+  let pages = 0;
+  beforeQueueReads(memory.repair.kv, () => pages++);
   for (const isOffline of [true, false]) {
     for (const volume of registry.all()) volume.isOffline = isOffline;
     await new CheckpointPasses({ context, log: silentLog, requireReadable }).round();
     const { objects } = await store.list('runs', everything);
     expect(objects.map(({ key }) => key)).toEqual(isOffline ? whole(1, 2) : whole(2));
   }
+  expect(pages).toBeLessThanOrEqual(2);
 });

@@ -1,7 +1,9 @@
 /** Nothing is given up for lack of a record that damage hides. The features have such tests of their own. */
+
 import { expect, test } from 'vitest';
 import { refuseOnlyCopies } from '../../../src/api/admin/only-copies.ts';
 import { systemClock } from '../../../src/base/clock.ts';
+import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
 import { deleteLeftovers } from '../../../src/features/sites/housekeeping.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
@@ -10,6 +12,7 @@ import { allParts } from '../../../src/store/catalog/records/part.ts';
 import { tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { trashBlocks } from '../../../src/store/catalog/trash.ts';
+import { withKvFaults } from '../../../src/store/kv/faults/faulty-kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { copyUntilEqual } from '../../../src/store/startup/catalog/migrate.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
@@ -100,4 +103,17 @@ test('a recent confirmation is reused for nine times as long as it took', async 
   await confirmation.ensure({});
   nowMs = 100;
   await expect(confirmation.ensure({})).rejects.toMatchObject(damaged);
+});
+
+test('a long confirmation that fails without finding damage is repeated after a second', async () => {
+  let nowMs = 0;
+  const clock = { ...systemClock, monotonicMs: () => nowMs };
+  const schedule = new FaultSchedule({ seed: 1 });
+  const confirmation = new RecentConfirmation({ kv: withKvFaults((await start()).kv, { schedule, clock }), clock });
+  schedule.force('confirmReads', 'error');
+  const first = confirmation.ensure({});
+  nowMs = 60_000;
+  await expect(first).rejects.toThrow();
+  nowMs += 1_000;
+  await confirmation.ensure({});
 });

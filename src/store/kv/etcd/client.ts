@@ -14,7 +14,7 @@ import { generated, type HistoryRequest } from './endpoint.ts';
 import { type Damage, Exclusions } from './exclusions.ts';
 import { Cluster, KV, type WatchResponse } from './generated/rpc_pb.js';
 import { type Member, refuseOtherConnection, transact } from './member.ts';
-import { type Purpose, Referee } from './referee.ts';
+import { Referee } from './referee.ts';
 import { Route } from './route.ts';
 import { pageTimeoutMs } from './scan.ts';
 import { Sources } from './sources.ts';
@@ -30,7 +30,7 @@ export class EtcdClient {
   readonly #exclusions: Exclusions;
   readonly #referee: Referee;
   readonly #route: Route;
-  readonly #nextVerification = shareNextCall((call) => this.verify('confirmation', call));
+  readonly #nextVerification = shareNextCall((call) => this.verify(call));
 
   constructor(options: SurveyOptions) {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
@@ -135,10 +135,10 @@ export class EtcdClient {
     }
   }
 
-  async verify(purpose: Purpose, options: VerifyOptions): Promise<Verification> {
+  async verify(options: VerifyOptions): Promise<Verification> {
     // This read moves the client away from a member that is excluded or does not answer.
     await this.read([], options);
-    return this.#referee.verify(await this.#route.member(options), purpose, options);
+    return this.#referee.verify(await this.#route.member(options), options);
   }
 
   async confirmReads(since: Revision, options: CallOptions): Promise<void> {

@@ -2,9 +2,11 @@
  * Collects the evidence of one comparison of etcd's members; verdict.ts judges it. etcd's `HashKV` covers a member's
  * file with its history. A scan covers what reads return, which also depends on the index in the member's memory.
  */
+
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
 import type { Revision } from '../kv.ts';
 import { etcdTimeoutMs } from '../members.ts';
 import type { VerifyOptions } from '../verification.ts';
@@ -17,18 +19,24 @@ import { type KeySpace, putOf, readOf } from './transaction.ts';
 
 type Party = Member & Contents;
 
-/** `quorum` is the size of a majority of all voters, including those that are down. */
-type ComparisonOptions = VerifyOptions & { readonly space: KeySpace; readonly clock: Clock; readonly quorum: number };
+/** `voters` is the number of all voters, including those that are down. */
+type ComparisonOptions = VerifyOptions & { readonly space: KeySpace; readonly clock: Clock; readonly voters: number };
+
+type Patience = { readonly timeoutMs?: number; readonly retries?: number };
 
 /** A compaction spoils an attempt. */
 const maxAttempts = 5;
 const hashTimeoutMs = 5 * 60_000;
+/** A member applies no commits while it hashes. This much takes about 0.3 s, which is far less than a lease. */
+const maxHashedBytes = 128 * MiB;
+/** A scan can take very long, so one late answer or an election must not spoil it. */
+const duringScan: Patience = { timeoutMs: pageTimeoutMs, retries: 2 };
+const retryPauseMs = 200;
 
 export class Comparison {
   /** The revision at which the members were last compared. */
   revision: Revision = 0;
-  /** The longest time that a member needed to hash its file. */
-  slowestHashMs = 0;
+  readonly #quorum: number;
   readonly #options: ComparisonOptions;
   /** The members that have answered every call, and count revisions as the others do. */
   readonly #parties: Set<Party>;
@@ -36,6 +44,7 @@ export class Comparison {
 
   constructor(members: readonly Member[], options: ComparisonOptions) {
     this.#options = options;
+    this.#quorum = Math.floor(options.voters / 2) + 1;
     this.#parties = new Set(members.map((member) => ({ ...member, digest: '', damage: new Set<string>() })));
   }
 
@@ -44,7 +53,7 @@ export class Comparison {
     return new Map([...this.#parties, ...this.#diverged].map((party) => [party.id, party]));
   }
 
-  /** Adds the hashes of the files. They are `skipped` if there is only one, or if etcd's user may not ask for them. */
+  /** Adds the hashes of the files. They are `skipped` for a sole or large file, or if etcd's user may not ask. */
   async hashFiles(): Promise<'hashed' | 'skipped' | 'failed'> {
     const { space, signal } = this.#options;
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
@@ -54,6 +63,7 @@ export class Comparison {
       await transact(first, { success: [putOf(space.compared(''))] }, { signal }).catch(throwIfBug);
       await this.#chooseRevision();
       try {
+        if (await this.#hasLargeFile()) return 'skipped';
         const hashes = await this.#hashEach();
         if (new Set(hashes.values().map(({ compactRevision }) => compactRevision)).size > 1) continue;
         for (const [party, { hash }] of hashes) party.digest += hash;
@@ -69,16 +79,34 @@ export class Comparison {
   /** Adds all records, and resolves with the number of entries. All members read a page at the same revision. */
   async scanRecords(): Promise<number> {
     await this.#chooseRevision();
-    return scan(this.#options.space, (read) => this.#readPages(read), this.#options);
+    const { space, voters, needsAllMembers = false } = this.#options;
+    const needed = needsAllMembers ? voters : Math.min(this.#quorum, this.contents.size);
+    const readPages = (read: Read) => {
+      const { size } = this.contents;
+      if (size >= needed) return this.#readPages(read);
+      throw new CopysetError('kv.unreachable', `only ${size} of etcd's ${voters} members answered the comparison`);
+    };
+    return scan(space, readPages, this.#options);
+  }
+
+  async #hasLargeFile(): Promise<boolean> {
+    const { signal } = this.#options;
+    let isLarge = false;
+    const measure = async ({ endpoint }: Party) => {
+      const { dbSizeInUse } = await endpoint.call(generated(Maintenance.method.status), {}, { signal });
+      isLarge ||= dbSizeInUse > maxHashedBytes;
+    };
+    await Promise.all(Array.from(this.#parties, (party) => this.#ask(party, () => measure(party))));
+    return isLarge;
   }
 
   async #readPages(read: Read): Promise<Map<Party, Answer>> {
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
       try {
-        return await this.#readEach({ ...read, revision: BigInt(this.revision) }, { timeoutMs: pageTimeoutMs });
+        return await this.#readEach({ ...read, revision: BigInt(this.revision) }, duringScan);
       } catch (error) {
         if (!isCopysetError(error, 'kv.compacted')) throw error;
-        await this.#chooseRevision();
+        await this.#chooseRevision(duringScan);
       }
     }
     throw new CopysetError('busy', `etcd was compacted during each of ${maxAttempts} attempts to compare its members`);
@@ -88,14 +116,14 @@ export class Comparison {
    * Chooses a revision that a majority has reached. A linearizable read never has a lower revision than an earlier one.
    * A member that breaks this rule has applied other commits than the majority, and waiting for it would not help.
    */
-  async #chooseRevision(): Promise<void> {
-    const { space, quorum } = this.#options;
+  async #chooseRevision(patience: Patience = {}): Promise<void> {
+    const { space } = this.#options;
     const reached = (answers: ReadonlyMap<Party, Answer>) => {
       const revisions = Array.from(answers.values(), ({ revision }) => revision).sort((left, right) => right - left);
-      return revisions.slice(0, quorum).at(-1) ?? 0;
+      return revisions.slice(0, this.#quorum).at(-1) ?? 0;
     };
-    const before = await this.#readEach({ key: space.head, countOnly: true });
-    const after = await this.#readEach({ key: space.head, countOnly: true });
+    const before = await this.#readEach({ key: space.head, countOnly: true }, patience);
+    const after = await this.#readEach({ key: space.head, countOnly: true }, patience);
     this.revision = reached(before);
     for (const [party, { revision }] of after) {
       if (revision >= this.revision && (before.get(party)?.revision ?? 0) <= reached(after)) continue;
@@ -116,31 +144,35 @@ export class Comparison {
         refuseOtherConnection(party);
         refuseOtherMember(party, answer.header?.memberId.toString(16));
         hashes.set(party, answer);
-        this.slowestHashMs = Math.max(this.slowestHashMs, clock.monotonicMs() - startMs);
       });
       await clock.sleep(Math.min(clock.monotonicMs() - startMs, etcdTimeoutMs), { signal });
     }
     return hashes;
   }
 
-  async #readEach(read: Read, limit: { readonly timeoutMs?: number } = {}): Promise<Map<Party, Answer>> {
+  async #readEach(read: Read, { retries, ...limit }: Patience): Promise<Map<Party, Answer>> {
     const answers = new Map<Party, Answer>();
     const readAt = async (party: Party) => {
       const answer = await transact(party, { success: [readOf(read)] }, { ...limit, signal: this.#options.signal });
       refuseOtherMember(party, answer.member);
       answers.set(party, answer);
     };
-    await Promise.all(Array.from(this.#parties, (party) => this.#ask(party, () => readAt(party))));
+    await Promise.all(Array.from(this.#parties, (party) => this.#ask(party, () => readAt(party), retries)));
     return answers;
   }
 
   /** Drops the member from the comparison if it does not answer. Rejects if it was the last one. */
-  async #ask(party: Party, call: () => Promise<void>): Promise<void> {
+  async #ask(party: Party, call: () => Promise<void>, retries = 0): Promise<void> {
+    const { clock, signal } = this.#options;
     try {
       await call();
     } catch (error) {
-      throwIfAborted(this.#options.signal);
+      throwIfAborted(signal);
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
+      if (retries > 0 && party.endpoint.connections === party.connection) {
+        await clock.sleep(retryPauseMs, { signal });
+        return this.#ask(party, call, retries - 1);
+      }
       this.#parties.delete(party);
       if (this.#parties.size === 0) throw error;
     }

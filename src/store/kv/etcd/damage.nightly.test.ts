@@ -1,4 +1,5 @@
 /** Bits flip in the files of real members of etcd. */
+
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { flipBitInEtcd } from '../../../../test/support/etcd-damage.ts';
 import { requireLogin, startEtcd } from '../../../../tools/engines/etcd.ts';
@@ -6,6 +7,7 @@ import { type EtcdMember, startEtcdCluster, whyNoEtcdCluster } from '../../../..
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { put } from '../conformance/support.conformance.ts';
 import { type EtcdKv, type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
+import { metricIn } from './metrics.ts';
 
 const missing = whyNoEtcdCluster();
 if (missing !== undefined) test.skip(`damage in etcd: skipped: ${missing}`);
@@ -148,6 +150,27 @@ describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, ()
     await second.start();
     await requireLogin(first, [user], 'store');
     expect(await verdict(await open(first, { user }))).toBe('agrees outvoted agrees');
+  });
+
+  test('large files are compared without hashes', async () => {
+    const { first, second, kv } = await start();
+    const body = JSON.stringify({ key: btoa('filler'), value: btoa('x'.repeat(2 ** 20)) });
+    for (let at = 0; at < 140; at++) await fetch(`http://${first.endpoint}/v3/kv/put`, { method: 'POST', body });
+    const hashes = async () => {
+      const metrics = await (await fetch(`http://${first.endpoint}/metrics`)).text();
+      return Number(metricIn(metrics, 'etcd_mvcc_hash_rev_duration_seconds_count'));
+    };
+    const before = await hashes();
+    await flip(second, value);
+    expect(await verdict(kv)).toBe('agrees outvoted agrees');
+    expect((await hashes()) - before).toBe(0);
+  });
+
+  test('a verification that needs all members ends when one is gone', async () => {
+    const { third, kv } = await start();
+    await Promise.all(Array.from({ length: 3_500 }, (_, at) => kv.commit({ put: [put(`key ${at}`, '1')] })));
+    const verifying = kv.verify({ needsAllMembers: true, onProgress: () => void third.kill() });
+    await expect(verifying).rejects.toThrow("only 2 of etcd's 3 members");
   });
 
   test('healthy members agree during commits and compactions', async () => {

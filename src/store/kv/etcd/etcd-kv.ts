@@ -209,7 +209,7 @@ export class EtcdKv implements Kv {
   }
 
   verify(options: VerifyOptions = {}): Promise<Verification> {
-    return this.#admit(options, () => this.#client.verify('verification', options));
+    return this.#admit(options, () => this.#client.verify(options));
   }
 
   confirmReads(since: Revision, options: CallOptions = {}): Promise<void> {

@@ -20,11 +20,9 @@ import { putOf, readOf } from './transaction.ts';
 import { takeTurn } from './turn.ts';
 import { judge, type Verdict } from './verdict.ts';
 
-/** A `review` scans the records only if the hashes leave a doubt. A `confirmation` skips slow hashes. */
-export type Purpose = 'verification' | 'confirmation' | 'review';
+/** A `review` scans the records only if the hashes leave a doubt. */
+type Purpose = 'verification' | 'review';
 
-/** A member applies no commits while it hashes, so a longer time disturbs the clients. */
-const slowHashMs = 500;
 /** The pause doubles after each comparison that leaves a doubt. */
 const firstPauseMs = 1_000;
 const maxPauseMs = 3_600_000;
@@ -43,7 +41,6 @@ export class Referee {
   /** The members for which the next review was requested. */
   readonly #requested = new Map<string, Member>();
   readonly #nextReview = shareNextCall(() => this.#work.track(this.#review({ signal: this.#stop.signal })));
-  #isHashingSlow = false;
   #pauseMs = firstPauseMs;
   #nextReviewMs = Number.NEGATIVE_INFINITY;
 
@@ -53,8 +50,8 @@ export class Referee {
     this.#exclusions = exclusions;
   }
 
-  verify(via: Member, purpose: Purpose, options: VerifyOptions): Promise<Verification> {
-    return this.#compare(via, purpose, { ...options, signal: anySignal(options.signal, this.#stop.signal) });
+  verify(via: Member, options: VerifyOptions): Promise<Verification> {
+    return this.#compare(via, 'verification', { ...options, signal: anySignal(options.signal, this.#stop.signal) });
   }
 
   /** Whether any client has compared the member since its process started. A sole voter needs no comparison. */
@@ -127,13 +124,10 @@ export class Referee {
     const members = [...new Map(reached.map((member) => [member.id, member])).values()];
     const startTimes = await Promise.all(members.map((member) => readStartTime(member, this.#options, options)));
     const { space, clock } = this.#options;
-    const comparison = new Comparison(members, { ...options, space, clock, quorum: Math.floor(voters.length / 2) + 1 });
+    const comparison = new Comparison(members, { ...options, space, clock, voters: voters.length });
 
-    // Without the hashes, a member with a damaged history would lose its mark.
     const isAnyMarked = members.some(({ id }) => marksBefore.has(id));
-    const skipsHashes = purpose === 'confirmation' && this.#isHashingSlow && !isAnyMarked;
-    const hashing = skipsHashes ? 'skipped' : await comparison.hashFiles();
-    if (hashing === 'hashed') this.#isHashingSlow = comparison.slowestHashMs > slowHashMs;
+    const hashing = await comparison.hashFiles();
     const areEqual = new Set(comparison.contents.values().map(({ digest }) => digest)).size === 1;
     const isSettled = (hashing === 'hashed' || members.length === 1) && areEqual;
     const needsScan = purpose !== 'review' || !isSettled || isAnyMarked;

@@ -104,7 +104,7 @@ export function openConnection(path: string, options: { readOnly: boolean }): Da
 export type RowStatement = {
   get(...values: SQLInputValue[]): Row | undefined;
   all(...values: SQLInputValue[]): Row[];
-  iterate(): Iterable<Row>;
+  iterate(...values: SQLInputValue[]): Iterable<Row>;
 };
 
 export function prepareRows(database: DatabaseSync, sql: string): RowStatement {

@@ -1,4 +1,5 @@
-/** Reads the whole file at one revision, for the snapshots of the journals and for verification. */
+/** Reads the whole file, for the snapshots of the journals and for verification. */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -12,6 +13,8 @@ import type { Verification, VerifyOptions } from '../verification.ts';
 import { checkSchema, openConnection, prepareRows, readMeta, sqliteError } from './catalog-file.ts';
 import { SqliteReader } from './reader.ts';
 import { count, entryOf, type Meta, selectEntries, type Tally } from './rows.ts';
+import { RunningTally } from './running-tally.ts';
+import type { Transactions } from './transactions.ts';
 
 const changesPerTurn = 64;
 
@@ -43,8 +46,18 @@ export class Snapshots {
     return this.#inTurns(this.#pin(written), verifiedBatches, {});
   }
 
-  async *verify(written: Meta | undefined, options: CallOptions): AsyncGenerator<VerifiedSoFar> {
-    yield* this.#inTurns(this.#pin(written), verifyTables, options);
+  /** With `writes`, no snapshot is held between pages, because the write-ahead log would grow for as long. */
+  async *verify(writes: Transactions | undefined, options: CallOptions): AsyncGenerator<VerifiedSoFar> {
+    const restores = writes?.restores;
+    function* steps(pinned: Pinned): Generator<VerifiedSoFar> {
+      if (writes !== undefined) pinned.database.exec('COMMIT');
+      for (const step of verifyTables(pinned, writes)) {
+        yield step;
+        writes?.refuseFailed();
+        if (writes?.restores !== restores) throw new CopysetError('busy', 'a restore interrupted the verification');
+      }
+    }
+    yield* this.#inTurns(this.#pin(writes?.meta), steps, options);
   }
 
   close(): void {
@@ -86,16 +99,17 @@ export class Snapshots {
   }
 }
 
-function* verifyTables(pinned: Pinned): Generator<VerifiedSoFar> {
-  const { revision, trimmedTo } = pinned.meta;
-  let records = 0;
+function* verifyTables(pinned: Pinned, writes: Transactions | undefined): Generator<VerifiedSoFar> {
+  const meta = () => (writes ?? pinned).meta;
+  const running = new RunningTally(pinned.database);
+  using _ = writes?.inform(running);
+  do yield { revision: meta().revision, records: running.tally.records };
+  while (running.readPage());
+  checkTally(running.tally, meta());
+  const { revision, records } = meta();
   yield { revision, records };
-  for (const batch of verifiedBatches(pinned)) {
-    records += batch.length;
-    yield { revision, records };
-  }
   const reader = new SqliteReader(pinned.database);
-  for (let after = trimmedTo; after < revision; after += changesPerTurn) {
+  for (let after = meta().trimmedTo; after < revision; after = Math.max(after + changesPerTurn, meta().trimmedTo)) {
     reader.changes(after, Math.min(after + changesPerTurn, revision));
     yield { revision, records };
   }
@@ -109,6 +123,10 @@ function* verifiedBatches({ database, meta }: Pinned): Generator<readonly Entry[
     from = successor((batch.at(-1) as Entry).key);
     yield batch;
   }
+  checkTally(tally, meta);
+}
+
+function checkTally(tally: Tally, meta: Meta): void {
   if (tally.records !== meta.records) throw damage(`has ${tally.records} records instead of ${meta.records}`);
   if (tally.digest !== meta.digest) throw damage('has outdated records');
 }

@@ -59,6 +59,29 @@ describe('sqlite', () => {
     await kv.close();
   });
 
+  test('a verification follows commits, rollbacks and trims, and does not hold up checkpoints', async () => {
+    const kv = await openNew();
+    await Promise.all(Array.from({ length: 3_000 }, (_, at) => kv.commit({ put: [pair(`key ${at}`)] })));
+    using other = new DatabaseSync(pathOf(kv));
+    const heldFrames = new Set<number>();
+    const onProgress = () => {
+      const result = other.prepare('PRAGMA wal_checkpoint(PASSIVE)').get();
+      heldFrames.add(Number(result?.log) - Number(result?.checkpointed));
+    };
+    const write = async () => {
+      for (let at = 0; at < 20; at++) {
+        const puts = Array.from({ length: 50 }, (_, step) => pair(`key ${step * 70 + at}`));
+        const staged = await kv.stage([{ put: puts, delete: [utf8(`key ${at * 140 + 30}`)] }]);
+        await new Promise(setImmediate);
+        await (at % 3 === 2 ? staged.discard() : staged.accept());
+      }
+      await kv.trim(2_900);
+    };
+    const [{ problems }] = await Promise.all([kv.verify({ onProgress }), write()]);
+    expect([problems, [...heldFrames]]).toEqual([[], [0]]);
+    await kv.close();
+  });
+
   test('acknowledged commits are in the files without closing the store', async () => {
     const kv = await openAt(newPath(), 'full');
     await Promise.all(Array.from({ length: 300 }, (_, at) => kv.commit({ put: [pair(`key ${at}`)] })));

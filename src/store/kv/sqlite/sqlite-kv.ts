@@ -330,7 +330,7 @@ export class SqliteKv implements StagingKv {
   async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
     this.#admitRead(options);
     this.#transactions.checkFiles();
-    yield* this.#snapshots.verify(this.#transactions.meta, options);
+    yield* this.#snapshots.verify(this.#transactions, options);
     this.#transactions.refuseFailed();
   }
 

@@ -3,6 +3,7 @@
  * space of the reserve. After any other failure the state of the file is unknown, so all reads and writes are rejected
  * until it is opened again or rebuilt.
  */
+
 import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
@@ -12,6 +13,7 @@ import type { MutableState } from '../evaluate.ts';
 import type { Change, Entry, KvStatus, Put, Revision } from '../kv.ts';
 import { checkCatalogFile, identifyCatalogFile, onDisk, readMeta, sqliteError, translated } from './catalog-file.ts';
 import { count, emptyState, encodeLogged, encodeMeta, type Meta } from './rows.ts';
+import type { RowChange, RunningTally } from './running-tally.ts';
 import { Searches } from './searches.ts';
 
 export type TransactionOptions = {
@@ -58,6 +60,17 @@ export class Transactions {
 
   get hasFailed(): boolean {
     return this.#failure !== undefined;
+  }
+
+  /** Tells the tally about all commits, until the result is disposed of. */
+  inform(tally: RunningTally): Disposable {
+    this.#writer.followers.add(tally);
+    return { [Symbol.dispose]: () => this.#writer.followers.delete(tally) };
+  }
+
+  /** The number of restores that have begun. */
+  get restores(): number {
+    return this.#writer.restores;
   }
 
   refuseFailed(): void {
@@ -201,6 +214,8 @@ export class Transactions {
  * The only connection that writes. A staged batch is an open transaction, invisible to readers until its COMMIT.
  */
 export class SqliteWriter implements MutableState {
+  readonly followers = new Set<RunningTally>();
+  restores = 0;
   readonly #database: DatabaseSync;
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
@@ -210,6 +225,8 @@ export class SqliteWriter implements MutableState {
   readonly #log: StatementSync;
   readonly #saveMeta: StatementSync;
   #committed: Meta;
+  /** The rows that the open transaction has changed. */
+  #changed: RowChange[] = [];
   /** The state within the open transaction. */
   #meta: { -readonly [Name in keyof Meta]: Meta[Name] };
 
@@ -232,6 +249,7 @@ export class SqliteWriter implements MutableState {
 
   begin(): void {
     this.#begin.run();
+    this.#changed = [];
     this.#meta = { ...this.#committed };
   }
 
@@ -243,6 +261,8 @@ export class SqliteWriter implements MutableState {
   commit(): void {
     this.#commit.run();
     this.#committed = this.#meta;
+    for (const follower of this.followers) follower.follow(this.#changed);
+    this.#changed = [];
   }
 
   /** Does nothing if SQLite already rolled back, as it does after some errors. */
@@ -306,6 +326,7 @@ export class SqliteWriter implements MutableState {
 
   /** Deletes the whole content and marks the file as incomplete until `endRestore`. */
   beginRestore(): void {
+    this.restores += 1;
     this.#database.exec('DELETE FROM entries; DELETE FROM log');
     this.#meta = { ...this.#meta, ...emptyState, restoring: true };
   }
@@ -327,7 +348,12 @@ export class SqliteWriter implements MutableState {
   #insert({ key, value }: Put, revision: Revision): void {
     const stored = withChecksum(key, value, revision);
     this.#put.run(key, stored, revision);
-    count(this.#meta, stored, 1);
+    this.#count({ key, stored, sign: 1 });
+  }
+
+  #count(change: RowChange): void {
+    count(this.#meta, change.stored, change.sign);
+    this.#changed.push(change);
   }
 
   /**
@@ -336,7 +362,7 @@ export class SqliteWriter implements MutableState {
    */
   #uncount(key: Uint8Array): boolean {
     const found = this.#searches.find(key);
-    if (found !== undefined) count(this.#meta, found.row[0], -1);
+    if (found !== undefined) this.#count({ key, stored: found.row[0] as Uint8Array, sign: -1 });
     return found !== undefined;
   }
 }

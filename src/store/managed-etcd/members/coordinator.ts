@@ -114,7 +114,10 @@ export class MemberCoordinator {
     const { kv, clock } = this.#parts;
     const voters = facts.members.map(({ id }) => id).join();
     if (this.#verified?.voters !== voters || clock.monotonicMs() > this.#verified.untilMs) {
-      const verification = await kv.verify(call);
+      const verification = await kv.verify({ ...call, needsAllMembers: true }).catch((error: unknown) => {
+        if (!isCopysetError(error, 'kv.unreachable')) throw error;
+      });
+      if (verification === undefined) return false;
       const found = unresolvedDamage(verification);
       if (found === undefined && verification.members.some(({ state }) => state !== 'agrees')) return false;
       this.#verified = { voters, untilMs: clock.monotonicMs() + verifiedForMs, problem: found };

@@ -24,7 +24,15 @@ export type FoundRequest = { readonly attempt: number; readonly source: Source; 
 /** Both fields are absent if the node has no member with data. */
 export type MemberReading = { readonly source?: Source; readonly failure?: string };
 
-export const surveyCall = jsonOperation<undefined, NodeSurvey>('recovery.survey');
+/** With `damage`, even a node that can read the catalog looks for copies. */
+export type SurveyRequest = Pick<Survey, 'damage'>;
+
+/** `isConclusive` is false if the node could not compare the members. */
+export type DamageReport = Pick<Survey, 'damage'> & { readonly isConclusive: boolean };
+
+export const surveyCall = jsonOperation<SurveyRequest, NodeSurvey>('recovery.survey');
+export const verifyCall = jsonOperation<undefined, DamageReport>('recovery.verify');
+export const progressCall = jsonOperation<undefined, { readonly records: number }>('recovery.progress');
 export const stopCall = jsonOperation<StopRequest, void>('recovery.stop');
 export const readMemberCall = jsonOperation<{ readonly attempt: number }, MemberReading>('recovery.readMember');
 export const foundCall = jsonOperation<FoundRequest, { readonly cluster: string }>('recovery.found');

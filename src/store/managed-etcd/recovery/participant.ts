@@ -17,6 +17,7 @@ import { scanRecords } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { EtcdKv } from '../../kv/etcd/etcd-kv.ts';
 import type { Kv, KvStatus, Put } from '../../kv/kv.ts';
+import type { VerifyOptions } from '../../kv/verification.ts';
 import type { RpcContext } from '../../rpc/rpc.ts';
 import { type CatalogContent, loadCatalog } from '../../startup/catalog/restore-catalog.ts';
 import { makeDirectory } from '../../startup/directory/make-directory.ts';
@@ -32,14 +33,18 @@ import type { ManagedNode } from '../managed-node.ts';
 import { maxStartMs } from '../members/core/facts.ts';
 import { answerOf, unresolvedDamage } from '../members/parts.ts';
 import {
+  type DamageReport,
   type FoundRequest,
   foundCall,
   type MemberReading,
   type NodeSurvey,
+  progressCall,
   readMemberCall,
   type StopRequest,
+  type SurveyRequest,
   stopCall,
   surveyCall,
+  verifyCall,
 } from './calls.ts';
 import { inNewCluster } from './fencing.ts';
 import type { Source } from './plan.ts';
@@ -91,7 +96,14 @@ export function answerRecoveries(participant: Participant): void {
         isBusy = false;
       }
     };
+  let records = 0;
+  const onProgress = (verified: number) => {
+    records = verified;
+  };
+  const verify = (_step: Step, _: undefined, call: CallOptions) => findDamage(node, { ...call, onProgress });
   node.handle({
+    ...verifyCall.handle(alone(verify, { needsDisk: false })),
+    ...progressCall.handle(async () => ({ records })),
     ...surveyCall.handle(alone(survey, { needsDisk: false })),
     ...stopCall.handle(alone(stop)),
     ...readMemberCall.handle(alone(readMember)),
@@ -99,13 +111,11 @@ export function answerRecoveries(participant: Participant): void {
   });
 }
 
-async function survey(step: Step, _: undefined, call: CallOptions): Promise<NodeSurvey> {
+async function survey(step: Step, { damage }: SurveyRequest, call: CallOptions): Promise<NodeSurvey> {
   const { node } = step;
   const { file, self } = node;
   const hasQuorum = file.halted === undefined && (await canReadCatalog(node, call));
   const isVoter = file.voters.includes(self.client) && (await hasData(node));
-  // In a larger site, the voters spare the other nodes this pass over the catalog.
-  const damage = hasQuorum && (isVoter || file.voters.length === 1) ? await findDamage(node, call) : undefined;
   // A member that is about to start counts as running.
   const isRunning = file.halted === undefined && node.member.state !== 'failing';
   return {
@@ -133,9 +143,12 @@ async function canReadCatalog(node: ManagedNode, call: CallOptions): Promise<boo
   return (await raceAbort(opening, limit.signal).catch(throwIfBug)) === true;
 }
 
-async function findDamage(node: ManagedNode, call: CallOptions): Promise<string | undefined> {
-  const find = async () => unresolvedDamage(await (await node.catalog(call)).verify(call));
-  return await answerOf(find());
+async function findDamage(node: ManagedNode, options: VerifyOptions): Promise<DamageReport> {
+  options.onProgress?.(0);
+  const verification = await answerOf(node.catalog(options).then((kv) => kv.verify(options)));
+  if (verification === undefined) return { isConclusive: false };
+  const isConclusive = verification.members.some(({ state }) => state !== 'absent');
+  return { isConclusive, damage: unresolvedDamage(verification) };
 }
 
 async function hasData({ directory, file: { member } }: ManagedNode): Promise<boolean> {

@@ -10,16 +10,19 @@
  * The command keeps no state, so an interrupted recovery is simply repeated. Attempts are numbered, and a node works
  * only for the highest one. Step 2 must succeed on every node that answers, so of two attempts only one ends step 4.
  */
+
 import { present } from '../../../base/assert.ts';
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
+import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { readSiteFile } from '../../startup/site/site-file.ts';
 import { readSiteKey } from '../../startup/site/site-key.ts';
 import { refuseFormerNode } from '../former-node.ts';
+import { answerOf } from '../members/parts.ts';
 import { callNode, type Entrance, isSecretRefused, siteEntrance } from '../site-calls.ts';
-import { foundCall, type NodeSurvey, readMemberCall, stopCall, surveyCall } from './calls.ts';
+import { foundCall, type NodeSurvey, progressCall, readMemberCall, stopCall, surveyCall, verifyCall } from './calls.ts';
 import { checkLost, planRecovery, type RecoveryPlan, rankSources, refuseOtherKeys, type Source } from './plan.ts';
 
 /** The result of step 1. */
@@ -33,13 +36,18 @@ export type SurveyedSite = {
 /** `force` goes on although most voters run, a voter cannot be read, a node has another key, or the catalog moved. */
 type Options = CallOptions & { readonly force: boolean };
 
+/** `maxVerifyMs` limits the verification of a catalog that has a quorum. */
+type SurveyOptions = Options & { readonly onStep?: (text: string) => void; readonly maxVerifyMs?: number };
+
+const progressEveryMs = 10_000;
+
 export type Recovered = { readonly cluster: string; readonly source: Source };
 
 /**
  * Step 1, which changes nothing. The node of `directory` must be running. Rejects with `precondition_failed` if a
- * recovery is needless or impossible, and with `busy` while another one runs.
+ * recovery is needless or impossible, and with `busy` while another one runs or after `maxVerifyMs`.
  */
-export async function surveySite(directory: string, options: Options): Promise<SurveyedSite> {
+export async function surveySite(directory: string, options: SurveyOptions): Promise<SurveyedSite> {
   const { self, record } = await readSiteFile(directory);
   const entrance = siteEntrance(await readSiteKey(directory));
   const asked = new Map<string, SiteNode>();
@@ -50,7 +58,7 @@ export async function surveySite(directory: string, options: Options): Promise<S
     if (asked.has(node.address)) return;
     asked.set(node.address, node);
     try {
-      const answer = await callNode({ ...entrance, address: node.address }, surveyCall, undefined, options);
+      const answer = await callNode({ ...entrance, address: node.address }, surveyCall, {}, options);
       answers.set(answer.self.id, answer);
       if (!answer.isForgotten) await allDone(answer.nodes.map(ask));
     } catch (error) {
@@ -65,12 +73,46 @@ export async function surveySite(directory: string, options: Options): Promise<S
     throw new CopysetError('precondition_failed', `The node in ${directory} is not running`, { details: { hint } });
   }
   const byName = (left: { name: string }, right: { name: string }) => left.name.localeCompare(right.name);
-  const answering = [...answers.values()].filter(({ isForgotten }) => !isForgotten).sort(byName);
+  const surveys = [...answers.values()].filter(({ isForgotten }) => !isForgotten).sort(byName);
+  const damage = await findDamage(entrance, surveys, options);
+  const withCopies = async (survey: NodeSurvey) =>
+    survey.hasQuorum
+      ? callNode({ ...entrance, address: survey.self.address }, surveyCall, { damage }, options)
+      : survey;
+  const answering = damage === undefined ? surveys : await allDone(surveys.map(withCopies));
   const isSilent = ({ id, name }: SiteNode) => !answers.has(id) && !answering.some((each) => each.name === name);
   const silent = [...new Map([...asked.values()].filter(isSilent).map((node) => [node.name, node])).values()];
   const plan = planRecovery(answering, options);
   if (!options.force) refuseOtherKeys(silent.map(({ name }) => name).filter((name) => refusing.has(name)));
   return { entrance, answering, silent: silent.sort(byName), plan };
+}
+
+/** A verification compares all members, so the next node is asked only if one fails. */
+async function findDamage(
+  entrance: Entrance,
+  surveys: readonly NodeSurvey[],
+  { signal, onStep, maxVerifyMs = Number.POSITIVE_INFINITY }: SurveyOptions,
+): Promise<string | undefined> {
+  const untilMs = systemClock.monotonicMs() + maxVerifyMs;
+  const stop = new AbortController();
+  using _ = { [Symbol.dispose]: () => stop.abort() };
+  const call = { signal: anySignal(signal, stop.signal) };
+  for (const { self, hasQuorum, voter, voterCount } of surveys) {
+    if (!hasQuorum || (voter === undefined && voterCount > 1)) continue;
+    const node = { ...entrance, address: self.address };
+    const verifying = callNode(node, verifyCall, undefined, call);
+    while (!(await settlesWithin(verifying, progressEveryMs, { ...call, clock: systemClock }))) {
+      if (systemClock.monotonicMs() >= untilMs) {
+        const hint = 'run `copyset catalog replace-etcd`, which waits for the result and asks before any change';
+        throw new CopysetError('busy', 'etcd has a majority, but verifying it takes long', { details: { hint } });
+      }
+      const progress = await answerOf(callNode(node, progressCall, undefined, call));
+      if (progress !== undefined) onStep?.(`Verifying the catalog on node ${self.name}: ${progress.records} records`);
+    }
+    const { isConclusive, damage } = await verifying;
+    if (isConclusive) return damage;
+  }
+  return undefined;
 }
 
 /**
