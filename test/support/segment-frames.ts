@@ -28,10 +28,11 @@ const sha256Code = '12';
 export async function copiesOn(volume: string): Promise<Map<string, CopyOnDisk>> {
   const folder = join(volume, 'segments');
   const newest = new Map<string, Frame>();
-  for (const name of await readdir(folder)) {
+  for (const name of (await readdir(folder)).toSorted()) {
     if (!name.endsWith('.seg')) continue;
     for await (const frame of framesOf(join(folder, name))) {
-      if (frame.sequence > (newest.get(frame.block)?.sequence ?? 0)) newest.set(frame.block, frame);
+      // An interrupted compaction leaves a frame in two segments. The volume uses the later one.
+      if (frame.sequence >= (newest.get(frame.block)?.sequence ?? 0)) newest.set(frame.block, frame);
     }
   }
   return new Map([...newest].filter(([, { isPut }]) => isPut));
