@@ -22,7 +22,7 @@ const existsOnce = {
   'one server': /^(master-key|backup-key)$/,
   'three nodes': /^(master-key|data\/(site-key|root-key\.json|site\.json|node\.yaml))$/,
 };
-const collecting = ['--collect-period', '200ms', '--keep-deleted', '0ms'];
+const collecting = ['--collect-period', '1s', '--keep-deleted', '0ms'];
 const patience = { timeout: 120_000, interval: 200 };
 
 export async function runCase(store: SweptStore, path: string): Promise<Outcome> {
