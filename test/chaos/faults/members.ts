@@ -1,7 +1,8 @@
 /** Faults of the etcd that a site runs itself. A member loses its data only if `status` shows three healthy ones. */
-import { readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
+import { readSiteFile } from '../../../src/store/startup/site/site-file.ts';
 import { insist } from '../checks/reader.ts';
 import { askSite, hostsOf, type Site } from '../deployment/deployment.ts';
 import { systemDisk } from '../deployment/host.ts';
@@ -15,6 +16,7 @@ import { type Fault, isRunning, namesOf, pickIfAny, untilNoticed } from './fault
 const steps = ['remove', 'add', 'promote'];
 /** Other faults can hold up a change for as long as they last. */
 const stepPatienceMs = 120_000;
+const recordPrefix = 'copyset/d';
 
 function fits({ sites }: DeploymentPlan): boolean {
   return sites.some(isManaged);
@@ -63,6 +65,16 @@ async function interrupt({ timeline }: World, step: string, nodes: readonly Node
   timeline.say(`At the step "${step}" of a change of members, ${what} on ${namesOf(hosts)}.`);
 }
 
+/** Flips a bit in the key or the value of about every tenth record. */
+function flipBits(path: string, random: Random): void {
+  const bytes = readFileSync(path);
+  for (let at = bytes.indexOf(recordPrefix); at >= 0; at = bytes.indexOf(recordPrefix, at + 1)) {
+    const place = Math.min(bytes.length - 1, at + random.integer(60));
+    if (chance(random, 0.1)) bytes.writeUInt8(bytes.readUInt8(place) ^ (1 << random.integer(8)), place);
+  }
+  writeFileSync(path, bytes, { flag: 'r+', flush: true });
+}
+
 export const memberFaults: Record<string, Fault> = {
   'killed member of managed etcd': {
     fits,
@@ -71,6 +83,24 @@ export const memberFaults: Record<string, Fault> = {
       const host = pickIfAny(random, hosts);
       if (host === undefined || !(await host.killProgram('etcd'))) return undefined;
       return { text: `The etcd of ${host.name} is killed, and Copyset must start it again.` };
+    },
+  },
+  'flipped bits in a member of managed etcd': {
+    fits,
+    begin: async (world, random) => {
+      await untilNoticed(world);
+      const site = pick(random, managedSites(world));
+      const node = pickIfAny(random, (await insist(stepPatienceMs / 2, () => spareVoters(site))) ?? []);
+      if (node === undefined) return undefined;
+      const untilStep = watchSteps(site);
+      await node.host.kill();
+      const directory = node.host.outerPath(systemDisk, 'data');
+      const { member } = await readSiteFile(directory);
+      flipBits(`${directory}/${member?.folder}/member/snap/db`, random);
+      node.host.boot();
+      // Until the site has noticed the damage, the next fault could take the data of a second member.
+      world.timeline.count('fault: removal of a damaged member', (await untilStep('remove')) !== undefined);
+      return { text: `${node.name} has rebooted with flipped bits in its member of etcd.` };
     },
   },
   'kills during a change of members': {
