@@ -46,7 +46,13 @@ export async function enqueueRepairs(
     await enqueueBatch(kv, records.slice(at, at + perCommit), options);
 }
 
-async function enqueueBatch(kv: Kv, records: readonly RepairRecord[], options: CallOptions): Promise<void> {
+/** Like `enqueueRepairs`, for one entry. Returns false if its block was in the queue already. */
+export function enqueueRepair(kv: Kv, entry: RepairEntry, nowMs: number, options: CallOptions = {}): Promise<boolean> {
+  return enqueueBatch(kv, [{ ...entry, sinceMs: nowMs }], options);
+}
+
+/** Returns whether all the blocks are new to the queue. */
+async function enqueueBatch(kv: Kv, records: readonly RepairRecord[], options: CallOptions): Promise<boolean> {
   let isFirst = true;
   const attempt = async () => {
     // Most blocks are not in the queue yet, so the first attempt saves the reads.
@@ -55,9 +61,9 @@ async function enqueueBatch(kv: Kv, records: readonly RepairRecord[], options: C
     isFirst = false;
     const expect = records.map((record, at) => asRead(repairKey(record), stored[at]));
     const put = records.map((record, at) => putOf(merge(stored[at]?.record, record)));
-    return { commit: { expect, put }, value: undefined };
+    return { commit: { expect, put }, value: stored.every((each) => each === undefined) };
   };
-  await transact(kv, attempt, options);
+  return await transact(kv, attempt, options);
 }
 
 function merge(earlier: RepairRecord | undefined, later: RepairRecord): RepairRecord {

@@ -318,8 +318,10 @@ function handleNotices(
       const problem = error.code === 'block.missing' ? 'Missing' : 'Corrupt';
       log.warn(`${problem} replica detected. Repair scheduled.`, { volume, block: address.name, error });
       if (suggestsDamage(error, duties)) onDamage();
-      enqueueBadCopy(storage, volume, address).then(onRepair, (failure: unknown) =>
-        log.warn('The repair of a replica could not be recorded.', { volume, error: failure }),
+      // Repair reports the damage that it cannot mend in every round, and must not wake itself that way.
+      enqueueBadCopy(storage, volume, address).then(
+        (isNew) => isNew && onRepair(),
+        (failure: unknown) => log.warn('The repair of a replica could not be recorded.', { volume, error: failure }),
       );
     },
   });

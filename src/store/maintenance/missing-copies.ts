@@ -166,10 +166,15 @@ export async function dependsOnSilentVolumes(storage: Storage, options: CallOpti
 
 /**
  * Queues the blocks in use that these volumes lack. Unlike a comparison, this needs no other holder, but it reads the
- * whole catalog. During a move, it is enough that either end has the block.
+ * whole catalog. During a move, it is enough that either end has the block. Returns false if blocks were left out
+ * because their manifest cannot be read until a silent volume returns.
  */
-export function enqueueLacking(storage: Storage, volumes: readonly VolumeId[], options: CallOptions): Promise<void> {
-  const { registry, clock } = storage.repair;
+export async function enqueueLacking(
+  storage: Storage,
+  volumes: readonly VolumeId[],
+  options: CallOptions,
+): Promise<boolean> {
+  const { registry, layouts, clock } = storage.repair;
   const isOn = async (id: VolumeId, address: BlockAddress) => {
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
     if (volume === undefined && volumes.includes(id)) throw new CopysetError('volume.gone', `volume ${id} is offline`);
@@ -186,13 +191,26 @@ export function enqueueLacking(storage: Storage, volumes: readonly VolumeId[], o
     }
     return lacking.length > 0 ? lacking : undefined;
   };
-  return enqueueBlocksInUse(storage, findLacking, options);
+  let isComplete = true;
+  const onUnreadable = async ({ classId, name }: BlockAddress) => {
+    const layout = await layouts.current(classId, options);
+    // With one copy, no silent volume can have a block that these volumes lack.
+    const isRedundant = wanted(layout, name).length > 1;
+    if (isRedundant && holdersOf(layout, name).some((id) => registry.isSilent(id))) isComplete = false;
+  };
+  await enqueueBlocksInUse(storage, findLacking, { ...options, onUnreadable });
+  return isComplete;
 }
 
 /** Returns the volumes that lack the block, or undefined if it needs no repair. */
 type FindLacking = (layout: ClassLayout, address: BlockAddress) => Promise<readonly VolumeId[] | undefined>;
 
-async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, call: CallOptions): Promise<void> {
+type BlockWalkOptions = CallOptions & {
+  /** Called for a manifest block that cannot be read. */
+  readonly onUnreadable?: (manifest: BlockAddress) => Promise<void>;
+};
+
+async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, call: BlockWalkOptions): Promise<void> {
   const { kv, layouts, clock } = storage.repair;
   const batch: RepairEntry[] = [];
   const visit = async (content: Content) => {
@@ -254,7 +272,7 @@ async function* blocksOf(storage: Storage, change: Change, options: CallOptions)
 export async function* blocksIn(
   storage: Storage,
   content: Content,
-  options: CallOptions,
+  { onUnreadable, ...options }: BlockWalkOptions,
 ): AsyncGenerator<BlockAddress> {
   const { classId } = content;
   const manifests: BlockAddress[] = [];
@@ -264,6 +282,8 @@ export async function* blocksIn(
       yield { name: ref.name, classId, fragment: 0 };
   } catch (error) {
     if (!isCopysetError(error, 'block.unavailable')) throw error;
+    const unreadable = manifests.at(-1);
+    if (unreadable !== undefined) await onUnreadable?.(unreadable);
   }
   yield* manifests;
 }

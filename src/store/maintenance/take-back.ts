@@ -12,9 +12,11 @@ import { registerVolumes, volumesPerChange } from '../replica/change-volumes.ts'
 import { type RegisteredVolume, volumeTimeoutMs } from '../replica/volume-registry.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
 import type { Storage } from '../startup/storage.ts';
+import { refusesWrites } from '../volume/failures.ts';
 import type { Volume } from '../volume/volume.ts';
 import { isBack } from './adopt.ts';
 import type { Duties } from './duties.ts';
+import { ReturnPauses } from './return-pauses.ts';
 import { noteReturn, stateOnReturn } from './volume-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
 
@@ -38,6 +40,7 @@ type Returned = { readonly registered: RegisteredVolume; readonly lost: VolumeEn
 export class TakeBack {
   readonly #options: TakeBackOptions;
   readonly #retryAtMs = new Map<VolumeId, number>();
+  readonly #pauses = new ReturnPauses();
   readonly #mustCompare = new Set<VolumeId>();
 
   constructor(options: TakeBackOptions) {
@@ -50,6 +53,9 @@ export class TakeBack {
     const expected = storage.registry
       .all()
       .filter(({ entry }) => stateOnReturn(entry) !== undefined && duties.mayOpen(entry))
+      .filter(
+        ({ entry, checkError }) => !refusesWrites(checkError) || this.#pauses.allows(entry.id, clock.monotonicMs()),
+      )
       .filter(({ entry }) => clock.monotonicMs() >= (this.#retryAtMs.get(entry.id) ?? 0));
     const attempts = expected.map(async (registered) => {
       const { id: volume, path } = registered.entry;
@@ -104,6 +110,7 @@ export class TakeBack {
       return {
         registered,
         volume,
+        hasRefused: refusesWrites(registered.checkError),
         expected: lost,
         entry: { ...lost, state, reason: undefined, cause: undefined, addedAtMs },
       };
@@ -120,7 +127,8 @@ export class TakeBack {
         if (registered.entry === entry) registered.entry = expected;
       throw error;
     }
-    for (const { registered, entry } of members) {
+    for (const { registered, entry, hasRefused } of members) {
+      if (hasRefused) this.#pauses.noteReturn(entry.id, storage.repair.clock.monotonicMs());
       noteReturn(registered);
       log.warn('Lost volume has returned and is used again.', { volume: entry.id, path: entry.path });
     }

@@ -3,8 +3,10 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
+import { beforeQueueReads } from '../../../test/support/watched-queue.ts';
 import { present } from '../../base/assert.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { allVersions } from '../catalog/records/version.ts';
@@ -14,6 +16,8 @@ import { readRecord } from '../catalog/stored.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
 import { haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
 import { readHoldings } from '../replica/holdings.ts';
+import { HoldingsScan } from '../replica/holdings-scan.ts';
+import { enqueueBadCopy } from '../startup/storage.ts';
 import { KnownDamage } from '../volume/known-damage.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../volume/volume.ts';
@@ -134,6 +138,45 @@ test.each([
   expect(await isNeeded()).toBe(isAwaited);
   await startPositions().opened(survivors);
   expect(await isNeeded()).toBe(true);
+});
+
+test.each([true, false])('volumes stay distrusted if only a silent one has a manifest: %s', async (isOnSilent) => {
+  storage = await startMemoryStorage({ volumes: 3, bucketDefaults: { copies: 3 }, limits: { maxInlineBlocks: 0 } });
+  await storage.store.createBucket('models');
+  await write('one');
+  const [dead, ...survivors] = storage.registry.local();
+  for (const volume of isOnSilent ? survivors : [])
+    for (const { address } of await volume.list({ limit: 10 })) await deleteBlock(volume, address);
+  (dead as MemoryVolume).fail(new CopysetError('volume.gone', 'the disk is unplugged'));
+  present(dead && storage.registry.get(dead.id), 'a volume').isOffline = true;
+  const positions = startPositions();
+  await positions.compare(survivors.map(({ id }) => id));
+  await positions.round(signal);
+  for (const { id } of survivors) expect(await isTrusted(id)).toBe(!isOnSilent);
+});
+
+test('a volume that returns while the repair queue is read is not trusted', async () => {
+  const [{ id }] = volumes as [MemoryVolume];
+  let returning: Promise<void> | undefined;
+  beforeQueueReads(storage.kv, () => (returning ??= startPositions().compare([id])));
+  expect(await isTrusted(id)).toBe(false);
+});
+
+test('a volume that returns while a slow scan of the queue is reused is not trusted', async () => {
+  const [{ id }] = volumes as [MemoryVolume];
+  beforeQueueReads(storage.kv, () => storage.repair.clock.sleep(250));
+  const scan = new HoldingsScan({ ...storage, layouts: storage.repair.layouts });
+  const poll = () => vi.waitUntil(() => scan.poll({ sinceMs: 0, isRepeated: false }), { timeout: 30_000 });
+  expect((await poll()).trusted).toContain(id);
+  await startPositions().compare([id]);
+  expect((await poll()).trusted).not.toContain(id);
+});
+
+test('only the first bad copy of a block is news for repair', async () => {
+  await write('one');
+  const [{ address }] = (await (volumes[0] as MemoryVolume).list({ limit: 1 })) as [BlockStat];
+  const state = { ...storage, layouts: storage.repair.layouts };
+  for (const [at, { id }] of volumes.entries()) expect(await enqueueBadCopy(state, id, address)).toBe(at === 0);
 });
 
 test('a copy that waits for repair does not count after a restart', async () => {

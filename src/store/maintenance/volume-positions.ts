@@ -85,6 +85,9 @@ type Group = {
 const maxChangesAtOpen = 100;
 const recordsPerCommit = 50;
 
+/** An incomplete check against the catalog is repeated only after this time, because it reads all records. */
+const catalogCheckPauseMs = 10 * 60_000;
+
 export class VolumePositions {
   readonly #options: VolumePositionsOptions;
   readonly #recent = new Map<VolumeId, RecentCheck>();
@@ -100,6 +103,7 @@ export class VolumePositions {
   readonly #handledLosses = new WeakMap<VolumeContents, number>();
   /** Whether the journals were compared with their recorded revisions. That happens only at startup. */
   #areJournalsChecked = false;
+  #catalogCheckDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: VolumePositionsOptions) {
     this.#options = options;
@@ -203,6 +207,8 @@ export class VolumePositions {
    */
   async #checkAgainstCatalog(options: CallOptions): Promise<void> {
     const { storage, onMissing } = this.#options;
+    const { clock } = storage.repair;
+    if (clock.monotonicMs() < this.#catalogCheckDueMs) return;
     const pending = new Map([...this.#uncompared].filter(([id]) => storage.registry.isAvailable(id)));
     const distrusted: VolumePosition[] = [];
     for (const id of pending.keys()) {
@@ -211,7 +217,10 @@ export class VolumePositions {
     }
     const ids = distrusted.map(({ volume }) => volume);
     if (ids.length === 0 || !(await dependsOnSilentVolumes(storage, options))) return;
-    await enqueueLacking(storage, ids, options);
+    if (!(await enqueueLacking(storage, ids, options))) {
+      this.#catalogCheckDueMs = clock.monotonicMs() + catalogCheckPauseMs;
+      return onMissing();
+    }
     const checked = distrusted.filter(({ volume }) => this.#uncompared.get(volume) === pending.get(volume));
     await this.#write(
       checked.map((record) => ({ ...record, isCheckedAlone: true })),

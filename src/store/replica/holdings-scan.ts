@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import type { Holdings } from './core/may-fail.ts';
-import { readHoldings } from './holdings.ts';
+import { readDistrusted, readHoldings } from './holdings.ts';
 import type { ReplicaState } from './readability.ts';
 
 /** Callers wait for a scan until it is this old. */
@@ -44,7 +44,8 @@ export class HoldingsScan {
     if (leftMs > 0) await settlesWithin(scan.result, leftMs, { clock, signal: question.signal });
     if (scan.end === undefined) return undefined;
     const holdings = await scan.result;
-    return { ...holdings, trusted: new Set(holdings.trusted.values().filter((id) => registry.isAvailable(id))) };
+    const trusted = holdings.trusted.difference(await readDistrusted(repair.kv, { signal: question.signal }));
+    return { ...holdings, trusted: new Set(trusted.values().filter((id) => registry.isAvailable(id))) };
   }
 
   #scanFor({ sinceMs, isRepeated }: Question): Scan | undefined {

@@ -15,15 +15,23 @@ import type { ReplicaState } from './readability.ts';
 
 /** Returns the holdings of all classes, including those that no bucket uses. Nothing is cached. */
 export async function readHoldings({ registry, layouts, repair }: ReplicaState, call: CallOptions): Promise<Holdings> {
-  // The queue is read last, because a comparison or a move adds its findings there before it ends.
-  const uncompared = new Set<VolumeId>();
-  for await (const { record } of scanRecords(repair.kv, volumePositionCodec, allVolumePositions, call))
-    if (isDistrusted(record)) uncompared.add(record.volume);
+  // The queue is read after these two, because a comparison or a move adds its findings there before it ends.
+  const distrusted = await readDistrusted(repair.kv, call);
   const current = await layouts.refreshAll(call);
   const queued = await readQueue(repair.kv, call);
+  // A volume may have been restored from an old copy while the queue was read.
+  const uncompared = distrusted.union(await readDistrusted(repair.kv, call));
   const holding = registry.holding().map(({ entry }) => entry.id);
   const trusted = new Set(holding.filter((id) => registry.isAvailable(id) && !uncompared.has(id)));
   return { volumes: registry.all().map(({ entry }) => entry), layouts: current, queued, trusted };
+}
+
+/** Returns the volumes that may lack more blocks than the repair queue says. */
+export async function readDistrusted(kv: Kv, call: CallOptions): Promise<Set<VolumeId>> {
+  const distrusted = new Set<VolumeId>();
+  for await (const { record } of scanRecords(kv, volumePositionCodec, allVolumePositions, call))
+    if (isDistrusted(record)) distrusted.add(record.volume);
+  return distrusted;
 }
 
 /** Updates the holdings with the volumes and layouts that a commit expects, so that it sees concurrent changes. */

@@ -12,7 +12,7 @@ import type { Random } from '../../base/random.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
-import { enqueueRepairs } from '../catalog/repair-queue.ts';
+import { enqueueRepair } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
@@ -215,8 +215,11 @@ export function usersAreServed({ context }: Pick<Storage, 'context'>): boolean {
   return context.memory.inUse > 0;
 }
 
-/** Adds the copy to the repair queue. If that fails, the next read or scrub finds the copy again. */
-export async function enqueueBadCopy(storage: Storage, id: VolumeId, address: BlockAddress): Promise<void> {
+/**
+ * Adds the copy to the repair queue, and returns whether its block is new there. If that fails, the next read or scrub
+ * finds the copy again.
+ */
+export async function enqueueBadCopy(storage: Storage, id: VolumeId, address: BlockAddress): Promise<boolean> {
   const { name, classId } = address;
-  await enqueueRepairs(storage.repair.kv, [{ name, classId, volumes: [id] }], storage.repair.clock.wallMs());
+  return await enqueueRepair(storage.repair.kv, { name, classId, volumes: [id] }, storage.repair.clock.wallMs());
 }

@@ -15,12 +15,18 @@ export function isRefusedByDisk(error: unknown): boolean {
   return isCopysetError(error, 'disk.io', 'volume.gone') && !processLimits.has(error.details.errno);
 }
 
-/** The error of a check whose volume can only be read. Without a cause, its writes hang. */
-export function cannotWrite(cause?: CopysetError): CopysetError {
-  const message = cause === undefined ? 'its writes make no progress' : `its writes fail (${cause.message})`;
-  return new CopysetError('disk.io', message, { cause, details: { isReadable: true } });
+/** The error of a check whose volume takes no writes. Without a cause, its writes hang. */
+export function cannotWrite(cause?: CopysetError, { isReadable = true } = {}): CopysetError {
+  const writes = cause === undefined ? 'its writes make no progress' : `its writes fail (${cause.message})`;
+  const message = isReadable ? writes : `${writes}, and it cannot be read`;
+  return new CopysetError('disk.io', message, { cause, details: { isReadable } });
 }
 
 export function isStillReadable(error: CopysetError | undefined): boolean {
   return error?.details.isReadable === true;
+}
+
+/** Whether a check has found that the volume can be read, and that its writes fail instead of hanging. */
+export function refusesWrites(error: CopysetError | undefined): boolean {
+  return isStillReadable(error) && error?.cause !== undefined;
 }

@@ -5,6 +5,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.
 import type { DiskFile } from '../disk/disk.ts';
 import type { WatchedDisk } from '../disk/progress.ts';
 import { cannotWrite, isDiskError, isRefusedByDisk } from './failures.ts';
+import { ReadProbe } from './read-probe.ts';
 import { RefusedPuts } from './refused-puts.ts';
 import type { Volume } from './volume.ts';
 import { wrapVolume } from './wrap-volume.ts';
@@ -16,6 +17,7 @@ const probePauseMs = 5_000;
 export async function watchDiskOf(volume: Volume, watched: WatchedDisk, clock: Clock): Promise<Volume> {
   const { writes, reads, lookups } = watched;
   const probe = new WriteProbe(watched, clock);
+  const readProbe = new ReadProbe(watched, clock);
   const refusals = new RefusedPuts(volume, { clock, isRefusal: isRefusedByDisk });
   await probe.runIfDue();
   const check = async (options?: CallOptions) => {
@@ -24,11 +26,11 @@ export async function watchDiskOf(volume: Volume, watched: WatchedDisk, clock: C
       if (!isCopysetError(cause, 'timeout') || lookups.isStalled) throw cause;
       throw new CopysetError('busy', `the check of volume ${volume.id} is waiting for a thread`, { cause });
     });
-    if (writes.isHung) throw cannotWrite();
+    if (writes.isHung) throw cannotWrite(undefined, { isReadable: await readProbe.succeeds(options) });
     void probe.runIfDue();
     void refusals.retryIfDue();
     const failure = probe.failure ?? refusals.failure;
-    if (failure !== undefined) throw cannotWrite(failure);
+    if (failure !== undefined) throw cannotWrite(failure, { isReadable: await readProbe.succeeds(options) });
   };
   // The writes that hang keep their memory, so no more are accepted.
   const refuse = () => Promise.reject(new CopysetError('volume.gone', `the disk of volume ${volume.id} hangs`));

@@ -5,6 +5,7 @@ import { FaultSchedule } from '../../base/fault-schedule.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { withDiskFaults } from '../disk/faults/faulty-disk.ts';
 import { WatchedDisk } from '../disk/progress.ts';
+import { isStillReadable } from './failures.ts';
 import { withVolumeFaults } from './faults/faulty-volume.ts';
 import { openFileVolume } from './file/open-file-volume.ts';
 import { blockOf, storeId, Trial } from './file/trial.conformance.ts';
@@ -91,4 +92,24 @@ test.each<[keyof typeof opens, keyof typeof loads, string, string[]]>([
   };
   await time.run(story(), 600_000, 'the checks');
   expect(seen).toEqual(expected);
+});
+
+test.each(['open:error', 'read:error'])('a disk that takes no writes is not readable during %s', async (fault) => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const schedule = new FaultSchedule({ seed: 1, rates: { [fault]: 1 } });
+  const failingWrites = new FaultSchedule({ seed: 1, rates: { 'write:error': 1 } });
+  const story = async () => {
+    const trial = await Trial.create();
+    const readOnly = withDiskFaults(trial.memory, { schedule: failingWrites, clock });
+    const watched = new WatchedDisk(withDiskFaults(readOnly, { schedule, clock }), { clock });
+    const volume = await watchDiskOf(await trial.open({}, clock), watched, clock);
+    expect(await volume.check().catch(isStillReadable)).toBe(false);
+    schedule.pause();
+    expect(await volume.check().catch(isStillReadable)).toBe(true);
+    schedule.resume();
+    expect(await volume.check().catch(isStillReadable)).toBe(false);
+    await volume.close();
+  };
+  await time.run(story(), 600_000, 'the checks');
 });
