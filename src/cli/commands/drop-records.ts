@@ -11,13 +11,16 @@ export async function dropDamagedRecords({ url, directory, force, yes }: Request
     context.output.value({ accepted: false, records }, () => 'No record is damaged. Nothing was changed.\n');
     return exitCodes.ok;
   }
-  const lines = records.map(({ key, text, loss }) => `  ${key} (${text})\n    Lost with it: ${loss}.\n`);
+  const lines = records.flatMap(({ key, text, loss, restored }) => [
+    `  ${key} (${text})\n    Lost with it: ${loss}.\n`,
+    ...restored.map((name) => `    The intact value of ${name} will be put back.\n`),
+  ]);
   const preview = `These records are damaged, and have no other copy:\n${lines.join('')}`;
   const isConfirmed = force && (await context.confirm(preview));
   const accepted = isConfirmed || (force && yes);
   if (accepted) await accept();
   const next = accepted
-    ? 'The records were deleted. Now run `copyset catalog verify`.'
+    ? 'The damaged records were deleted. Now run `copyset catalog verify`.'
     : 'Nothing was changed. Add --force --yes to delete them for good.';
   context.output.value({ accepted, records, next }, () => `${isConfirmed ? '' : preview}${next}\n`);
   return accepted ? exitCodes.ok : exitCodes.notMet;

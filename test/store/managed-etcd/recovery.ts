@@ -11,7 +11,11 @@ export async function startNodes(site: ManagedSite, first: string, ...others: st
   const machine = await site.init(first);
   await Promise.all(others.map((name) => site.join(name)));
   await site.untilVoters(others.length < 2 ? 1 : 3);
-  await machine.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
+  const create = () => machine.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
+  // An attempt that has failed may still have created the bucket.
+  await expect
+    .poll(() => create().then(() => 'created', String), patience)
+    .toMatch(/^(created|BucketAlreadyOwnedByYou)/);
 }
 
 export async function put(machine: Machine, key: string): Promise<void> {

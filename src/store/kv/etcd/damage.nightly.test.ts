@@ -152,7 +152,7 @@ describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, ()
     expect(await verdict(await open(first, { user }))).toBe('agrees outvoted agrees');
   });
 
-  test('large files are compared without hashes', async () => {
+  test('large files are compared without hashes, which clears no outvoted member', async () => {
     const { first, second, kv } = await start();
     const body = JSON.stringify({ key: btoa('filler'), value: btoa('x'.repeat(2 ** 20)) });
     for (let at = 0; at < 140; at++) await fetch(`http://${first.endpoint}/v3/kv/put`, { method: 'POST', body });
@@ -163,6 +163,9 @@ describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, ()
     const before = await hashes();
     await flip(second, value);
     expect(await verdict(kv)).toBe('agrees outvoted agrees');
+    await flip(second, 'uhe value');
+    expect(await verdict(kv)).toBe('agrees outvoted agrees');
+    expect(await marks(kv)).toBe('good outvoted good');
     expect((await hashes()) - before).toBe(0);
   });
 
@@ -189,6 +192,8 @@ describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, ()
 });
 
 describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () => {
+  type Alone = Awaited<ReturnType<typeof startAlone>>;
+
   async function startAlone() {
     const etcd = await startEtcd();
     onTestFinished(() => etcd.stop());
@@ -223,7 +228,9 @@ describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () =>
     await Promise.all([failing, commit, { delete: [utf8('absent')] }].map((each) => kv.commit(each)));
     expect(await kv.changes(since, 10)).toHaveLength(1);
     await flip(etcd, bytes);
-    await expect(kv.changes(since, 10)).rejects.toMatchObject(damaged);
+    // etcd can serve the intact events from memory for a while.
+    const changesAfterWrite = () => fill(kv).then(() => kv.changes(since, 1).catch((error: unknown) => error));
+    await expect.poll(changesAfterWrite, { ...waiting, interval: 300 }).toMatchObject(damaged);
   });
 
   test('an old value that a damaged key has revived can be dropped without loss', async () => {
@@ -234,10 +241,81 @@ describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () =>
     await kv.commit({ put: [put(key, 'newer')] });
     await etcd.restart();
     const found = (await firstResult(() => kv.damagedRecords())) ?? [];
-    expect(found).toMatchObject([{ isRedundant: true }]);
+    expect(found).toMatchObject([{ losses: [], repairs: [] }]);
     await kv.dropRecords(found);
     await confirmNewPass(kv);
     expect(await read(kv)).toBe('newer');
+  });
+
+  /**
+   * Flips a bit in one revision of `logs-0`. In the file, the key is followed by its two revisions, each with a tag.
+   */
+  async function findAfterFlip({ etcd, kv }: Alone, [created, written]: [number, number], at = 'logs-'.length) {
+    await flipBitInEtcd(etcd.folder, Buffer.concat([utf8('logs-0'), Buffer.of(0x10, created, 0x18, written)]), at);
+    await etcd.restart();
+    return (await firstResult(() => kv.damagedRecords())) ?? [];
+  }
+
+  async function write(kv: EtcdKv, text: string, ...names: string[]): Promise<number> {
+    await kv.commit({ put: names.map((name) => put(name, text)) });
+    return (await kv.status()).revision;
+  }
+
+  test.each(['old', 'new'] as const)('both keys are kept if the %s value of one moves to the other', async (moved) => {
+    const alone = await startAlone();
+    const { kv } = alone;
+    await write(kv, 'hidden', 'logs-1');
+    const revisions = { old: await write(kv, 'old', 'logs-0'), new: await write(kv, 'new', 'logs-0') };
+    const found = await findAfterFlip(alone, [revisions.old, revisions[moved]]);
+    await kv.dropRecords(found);
+    expect([await read(kv, 'logs-0'), await read(kv, 'logs-1')]).toEqual(['new', 'hidden']);
+    expect(found).toMatchObject([{ losses: [] }]);
+    await confirmNewPass(kv);
+  });
+
+  test('a moved value is not put back over a later write', async () => {
+    const alone = await startAlone();
+    const { kv } = alone;
+    const found = await findAfterFlip(alone, [await write(kv, 'old', 'logs-0'), await write(kv, 'new', 'logs-0')]);
+    await write(kv, 'later', 'logs-0');
+    await expect(kv.dropRecords(found)).rejects.toThrow('changed meanwhile');
+  });
+
+  test.each(['compacted', 'ambiguous'])('both keys count as lost if the history is %s', async (history) => {
+    const alone = await startAlone();
+    const { kv } = alone;
+    const revision = await write(kv, 'old', ...(history === 'ambiguous' ? ['logs-1'] : []), 'logs-0');
+    if (history === 'compacted') await kv.trim(await fill(kv));
+    const [found] = await findAfterFlip(alone, [revision, revision]);
+    const losses = found?.losses.map((loss) => `${loss.key && fromUtf8(loss.key)} ${loss.cause}`);
+    expect(losses).toEqual(['logs-0 maybe-deleted', 'logs-1 maybe-hidden']);
+  });
+
+  test('an intact value with an impossible revision is put back', async () => {
+    const alone = await startAlone();
+    const { kv } = alone;
+    // The flip lowers an odd revision to before the key's creation.
+    if ((await fill(kv)) % 2 === 1) await fill(kv);
+    const revision = await write(kv, 'intact', 'logs-0');
+    const found = await findAfterFlip(alone, [revision, revision], 'logs-0'.length + 3);
+    await kv.dropRecords(found);
+    expect(await read(kv, 'logs-0')).toBe('intact');
+    expect(found).toMatchObject([{ losses: [] }]);
+  });
+
+  test('the largest commit and the largest group fit into a request with their placeholders', async () => {
+    const kv = await open((await startAlone()).etcd, { prefix: utf8('p'.repeat(128)) });
+    const keys = (name: number, count: number, bytes: number) =>
+      Array.from({ length: count }, (_, at) => utf8(`${name} ${at}`.padEnd(bytes)));
+    const { maxOpsPerCommit, maxKeyBytes, maxCommitBytes } = kv.limits;
+    const filler = new Uint8Array(Math.floor((maxCommitBytes - maxOpsPerCommit * maxKeyBytes) / 3));
+    const largest = {
+      put: keys(0, 3, maxKeyBytes).map((each) => ({ key: each, value: filler })),
+      delete: keys(1, maxOpsPerCommit - 3, maxKeyBytes),
+    };
+    expect(await kv.commit(largest)).toMatchObject({ committed: true });
+    const group = Array.from({ length: 64 }, (_, at) => kv.commit({ delete: keys(at, 60, 136) }));
+    for (const result of await Promise.all(group)) expect(result).toMatchObject({ committed: true });
   });
 
   test("damage in the history or in the driver's own keys starts a new change log", async () => {

@@ -119,7 +119,7 @@ export class EtcdKv implements Kv {
   readonly #commits = new CommitQueue({
     limits: queueLimits,
     run: (commits) => this.#commitAll(commits),
-    newBatch: newGroup,
+    newBatch: () => newGroup(this.#space),
     gather: () => nextTurn(),
   });
   #closing: Promise<void> | undefined;

@@ -132,6 +132,11 @@ export class Referee {
     const isSettled = (hashing === 'hashed' || members.length === 1) && areEqual;
     const needsScan = purpose !== 'review' || !isSettled || isAnyMarked;
     const records = needsScan ? await comparison.scanRecords() : 0;
+    if (hashing !== 'hashed' && voters.length > 1) {
+      // A scan does not see the history, so it cannot clear a member that was outvoted.
+      for (const [id, { damage }] of comparison.contents)
+        if (marksBefore.get(id) === 'outvoted') damage.add('an earlier comparison found damage');
+    }
     const verdict = judge(voters, comparison.contents);
 
     const hasVerdict = ({ id }: Member) => verdict.members.some((each) => each.id === id && each.state !== 'absent');

@@ -39,6 +39,10 @@ export type Transaction = {
 const maxOperations = 128;
 /** Every group also writes the head key and reads the marks. A commit and a delete can each add a placeholder. */
 const ownOperations = 4;
+/** etcd limits a request to 1.5 MiB. The keys of a group may take this much, and the commit queue limits the values. */
+const maxGroupKeyBytes = 768 * 1024;
+/** This is more than the encoding adds to any write or expectation. */
+const framingBytes = 80;
 
 /**
  * The keys of a store in etcd, below its prefix. This layout is frozen:
@@ -116,11 +120,11 @@ type AccessedKeys = { readonly writes: readonly string[]; readonly reads: readon
 type Interval = { readonly from: string; readonly to?: string };
 
 /** Starts a group and returns a function that adds a commit to it if possible. The first commit is always accepted. */
-export function newGroup(): (commit: Commit) => boolean {
+export function newGroup(space: KeySpace): (commit: Commit) => boolean {
   const written = new Set<string>();
   const readKeys = new Set<string>();
   const readRanges: Interval[] = [];
-  let [count, largest] = [0, 0];
+  let [count, largest, keyBytes] = [0, 0, 0];
   return (commit) => {
     const { writes, reads } = touchedBy(commit);
     const size = Math.max(largest, writes.length, reads.length);
@@ -128,6 +132,9 @@ export function newGroup(): (commit: Commit) => boolean {
       !writes.some((key) => written.has(key) || readKeys.has(key) || readRanges.some((range) => covers(range, key))) &&
       !reads.some((read) => (read.to === undefined ? written.has(read.from) : written.values().some(within(read))));
     if (!isIndependent || (count > 0 && count + 1 + ownOperations + size > maxOperations)) return false;
+    const bytes = keyBytes + encodedKeyBytes({ writes, reads }, space);
+    if (count > 0 && bytes > maxGroupKeyBytes) return false;
+    keyBytes = bytes;
     count = count + 1;
     largest = size;
     for (const key of writes) written.add(key);
@@ -137,6 +144,12 @@ export function newGroup(): (commit: Commit) => boolean {
     }
     return true;
   };
+}
+
+/** Returns an upper bound. A key is sent at most twice, and a delete also has a placeholder with the prefix. */
+function encodedKeyBytes({ writes, reads }: AccessedKeys, space: KeySpace): number {
+  const keys = [...writes, ...reads.flatMap(({ from, to }) => (to === undefined ? [from] : [from, to]))];
+  return keys.reduce((sum, key) => sum + 2 * key.length + 3 * space.head.byteLength + framingBytes, 0);
 }
 
 function touchedBy({ expect = [], put = [], delete: deletes = [] }: Commit): AccessedKeys {

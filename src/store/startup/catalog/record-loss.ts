@@ -1,12 +1,12 @@
 /** Says what is lost if the damaged records of a sole member of etcd are deleted. */
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { DamagedRecord } from '../../kv/etcd/damaged-records.ts';
+import type { DamagedRecord, Loss } from '../../kv/etcd/damaged-records.ts';
 import { EtcdKv } from '../../kv/etcd/etcd-kv.ts';
 import { openDatabase } from './shared-catalog.ts';
 
 /** What is lost with a record, by the first letter of its key. Other data may depend on the kinds that are not here. */
-const losses: Readonly<Record<string, string>> = {
+const lossByKind: Readonly<Record<string, string>> = {
   O: 'a version of an object, with its data; an older version may become the current one',
   P: 'a part of an unfinished upload',
   D: 'an entry of the repair queue',
@@ -19,6 +19,13 @@ const losses: Readonly<Record<string, string>> = {
   v: "the result of a replica's last verification",
 };
 
+const causes: Readonly<Record<Loss['cause'], string>> = {
+  unreadable: 'fails its checksum',
+  'maybe-deleted': 'has an intact value, which is not put back because the key may have been deleted since',
+  'maybe-hidden': 'may have had a record that the damaged one has replaced',
+  'creation-revision': 'has an intact value, but etcd cannot correct the revision of its creation',
+};
+
 /** `accept` deletes the records. It works until the stack is disposed. */
 export async function findRecordLoss(stack: AsyncDisposableStack, url: string, directory: string) {
   const { kv } = stack.adopt(await openDatabase(url, directory), (database) => database.close());
@@ -29,15 +36,25 @@ export async function findRecordLoss(stack: AsyncDisposableStack, url: string, d
 }
 
 /** Throws if the store cannot do without the record. */
-function describe({ stored, key, isRedundant }: DamagedRecord) {
-  const text = Buffer.from(key ?? stored.key)
+function describe({ stored, key, losses, repairs }: DamagedRecord) {
+  const text = printable(key ?? stored.key);
+  const lost = losses.map((loss) => {
+    const name = printable(loss.key ?? stored.key);
+    const reason = `${name} ${causes[loss.cause]}`;
+    const what = loss.key && lossByKind[name.charAt(0)];
+    if (what !== undefined) return `${what} (${reason})`;
+    throw new CopysetError(
+      'catalog.damaged',
+      `Other data may depend on the damaged record ${hex(stored.key)} (${text}), so nothing was deleted: ${reason}. ` +
+        'Restore the catalog from a copy',
+    );
+  });
+  const restored = repairs.map((repair) => printable(repair.key));
+  return { key: hex(stored.key), text, loss: lost.join(', and ') || 'nothing', restored };
+}
+
+function printable(key: Uint8Array): string {
+  return Buffer.from(key)
     .toString('latin1')
     .replace(/[^ -~]/g, '.');
-  const loss = isRedundant ? 'nothing' : key && losses[text.charAt(0)];
-  if (loss !== undefined) return { key: hex(stored.key), text, loss };
-  throw new CopysetError(
-    'catalog.damaged',
-    `Other data may depend on the damaged record ${hex(stored.key)} (${text}), so nothing was deleted. ` +
-      'Restore the catalog from a copy',
-  );
 }
