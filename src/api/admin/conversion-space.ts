@@ -18,7 +18,7 @@ import { slotsByVolume } from './class-space.ts';
 
 type Conversion = { readonly id: BucketId; readonly classId: number };
 
-/** What a conversion still has to move: the bytes in each of the old classes, and the largest object. */
+/** The remaining work of a conversion: the bytes in each of the old classes, and the largest object. */
 type Backlog = Conversion & { readonly bytesByClass: ReadonlyMap<number, number>; readonly largestBytes: number };
 
 type FileSystem = {

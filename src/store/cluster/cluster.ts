@@ -278,7 +278,7 @@ export class Cluster {
     };
     const others = this.#membership.otherNodes;
     const reports = new Map((await Promise.all(others.map(ask))).flat());
-    // What a node could not read stays unreadable while that node is silent, or a missed report would hide a loss.
+    // A node's last report stays in force while that node is silent, or a missed report would hide a loss.
     const unreadableOn = (name: string) => reports.get(name)?.unreadable ?? this.#unreadable.get(name) ?? [];
     this.#unreadable = new Map(others.map(({ name }) => [name, unreadableOn(name)]));
     if (this.#started) this.#started.storage.unreadable.elsewhere = new Set([...this.#unreadable.values()].flat());

@@ -6,7 +6,7 @@
  * 2. While the record exists, the coordinator verifies again and again, and stores what it finds.
  * 3. A verification that finds nothing deletes the record.
  *
- * The record only informs. What stops deletions is `Kv.confirmReads`.
+ * The record only informs. Deletions are stopped by `Kv.confirmReads`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';

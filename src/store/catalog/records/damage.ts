@@ -1,4 +1,4 @@
-/** What is wrong with a shared catalog. The record exists from a finding until a verification finds nothing. */
+/** The damage in a shared catalog. The record exists from a finding until a verification finds nothing. */
 import { listField, textField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, required } from '../codec/record.ts';

@@ -15,7 +15,7 @@ const maxRanges = 32;
 export class Reloads {
   /** This changes before bytes may be loaded again. It begins at random, because a file may be opened again. */
   generation = systemRandom.integer(2 ** 32);
-  /** What was read in this generation. If that was too much to remember, any miss begins a new one. */
+  /** The ranges read in this generation. If there were too many to remember, any miss begins a new one. */
   #ranges: Range[] | undefined = [];
 
   beforeRead(fd: number, position: number, bytes: number): void {

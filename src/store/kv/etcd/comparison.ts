@@ -48,7 +48,7 @@ export class Comparison {
     this.#parties = new Set(members.map((member) => ({ ...member, digest: '', damage: new Set<string>() })));
   }
 
-  /** What each member has, by its id. A member that has stopped answering is left out. */
+  /** The content of each member, by its id. A member that has stopped answering is left out. */
   get contents(): ReadonlyMap<string, Contents> {
     return new Map([...this.#parties, ...this.#diverged].map((party) => [party.id, party]));
   }

@@ -30,7 +30,7 @@ export type DamagedRecord = {
   readonly repairs: readonly Repair[];
 };
 
-/** What becomes of one key. It is undefined if the key needs nothing. */
+/** The remedy for one key. It is undefined if the key needs nothing. */
 type Fate = Loss | Repair | undefined;
 
 /** A record takes up to two of the 128 operations of a transaction. */

@@ -6,7 +6,7 @@ import type { VerifyOptions } from '../verification.ts';
 import { type Answer, type EtcdRecord, orDamage, type Read, verifiedRecords } from './answers.ts';
 import type { KeySpace } from './transaction.ts';
 
-/** What a member has. Members with the same records have the same digest. `damage` describes the damaged ones. */
+/** A member's content. Members with the same records have the same digest. `damage` describes the damaged ones. */
 export type Contents = { digest: string; readonly damage: Set<string> };
 
 /** Sends the read to each member, and returns the answers together with the contents to which they belong. */

@@ -207,7 +207,7 @@ const volatileStates = 64;
  * what is left. As with SQLite's synchronous=NORMAL, a power cut may revert accepted batches.
  */
 export class MemoryKvFile {
-  /** What a verification finds. Records in memory have no checksums, so only tests set this. */
+  /** The findings of a verification. Records in memory have no checksums, so only tests set this. */
   problems: readonly string[] = [];
   /** Accepted states, oldest first; the last one is current. */
   #states: MemoryState[] = [emptyState];

@@ -15,7 +15,7 @@ import type { MemberParts, MemberReport } from './parts.ts';
 const pauseMs = 1_000;
 const certificatePauseMs = 5_000;
 
-/** What the rounds remember. `learner` is the id of the member that had no vote in the latest list with it. */
+/** The state between rounds. `learner` is the id of the member that had no vote in the latest list with it. */
 type Memory = { readonly list: AgreedList; learner?: string | undefined };
 
 export function followMembers(node: ManagedNode): void {
