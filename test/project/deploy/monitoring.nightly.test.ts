@@ -147,14 +147,18 @@ async function startPrometheus(urls: readonly string[], interval: string) {
   await writeFile(join(own, 'config.yaml'), stringify({ global, rule_files: [rulesPath], scrape_configs: [job] }));
   const args = [`--config.file=${own}/config.yaml`, `--storage.tsdb.path=${own}/data`];
   const server = spawn('prometheus', [...args, `--web.listen-address=127.0.0.1:${port}`], { stdio: 'ignore' });
-  /** Returns one number for each series. */
-  const values = async (expr: string) => {
+  const series = async (expr: string) => {
     const query = expr.replaceAll('$__rate_interval', '1m').replaceAll('$job', 'copyset');
     const response = await fetch(`http://127.0.0.1:${port}/api/v1/query?query=${encodeURIComponent(query)}`);
-    const { data } = (await response.json()) as { data: { result: { value: [number, string] }[] } };
-    return data.result.map(({ value: [, text] }) => Number(text)).filter(Number.isFinite);
+    const { data } = (await response.json()) as {
+      data: { result: { metric: { alertname: string }; value: [number, string] }[] };
+    };
+    return data.result;
   };
-  return { values, [Symbol.asyncDispose]: () => kill(server) };
+  /** Returns one number for each series. */
+  const values = async (expr: string) =>
+    (await series(expr)).map(({ value: [, text] }) => Number(text)).filter(Number.isFinite);
+  return { series, values, [Symbol.asyncDispose]: () => kill(server) };
 }
 
 const noServer = installIfPossible('prometheus', 'prometheus') ?? whyNoEtcd();
@@ -195,11 +199,11 @@ describe.skipIf(noServer !== undefined)(
       await nodes[0]?.client.createBucket('bucket');
       await nodes[2]?.stop();
       await nodes[0]?.client.put('bucket', 'key', randomBytes(100_000));
-      const alerts = async () => [
-        await prometheus.values('ALERTS{alertname=~"CopysetNodeDown|CopysetNoSpareNode"}'),
-        await prometheus.values('count(ALERTS{alertname!="CopysetVolumeNearlyFull"})'),
-      ];
-      await expect.poll(alerts, waiting).toEqual([[1, 1], [2]]);
+      const alerts = async () =>
+        (await prometheus.series('ALERTS{alertname!="CopysetVolumeNearlyFull"}'))
+          .map(({ metric }) => metric.alertname)
+          .toSorted();
+      await expect.poll(alerts, waiting).toEqual(['CopysetNoSpareNode', 'CopysetNodeDown']);
     });
   },
 );
