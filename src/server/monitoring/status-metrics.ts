@@ -81,7 +81,8 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
         const isReporter = cluster === undefined || reportsSite(cluster.nodes, cluster.name);
         found = isReporter ? await readSite(service, limit) : { own: await ownStatus(parts, limit) };
       } catch {
-        failures.add();
+        // A node that stops releases its lease first, and must not raise an alert for that.
+        if (parts.serving() !== 'draining') failures.add();
         found = {};
       }
     },
