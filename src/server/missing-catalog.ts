@@ -79,7 +79,7 @@ async function explainFailedJob(node: ManagedNode, job: JobProgress, call: CallO
   if (job.errorCode === undefined) return job;
   const cause = new CopysetError(job.errorCode, job.error ?? '');
   const error = await withFullDisks(node, cause, call);
-  return error === cause ? job : { ...job, error: `${error.message}. ${error.details?.hint}` };
+  return error === cause ? job : { ...job, error: `${error.message}. ${String(error.details?.hint)}` };
 }
 
 async function withFullDisks<T>(node: ManagedNode, cause: T, call: CallOptions | undefined): Promise<T | CopysetError> {

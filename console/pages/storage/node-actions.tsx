@@ -67,7 +67,7 @@ function MoveDialog({ node, job, label, title, command, change, open, onClose, c
     <ActionDialog
       title={title ?? `${label} node ${node}`}
       label={label}
-      command={estimate.error?.message.includes('--force') ? `${command} --force` : command}
+      command={command}
       confirmName={change.undo ? undefined : node}
       isDisabled={change.by === '' || (isEstimated && !estimate.isSuccess)}
       run={() => job.start(open)}

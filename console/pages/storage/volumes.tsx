@@ -127,10 +127,12 @@ const simpleJobs = [
   },
 ] as const;
 
-/** A job is refused only after its dialog has closed, so its error must show the command that overrides the refusal. */
-async function* withForcingCommand(reports: AsyncIterable<JobProgress>, command: string): AsyncGenerator<JobProgress> {
+/** A job is refused only after its dialog has closed, so its error must show the command to which `--force` applies. */
+async function* withRefusedCommand(reports: AsyncIterable<JobProgress>, command: string): AsyncGenerator<JobProgress> {
   for await (const report of reports)
-    yield report.error?.endsWith('--force') ? { ...report, error: `${report.error}: \`${command} --force\`` } : report;
+    yield report.errorCode === 'precondition_failed'
+      ? { ...report, error: `${report.error} (command: \`${command}\`)` }
+      : report;
 }
 
 function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[] {
@@ -149,7 +151,7 @@ function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[]
           confirmName={verb === 'heal' ? undefined : name}
           run={() =>
             job.start((signal) =>
-              withForcingCommand(streamAdmin(operation, { volume: id }, signal), sh`copyset volume ${verb} ${name}`),
+              withRefusedCommand(streamAdmin(operation, { volume: id }, signal), sh`copyset volume ${verb} ${name}`),
             )
           }
           onClose={onClose}
@@ -221,7 +223,7 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
       isDisabled={isElsewhere}
       run={() =>
         job.start((signal) =>
-          withForcingCommand(streamAdmin('replaceVolume', { volume: id, ...(path && { path }) }, signal), command),
+          withRefusedCommand(streamAdmin('replaceVolume', { volume: id, ...(path && { path }) }, signal), command),
         )
       }
       onClose={onClose}

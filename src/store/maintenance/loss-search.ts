@@ -15,6 +15,7 @@ import type { LostData, LostObject } from '../../clients/admin/object-data.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
+import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { type Content, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
 import { collectRecords, scanRecords } from '../catalog/stored.ts';
@@ -82,6 +83,16 @@ export async function bucketsAtRisk(
   return (await listBuckets(kv, options)).filter(
     (bucket) => countUnreadable(storage) > 0 || moving.has(bucket.name) || atRisk.has(classOf(bucket)),
   );
+}
+
+const maxRepairsRead = 200;
+
+/** The exact answer needs the whole repair queue. If that is long, looking up a few objects' blocks is cheaper. */
+export async function mayBeAtRisk(storage: Storage, bucket: BucketRecord, call: CallOptions): Promise<boolean> {
+  if (countUnreadable(storage) > 0) return true;
+  const isAnyAway = volumesAway(storage).length > 0;
+  if (isAnyAway && (await storage.repair.kv.range({ ...allRepairs, limit: maxRepairsRead }, call)).more) return true;
+  return (await bucketsAtRisk(storage, call)).some(({ id }) => id === bucket.id);
 }
 
 const nothingLost: LostData = { blocks: 0, objects: 0, examples: [] };

@@ -26,7 +26,7 @@ type Pause = () => Promise<void>;
 
 const rowsPerStep = 2_000;
 /** These are SQLite's codes for a locked file and a full disk, which say nothing about the content. */
-const passingErrors: readonly unknown[] = [5, 13];
+const transientCodes: readonly unknown[] = [5, 13];
 
 export class BlockIndex {
   readonly #directory: string;
@@ -175,7 +175,7 @@ export class BlockIndex {
     try {
       return work();
     } catch (error) {
-      throw passingErrors.includes((error as { errcode?: number }).errcode) ? error : this.#damaged(error);
+      throw transientCodes.includes((error as { errcode?: number }).errcode) ? error : this.#damaged(error);
     }
   }
 

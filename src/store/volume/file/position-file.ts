@@ -63,12 +63,12 @@ export class PositionFile {
   /** Replaces the file atomically and durably, unless nothing has changed. */
   save(change: Partial<Omit<SavedPosition, 'replaced'>>): Promise<void> {
     const saving = this.#lastSave.then(async () => {
-      const next = { ...this.#saved, ...change, replaced: [...this.#replaced] };
-      if (JSON.stringify(next) === JSON.stringify(this.#saved)) return;
+      const position = { ...this.#saved, ...change, replaced: [...this.#replaced] };
+      if (JSON.stringify(position) === JSON.stringify(this.#saved)) return;
       if (this.#guard.retired !== undefined) throw this.#guard.retired;
       await this.#guard.check(this.#disk);
-      await replaceFile(this.#disk, positionPath, encodeLine(positionKind, next));
-      this.#saved = next;
+      await replaceFile(this.#disk, positionPath, encodeLine(positionKind, position));
+      this.#saved = position;
     });
     this.#lastSave = Promise.allSettled([saving]);
     return saving;

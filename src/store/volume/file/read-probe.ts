@@ -1,23 +1,21 @@
 /** Finds out whether a disk that takes no writes can still be read. A dead disk answers `stat` from the cache. */
-import type { CallOptions } from '../../base/async/abort.ts';
-import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { isCopysetError } from '../../base/errors.ts';
-import { alignedMemory } from '../disk/direct.ts';
-import { type Disk, directAlignBytes } from '../disk/disk.ts';
-import type { WatchedDisk } from '../disk/progress.ts';
-import { identityPath } from './file/paths.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import { isCopysetError } from '../../../base/errors.ts';
+import { alignedMemory } from '../../disk/direct.ts';
+import { type Disk, directAlignBytes } from '../../disk/disk.ts';
+import type { WatchedDisk } from '../../disk/progress.ts';
+import { identityPath } from './paths.ts';
 
 /** A check must give its verdict in time, so it reports the previous result if the read takes longer than this. */
 const waitMs = 250;
-
-/** All probes share this memory, because nothing looks at the bytes. */
-let alignedPage: Uint8Array | undefined;
 
 export class ReadProbe {
   readonly #watched: WatchedDisk;
   readonly #clock: Clock;
   #running: Promise<void> | undefined;
   #hasRead = false;
+  #alignedPage: Uint8Array | undefined;
 
   constructor(watched: WatchedDisk, clock: Clock) {
     this.#watched = watched;
@@ -32,21 +30,21 @@ export class ReadProbe {
   }
 
   async #run(): Promise<void> {
-    const [{ status }] = await Promise.allSettled([readFromDevice(this.#watched.disk)]);
+    const [{ status }] = await Promise.allSettled([this.#readFromDevice(this.#watched.disk)]);
     this.#hasRead = status === 'fulfilled';
     this.#running = undefined;
   }
-}
 
 /** Reads through the page cache only if direct I/O is not available. */
-async function readFromDevice(disk: Disk): Promise<void> {
+async #readFromDevice(disk: Disk): Promise<void> {
   try {
-    alignedPage ??= alignedMemory(directAlignBytes).subarray(0, directAlignBytes);
-    await readIdentityFile(disk, alignedPage, { direct: true });
+    this.#alignedPage ??= alignedMemory(directAlignBytes).subarray(0, directAlignBytes);
+    await readIdentityFile(disk, this.#alignedPage, { direct: true });
   } catch (error) {
     if (isCopysetError(error, 'disk.io') && error.details.errno !== 'EINVAL') throw error;
     await readIdentityFile(disk, new Uint8Array(1), { direct: false });
   }
+}
 }
 
 async function readIdentityFile(disk: Disk, into: Uint8Array, options: { readonly direct: boolean }): Promise<void> {

@@ -1,14 +1,14 @@
 /** Makes a volume fail its checks while its disk hangs or refuses writes. See docs/decisions/hung-disks.md. */
-import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import type { Clock } from '../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import type { DiskFile } from '../disk/disk.ts';
-import type { WatchedDisk } from '../disk/progress.ts';
-import { cannotWrite, isDiskError, isRefusedByDisk } from './failures.ts';
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { DiskFile } from '../../disk/disk.ts';
+import type { WatchedDisk } from '../../disk/progress.ts';
+import { cannotWrite, isDiskError, isRefusedByDisk } from '../failures.ts';
 import { ReadProbe } from './read-probe.ts';
-import { RefusedPuts } from './refused-puts.ts';
-import type { Volume } from './volume.ts';
-import { wrapVolume } from './wrap-volume.ts';
+import { RefusedPuts } from '../refused-puts.ts';
+import type { Volume } from '../volume.ts';
+import { wrapVolume } from '../wrap-volume.ts';
 
 const probePath = 'probe';
 const probePauseMs = 5_000;
