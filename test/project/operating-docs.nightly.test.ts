@@ -27,6 +27,7 @@ const pages = new Map(
 
 /** Commands that other tests run. */
 const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = {
+  'store/cluster/damaged-record.nightly.test.ts': [/^(REINDEX|DELETE|BEGIN|UPDATE)\b.* copyset\./],
   'project/clean-clone.nightly.test.ts': [
     'git clone REPOSITORY /opt/copyset',
     'cd /opt/copyset',

@@ -5,10 +5,10 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../../base/erro
 import type { DiskFile } from '../../disk/disk.ts';
 import type { WatchedDisk } from '../../disk/progress.ts';
 import { cannotWrite, isDiskError, isRefusedByDisk } from '../failures.ts';
-import { ReadProbe } from './read-probe.ts';
 import { RefusedPuts } from '../refused-puts.ts';
 import type { Volume } from '../volume.ts';
 import { wrapVolume } from '../wrap-volume.ts';
+import { ReadProbe } from './read-probe.ts';
 
 const probePath = 'probe';
 const probePauseMs = 5_000;

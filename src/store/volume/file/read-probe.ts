@@ -35,16 +35,16 @@ export class ReadProbe {
     this.#running = undefined;
   }
 
-/** Reads through the page cache only if direct I/O is not available. */
-async #readFromDevice(disk: Disk): Promise<void> {
-  try {
-    this.#alignedPage ??= alignedMemory(directAlignBytes).subarray(0, directAlignBytes);
-    await readIdentityFile(disk, this.#alignedPage, { direct: true });
-  } catch (error) {
-    if (isCopysetError(error, 'disk.io') && error.details.errno !== 'EINVAL') throw error;
-    await readIdentityFile(disk, new Uint8Array(1), { direct: false });
+  /** Reads through the page cache only if direct I/O is not available. */
+  async #readFromDevice(disk: Disk): Promise<void> {
+    try {
+      this.#alignedPage ??= alignedMemory(directAlignBytes).subarray(0, directAlignBytes);
+      await readIdentityFile(disk, this.#alignedPage, { direct: true });
+    } catch (error) {
+      if (isCopysetError(error, 'disk.io') && error.details.errno !== 'EINVAL') throw error;
+      await readIdentityFile(disk, new Uint8Array(1), { direct: false });
+    }
   }
-}
 }
 
 async function readIdentityFile(disk: Disk, into: Uint8Array, options: { readonly direct: boolean }): Promise<void> {
