@@ -122,7 +122,8 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     checkSpace: (call) => database.maintain(call),
     journalVolumes: () => kv.journalStatus().members,
     journals: () => kv.journalStatus().places,
-    verifyRecords: async (call = {}) => verifyDatabase(parts, await verifyOpenJournals(kv, call), call),
+    verifyRecords: async (call = {}) =>
+      (await isDamagedLastCopy(parts, call)) ? verifyCatalogFile(parts.databasePath, call) : kv.verify(call),
     // A journal is repaired from the database, and reading a damaged one would give that up.
     scrubJournals: async (scrub) => ((await isDamagedLastCopy(parts, scrub)) ? [] : kv.scrubJournals(scrub)),
     moveJournals: async (volumes) => {
