@@ -1,0 +1,31 @@
+/** A job that reads the catalog for hours must not start over because of an election or a moment of overload. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
+import { type Kv, withCommit } from './kv.ts';
+
+/** The pauses between attempts add up to about a minute, which outlasts the failover of a database. */
+const pausesMs = [100, 200, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
+
+/** Returns a view of the store that repeats a read if the database did not answer. Commits are never repeated. */
+export function withRetriedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
+  const retried = async <T>(read: () => Promise<T>, { signal }: CallOptions = {}): Promise<T> => {
+    for (const pauseMs of pausesMs) {
+      try {
+        return await read();
+      } catch (error) {
+        if (signal?.aborted || !isCopysetError(error, 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
+      }
+      await clock.sleep(pauseMs, { signal });
+    }
+    return read();
+  };
+  return {
+    ...withCommit(kv, kv.commit.bind(kv)),
+    get: (key, options) => retried(() => kv.get(key, options), options),
+    range: (query, options) => retried(() => kv.range(query, options), options),
+    changes: (after, limit, options) => retried(() => kv.changes(after, limit, options), options),
+    status: (options) => retried(() => kv.status(options), options),
+  };
+}
