@@ -18,12 +18,22 @@
  *   change them.
  * - Limits: a call that exceeds `limits` rejects with `request.too_large` before anything happens. Keys have at least
  *   one byte. The bounds of a range may also be empty, or longer than a key (the successor of a key of maximum length).
+ * - Pages: `range` and `changes` may return fewer items than `limit` although there are more, but only if those would
+ *   take the page beyond `minPageBytes`. They always return at least one. Never take a short page for the last one.
  * - Changes: `changes(after)` returns commits in revision order, each with its puts and deletes. If `trim` has deleted
  *   some of them, it rejects with `kv.compacted`. A store that may have lost revisions in a rebuild has a new
  *   `incarnation`.
  * - Damage: a call that meets a damaged record rejects with `catalog.damaged`, and never treats the record as absent.
  *   But a record whose key is damaged is no longer where a read looks for it. See `confirmReads`.
  * - Cancellation: every call takes `{signal}`; see base/async/abort.ts.
+ *
+ * Costs, apart from the logarithm of the store's size (conformance/costs.conformance.ts)
+ * - `get` and `status` cost the same in every store.
+ * - `range` and `changes` cost what a page costs, however much follows it.
+ * - `commit` costs what it expects and changes. A range that is empty as expected counts as one key.
+ * - `trim` costs what it deletes, and works in batches, so that no length of the log causes a timeout.
+ * - Deleted keys stop costing once the log is trimmed and the database has cleaned up.
+ * - `verify` and `confirmReads` take time in proportion to the store's size, and a fixed amount of memory.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -51,6 +61,12 @@ export const commonLimits: KvLimits = {
   // This allows replacing one value of maximum size, and stays within etcd's default request limit of 1.5 MiB.
   maxCommitBytes: 1280 * 1024,
 };
+
+/** A page ends at the latest with the entry or change that takes its keys and values to this size. */
+export const maxPageBytes = 4 * 1024 * 1024;
+
+/** A range of at most this size is not cut short, so one call can read many small records in one snapshot. */
+export const minPageBytes = maxPageBytes / 2;
 
 export type Entry = {
   readonly key: Uint8Array;
@@ -111,7 +127,7 @@ export type RangeResult = {
   readonly entries: readonly Entry[];
   /** The snapshot contains every commit up to this revision and none after it. */
   readonly revision: Revision;
-  /** True if the range contains more than `limit` entries. */
+  /** True if the range has entries after those that were returned. */
   readonly more: boolean;
   /**
    * Reads before this revision may have come from a damaged member of the database. When it changes, drop what you have
@@ -134,6 +150,8 @@ export type KvStatus = {
   readonly trimmedTo: Revision;
   /** An id that changes whenever acknowledged revisions may have been lost. Cursors store it to detect such a loss. */
   readonly incarnation: string;
+  /** An estimate of the size of the changes after `trimmedTo`. A driver that cannot tell leaves it out. */
+  readonly logBytes?: number;
 };
 
 export type Kv = {
