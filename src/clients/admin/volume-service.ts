@@ -33,6 +33,8 @@ export type VolumeStatus = {
   readonly liveBytes: number;
   readonly usedBytes: number;
   readonly freeBytes: number;
+  /** The memory that the volume's index takes on the node that has the volume open. */
+  readonly indexBytes?: number | undefined;
   /** Identifies the file system among those of its node. */
   readonly device?: string | undefined;
   /** The physical disks below that file system, as far as they are known. A reboot can change their names. */

@@ -71,6 +71,9 @@ export type VolumeContents = {
   fingerprintAt(sequence: number): number;
 };
 
+/** The memory that the index of a volume takes for each block: a record of 64 bytes, and room to grow. */
+export const indexBytesPerBlock = 80;
+
 export type VolumeUsage = {
   readonly blocks: number;
   /** Total size of the stored blocks. */
@@ -79,6 +82,8 @@ export type VolumeUsage = {
   readonly usedBytes: number;
   /** Free space, without the reserve for deletes. */
   readonly freeBytes: number;
+  /** The memory that the volume's index takes in the process that has the volume open. */
+  readonly indexBytes?: number | undefined;
   /** Identifies the file system on this machine, if there is one. Volumes on one file system share its free space. */
   readonly device?: string | undefined;
   /** The physical disks below that file system, as far as they are known. A reboot can change their names. */

@@ -219,6 +219,7 @@ export class FileVolume implements Volume, PageCache {
       blocks: ledger.blocks,
       liveBytes: ledger.storedBytes,
       usedBytes: ledger.usedBytes,
+      indexBytes: ledger.indexBytes,
       freeBytes: Math.max(0, freeBytes + preparedBytes - reserveBytes),
       device,
       disks,

@@ -206,6 +206,7 @@ export class PackedVolume implements Volume {
         blocks: ledger.blocks,
         liveBytes: ledger.storedBytes,
         usedBytes: ledger.usedBytes,
+        indexBytes: ledger.indexBytes,
         freeBytes: await capacity.measure(options),
       };
     });

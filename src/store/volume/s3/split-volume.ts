@@ -112,6 +112,7 @@ export class SplitVolume implements Volume {
       blocks: small.blocks + large.blocks,
       liveBytes: small.liveBytes + large.liveBytes,
       usedBytes: small.usedBytes + large.usedBytes,
+      indexBytes: small.indexBytes,
       freeBytes: small.freeBytes, // Both parts report the same free space.
     };
   }

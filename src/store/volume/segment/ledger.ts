@@ -7,6 +7,7 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { indexBytesPerBlock } from '../volume.ts';
 import { BlockIndex } from './block-index.ts';
 import { Contents } from './contents.ts';
 import {
@@ -40,6 +41,7 @@ export class Ledger {
   readonly #index: BlockIndex;
   readonly #accounts = new Map<number, Account>();
   #blocks = 0;
+  #liveFrames = 0;
   #storedBytes = 0;
   #segmentBytes = 0;
   #sidecarBytes = 0;
@@ -58,6 +60,10 @@ export class Ledger {
 
   get blocks(): number {
     return this.#blocks;
+  }
+
+  get indexBytes(): number {
+    return this.#liveFrames * indexBytesPerBlock;
   }
 
   /** Total size of the stored blocks. */
@@ -209,6 +215,7 @@ export class Ledger {
     const bytes = times * frameBytesOf(frame);
     this.#account(frame.segment).liveBytes += bytes;
     this.#neededBytes += bytes;
+    this.#liveFrames += times;
     if (frame.kind !== 'put') return;
     this.#blocks += times;
     this.#storedBytes += times * frame.storedBytes;
