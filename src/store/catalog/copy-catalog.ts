@@ -48,11 +48,12 @@ function compareKeys(left: Entry | undefined, right: Entry | undefined): number 
 
 /**
  * Leases and damage belong to one database. So do the revisions in the records of replication; without those records,
- * the replicas of this site's buckets scan once.
+ * the replicas of this site's buckets scan once. The positions of jobs may contain revisions too.
  */
 export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
   const prefix = String.fromCharCode(key[0] ?? 0);
-  const { lease, damage, linkReport } = keyPrefixes;
+  const { lease, damage, linkReport, jobPosition } = keyPrefixes;
+  if (prefix === jobPosition) return false;
   return prefix !== lease && prefix !== damage && prefix !== linkReport && !equalBytes(key, logCursorKey);
 }
 

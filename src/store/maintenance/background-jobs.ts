@@ -9,6 +9,7 @@ import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
+import { removeOrphanPositions } from '../catalog/job-positions.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import { AbandonedCursors } from '../object/collect/collector-cursors.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
@@ -258,6 +259,9 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
   const cursors = new AbandonedCursors(catalog.kv, storage.repair.clock);
   runner.every('expiry of cursors', { ...expiring, pauseMs: AbandonedCursors.pauseMs }, ({ signal }) =>
     cursors.round({ signal }),
+  );
+  runner.every('removal of orphan records', { ...expiring, pauseMs: hourMs, firstPauseMs: retryMs }, (call) =>
+    removeOrphanPositions(catalog.kv, call),
   );
   // The other nodes only note the revisions, in case they become the coordinator.
   const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });

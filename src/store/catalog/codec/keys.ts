@@ -29,6 +29,7 @@ export const keyPrefixes = {
   upload: 'U',
   volume: 'V',
   volumePosition: 'W',
+  jobPosition: 'X',
   dataKey: 'Y',
   staged: 'Z',
   damage: 'b',
