@@ -6,11 +6,12 @@ import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { KeyRing } from '../../src/base/encryption/key-ring.ts';
 import { newMasterKeys } from '../../src/base/encryption/master-keys.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
-import { type Random, seededRandom } from '../../src/base/random.ts';
+import { type Random, seededRandom, systemRandom } from '../../src/base/random.ts';
 import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
+import { BucketView, recordingBucketChanges } from '../../src/store/catalog/bucket-view.ts';
 import type { VolumeEntry } from '../../src/store/catalog/records/volume-entry.ts';
 import { enqueueRepairs } from '../../src/store/catalog/repair-queue.ts';
 import { Stamps } from '../../src/store/catalog/stamps.ts';
@@ -104,7 +105,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     countRead = () => undefined,
   } = options;
   const random = seededRandom(options.seed ?? 1);
-  const kv = options.kv ?? new MemoryKv({ random });
+  const kv = recordingBucketChanges(options.kv ?? new MemoryKv({ random }), systemRandom);
   const registry = new VolumeRegistry();
   const layouts = new Layouts(kv);
   const room = new Room({ registry, layouts, clock });
@@ -139,6 +140,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const writes = new RunningWrites({ clock, unknownMs: graceMs });
   const context: ObjectContext = {
     kv: writes.track(kv),
+    buckets: new BucketView(kv, clock),
     writes,
     blocks,
     room,

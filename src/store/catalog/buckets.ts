@@ -119,6 +119,7 @@ export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions
   return (await kv.range({ ...versionsIn(id), limit: 1 }, options)).entries.length === 0;
 }
 
+/** Scans the catalog. Requests and periodic jobs use the `BucketView` instead. */
 export function listBuckets(kv: Kv, options: CallOptions = {}): Promise<BucketRecord[]> {
   return collectRecords(kv, bucketCodec, bucketRange, options);
 }

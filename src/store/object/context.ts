@@ -12,6 +12,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
+import type { BucketView } from '../catalog/bucket-view.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
@@ -66,6 +67,8 @@ export type OnCut = (
 export type ObjectContext = {
   /** The catalog. Its commits are tracked by `writes`. */
   readonly kv: Kv;
+  /** Requests and periodic jobs get the list of buckets here, instead of scanning the catalog. */
+  readonly buckets: BucketView;
   readonly writes: RunningWrites;
   /** In a server, this is `CachedBlocks`, which inherits its writes from `ReplicatedBlocks`. */
   readonly blocks: BlockStore;

@@ -12,6 +12,7 @@ import type { Random } from '../../base/random.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
+import { BucketView, recordingBucketChanges } from '../catalog/bucket-view.ts';
 import { enqueueRepair } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
@@ -147,6 +148,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   const { keepDeletedMs: graceMs = 2 * limits.requestDeadlineMs } = options;
   const context: ObjectContext = {
     kv: objectKv,
+    buckets: new BucketView(kv, clock),
     writes,
     blocks,
     clock,
@@ -184,9 +186,9 @@ export function assembleStorage(options: StorageOptions): Storage {
 }
 
 /** Assembles the wrappers of the open catalog, from the inside out. Layouts and repair need only the inner ones. */
-function wrapCatalog({ kv: opened, history, meter, cluster }: StorageOptions, writes: RunningWrites) {
+function wrapCatalog({ kv: opened, history, meter, cluster, random }: StorageOptions, writes: RunningWrites) {
   const marked = history?.track(opened) ?? opened;
-  const kv = meter?.(marked) ?? marked;
+  const kv = recordingBucketChanges(meter?.(marked) ?? marked, random);
   const objectKv = writes.track(kv);
   // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
   const commit: Kv['commit'] = (change, options) => {

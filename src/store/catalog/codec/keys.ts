@@ -8,6 +8,7 @@ import { prefixEnd, shortLivedBytes, totalBytes, writeHex } from '../../../base/
 export const keyPrefixes = {
   lease: 'A',
   bucket: 'B',
+  bucketChanges: 'C',
   backupRun: 'd',
   repair: 'D',
   epoch: 'E',
