@@ -14,6 +14,7 @@ export type ResultSection =
   | 'curves'
   | 'large-disks'
   | 'large-threads'
+  | `large-store-${string}`
   | 'catalog'
   | 'checksums'
   | 'cache'

@@ -16,6 +16,7 @@ const benchmarks = {
   fleet: 'Measures how long many edges need to load one model.',
   hub: 'Compares downloads through the Hub API and over S3.',
   large: 'Shows how a server uses many disks and cores.',
+  'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
   lifecycle: 'Measures lifecycle passes over a large bucket.',
   limits: 'Measures the CPU times behind the limits of a site.',
   locks: "Compares the time to acquire a lock with etcd's.",

@@ -429,6 +429,13 @@ groups:
           summary: "The system disk of {{ $labels.instance }} is nearly full or cannot be written"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsystemdisk
 
+      - alert: CopysetLongSteps
+        expr: increase(copyset_long_steps_total[1h]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "The main thread of {{ $labels.instance }} is often held for over a second"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlongsteps
+
       - alert: CopysetSlow
         expr: max by (job, volume, node) (copyset_volume_slow or copyset_node_slow) > 0
         for: 15m

@@ -73,6 +73,21 @@ test('the processes of a file that has timed out are gone when it is repeated', 
   expect(await runAll({ 'child.ci': text })).toMatchObject({ status: 0, repeated: ['child.ci'] });
 });
 
+test('a server that holds its main thread for long fails the file, and the step is reported', async () => {
+  const moduleUrl = (path: string) => new URL(`../../src/${path}.ts`, import.meta.url).href;
+  const server = `
+    import { MetricRegistry } from '${moduleUrl('base/observe/metrics/registry')}';
+    import { meterSteps } from '${moduleUrl('server/monitoring/step-meter')}';
+    meterSteps(new MetricRegistry());
+    const before = process.threadCpuUsage();
+    for (let used = { user: 0, system: 0 }; used.user + used.system < 2.1e6; ) used = process.threadCpuUsage(before);
+    setTimeout(() => {});`;
+  const args = JSON.stringify(['--input-type=module', '-e', server]);
+  const { status, lines } = await runAll({ 'held.ci': `test('a', () => void spawnSync(process.execPath, ${args}));` });
+  expect([status, lines.at(-2)]).toEqual([1, expect.stringContaining('A server held its main thread for 2.')]);
+  expect(lines).toContainEqual(expect.stringMatching(/^ +2\.\d\d s {2}tools\/example-held/));
+});
+
 test.each([
   [
     'an unhandled rejection',

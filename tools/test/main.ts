@@ -42,6 +42,11 @@ function printSummary({ files, errors }: RunResult, checks: CheckCounts): CheckC
   console.log('The slowest files:');
   for (const { path, durationMs } of files.toSorted((a, b) => b.durationMs - a.durationMs).slice(0, 10))
     console.log(`${(durationMs / 1000).toFixed(1).padStart(7)} s  ${path}`);
+  const byStep = files.filter((file) => file.longestStepSeconds > 0);
+  byStep.sort((a, b) => b.longestStepSeconds - a.longestStepSeconds);
+  if (byStep.length > 0) console.log("The longest steps of a server's main thread, in CPU time:");
+  for (const { path, longestStepSeconds } of byStep.slice(0, 5))
+    console.log(`${longestStepSeconds.toFixed(2).padStart(7)} s  ${path}`);
 
   const skipped = files.flatMap((file) => file.skipped.map((test) => `${file.path}: ${test}`));
   const failures = files.flatMap((file) => file.failures.map(({ description }) => `${file.path}: ${description}`));

@@ -11,6 +11,8 @@ export type FileResult = {
   readonly path: string;
   /** The duration includes the loading of the file. */
   readonly durationMs: number;
+  /** The most CPU time for which a server held its main thread. It is 0 if no step reached a tenth of a second. */
+  readonly longestStepSeconds: number;
   readonly passed: number;
   readonly failures: readonly Failure[];
   /** Each entry has the name of a test and the reason. */
@@ -90,7 +92,15 @@ function resultOf(module: TestModule, wantedNames: RegExp): FileResult {
     else if (wantedNames.test(test.fullName)) skipped.push([test.fullName, result.note].filter(Boolean).join(': '));
   }
   const { collectDuration, duration } = module.diagnostic();
-  return { path: module.relativeModuleId, durationMs: collectDuration + duration, passed, failures, skipped };
+  const { longestStepSeconds = 0 } = module.meta();
+  return {
+    path: module.relativeModuleId,
+    durationMs: collectDuration + duration,
+    longestStepSeconds,
+    passed,
+    failures,
+    skipped,
+  };
 }
 
 function failureOf(subject: string, errors: readonly SerializedError[]): Failure {

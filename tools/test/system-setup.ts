@@ -4,6 +4,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { aroundAll, beforeEach, chai } from 'vitest';
+import { maxStepSeconds, recordSteps } from './longest-step.ts';
 
 type Matcher = (this: object, ...args: unknown[]) => unknown;
 
@@ -42,6 +43,18 @@ aroundAll(async (runFile) => {
     const leftOver = descendantsOf(String(process.pid));
     if (leftOver.length > 0) spawnSync('kill', ['-KILL', ...leftOver]);
   }
+});
+
+// biome-ignore lint/correctness/noEmptyPattern: Vitest requires a pattern here, to see which fixtures are used.
+aroundAll(async (runFile, {}, file) => {
+  using steps = recordSteps();
+  await runFile();
+  const seconds = steps.longestSeconds();
+  file.meta.longestStepSeconds = seconds;
+  if (seconds > maxStepSeconds)
+    throw new Error(
+      `A server held its main thread for ${seconds.toFixed(1)} s of CPU time. Divide that work into steps.`,
+    );
 });
 
 function descendantsOf(pid: string): string[] {

@@ -21,6 +21,7 @@ import { processMetrics, requestMetrics } from './request-metrics.ts';
 import { stsMetrics } from './role-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 import { statusMetrics, volumesOf } from './status-metrics.ts';
+import { meterSteps } from './step-meter.ts';
 import { TeamMeter } from './team-usage.ts';
 import { TrafficHistory } from './traffic-history.ts';
 import { type Sighting, VolumeHistory } from './volume-history.ts';
@@ -96,6 +97,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     return metrics.print();
   };
   const server = await serveObservability({ listen, readiness, scrape, log });
+  const stepMeter = meterSteps(metrics);
   return {
     url: server.url,
     log,
@@ -124,7 +126,11 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     show: (service, parts) => {
       shown = [service, parts];
     },
-    close: () => runner.stop().then(() => server.close()),
+    close: async () => {
+      stepMeter[Symbol.dispose]();
+      await runner.stop();
+      await server.close();
+    },
   };
 }
 
