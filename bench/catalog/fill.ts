@@ -19,7 +19,7 @@ import { type NewVersion, putVersion } from '../../src/store/catalog/versions.ts
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
 import { newVersion } from '../../src/store/object/objects.ts';
-import { openCatalog } from '../../src/store/startup/catalog/open-catalog.ts';
+import { type OpenCatalog, openCatalog } from '../../src/store/startup/catalog/open-catalog.ts';
 import { readStoreDirectory } from '../../src/store/startup/directory/open-directory.ts';
 import { bucket as bucketName } from '../load/endpoint.ts';
 import { keyAt } from './keys.ts';
@@ -49,16 +49,20 @@ const objectBytes = 1234;
 
 /** Fills the catalog of an initialized store that no server uses. Returns the keys written per second. */
 export async function fillCatalog(directory: string, filling: Filling): Promise<number> {
-  const room = { clock: steadyClock(systemClock), random: systemRandom, log: silentLog };
-  const store = await readStoreDirectory({ home: openOsDisk(directory), path: directory, ...room });
-  const folder = `${directory}/catalog`;
-  const opened = { directory: store, folder, jobs: new Jobs(systemClock), waitsForJournals: false, ...room };
-  const catalog = await openCatalog(opened);
+  const catalog = await openStoppedCatalog(directory);
   try {
     return await putAll(catalog.kv, filling);
   } finally {
     await catalog.close();
   }
+}
+
+export async function openStoppedCatalog(directory: string): Promise<OpenCatalog> {
+  const room = { clock: steadyClock(systemClock), random: systemRandom, log: silentLog };
+  const store = await readStoreDirectory({ home: openOsDisk(directory), path: directory, ...room });
+  const folder = `${directory}/catalog`;
+  const opened = { directory: store, folder, jobs: new Jobs(systemClock), waitsForJournals: false, ...room };
+  return openCatalog(opened);
 }
 
 async function putAll(kv: Kv, filling: Filling): Promise<number> {

@@ -156,7 +156,8 @@ export class Collection {
       const pass = { signal: job.signal, slice, isSpaceNeeded: () => this.#isSpaceNeeded, onLeftOut };
       const { trashed, purged } = await storage.collector.collect({ ...pass, onProgress: () => job.advance(0) });
       job.advance(purged);
-      if (purged > 0) log.info('Garbage was collected.', { deletedBlocks: purged });
+      const tookMs = Math.round(clock.monotonicMs() - beganMs);
+      if (purged > 0) log.info('Garbage was collected.', { deletedBlocks: purged, tookMs });
       wasUseful = trashed + purged > 0;
     };
     try {

@@ -1,0 +1,76 @@
+/** Uploads a few thousand objects, and multiplies their records through the catalog's codecs and its driver. */
+import { randomBytes } from 'node:crypto';
+import { setTimeout as wait } from 'node:timers/promises';
+import { present } from '../../src/base/assert.ts';
+import { allDone, mapBounded } from '../../src/base/async/promises.ts';
+import type { BucketId } from '../../src/base/ids.ts';
+import { findBucket } from '../../src/store/catalog/buckets.ts';
+import { trimChanges } from '../../src/store/catalog/cursors.ts';
+import { undefinedIfAway } from '../../src/store/catalog/lease.ts';
+import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
+import { collectRecords, firstRecord } from '../../src/store/catalog/stored.ts';
+import { trashBlocks } from '../../src/store/catalog/trash.ts';
+import type { Kv } from '../../src/store/kv/kv.ts';
+import { keyAt } from '../catalog/keys.ts';
+import { bucket } from '../load/endpoint.ts';
+import { formatWhole } from '../statistics.ts';
+import type { Store } from './store.ts';
+
+export const objectBytes = 4096;
+const realObjects = 2_000;
+const writers = 16;
+const trimEveryObjects = 250_000;
+/** Each of these commits has a hundred objects, so the log is about as long as that of a running store. */
+const keptCommits = 1_000;
+const maxAttempts = 30;
+
+/** Fills a running store, and leaves it stopped. */
+export async function fill(store: Store, objects: number, signal: AbortSignal): Promise<void> {
+  using client = store.client();
+  await client.createBucket(bucket);
+  const keys = ['garbage', ...Array.from({ length: realObjects }, (_, at) => `real/${at}`)];
+  await mapBounded(keys, writers, (key) => client.put(bucket, key, randomBytes(objectBytes)));
+  const catalog = await store.openCatalog();
+  try {
+    const { id } = (await findBucket(catalog.kv, bucket)).record;
+    await multiply(catalog.kv, id, objects, signal);
+    await leaveGarbage(catalog.kv, id);
+  } finally {
+    await catalog.close();
+  }
+  await store.stop();
+}
+
+async function multiply(kv: Kv, bucketId: BucketId, objects: number, signal: AbortSignal): Promise<void> {
+  const models = await collectRecords(kv, versionCodec, versionsIn(bucketId, 'real/'));
+  const putOf = (number: number) => {
+    const version = { ...present(models[number % models.length], 'a real object'), key: keyAt(number) };
+    return { key: versionKey(bucketId, version), value: versionCodec.encode(version) };
+  };
+  let next = 0;
+  const writeUpTo = async (end: number) => {
+    while (next < end) {
+      const put = Array.from({ length: Math.min(kv.limits.maxOpsPerCommit, end - next) }, () => putOf(next++));
+      for (let attempt = 1; !(await kv.commit({ put }, { signal }).catch(undefinedIfAway)); attempt++) {
+        if (attempt === maxAttempts) throw new Error('the catalog has stopped answering');
+        await wait(1_000, undefined, { signal });
+      }
+    }
+  };
+  const startedMs = performance.now();
+  while (next < objects) {
+    const end = Math.min(objects, next + trimEveryObjects);
+    await allDone(Array.from({ length: writers }, () => writeUpTo(end)));
+    await trimChanges(kv, keptCommits, { signal }).catch(undefinedIfAway);
+    const rate = formatWhole((1000 * next) / (performance.now() - startedMs));
+    console.error(`${formatWhole(next)} of ${formatWhole(objects)} objects, ${rate}/s`);
+  }
+}
+
+/** A collection verifies the whole catalog only if it has a block to delete, and that is the costly case. */
+async function leaveGarbage(kv: Kv, bucketId: BucketId): Promise<void> {
+  const { key, record } = present(await firstRecord(kv, versionCodec, versionsIn(bucketId, 'garbage')), 'the garbage');
+  await kv.commit({ delete: [key] });
+  const blocks = record.blocks.map(({ name }) => ({ name, classId: record.classId }));
+  await trashBlocks(kv, blocks, Date.now());
+}
