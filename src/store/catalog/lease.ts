@@ -46,6 +46,7 @@ const pollsPerLease = 40;
 const safeShare = 0.9;
 /** A commit is sent again at most this often because the holder itself has rewritten the lease record. */
 const maxResends = 8;
+const urgent = { isEssential: true, isUrgent: true };
 
 type Waiting = CallOptions & {
   /** Called whenever the holder has renewed its lease. If it throws, the wait ends with that error. */
@@ -115,7 +116,7 @@ export async function takeLease(
     { key: keys.lease, value: record },
     { key: keys.heartbeat, value: encodeHeartbeat(report, 0, started) },
   ];
-  const commit = { expect: stillAs(keys, free), put, isEssential: true };
+  const commit = { expect: stillAs(keys, free), put, ...urgent };
   const result = await through.commit(commit, call).catch(undefinedIfAway);
   return result?.committed === true ? new Lease(options, { record, report, started }) : undefined;
 }
@@ -133,7 +134,7 @@ async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
 /** The commit that ends the lease of another process. It fails if that process has renewed the lease meanwhile. */
 export function expulsion(keys: LeaseKeys, silent: LeaseEntries & { readonly lease: Entry }): Commit {
   const value = leaseCodec.encode({ ...leaseCodec.decode(silent.lease.value), isReleased: true });
-  return { expect: stillAs(keys, silent), put: [{ key: keys.lease, value }], isEssential: true };
+  return { expect: stillAs(keys, silent), put: [{ key: keys.lease, value }], ...urgent };
 }
 
 function stillAs(keys: LeaseKeys, { lease, heartbeat }: LeaseEntries): Expectation[] {
@@ -215,7 +216,7 @@ export class Lease {
     const isSameHolder = after.token === this.token && after.process === this.#options.process;
     assert(isSameHolder && after.number === before.number, 'a holder keeps its token, its process and its number');
     const value = leaseCodec.encode(after);
-    await this.commit({ put: [{ key: this.#options.keys.lease, value }], isEssential: true }, options);
+    await this.commit({ put: [{ key: this.#options.keys.lease, value }], ...urgent }, options);
     this.#record = value;
   }
 
@@ -271,7 +272,7 @@ export class Lease {
       const started = momentOf(clock);
       const put = [{ key: keys.heartbeat, value: encodeHeartbeat(this.#report, count, started) }];
       try {
-        await this.commit({ put, isEssential: true }, { signal });
+        await this.commit({ put, ...urgent }, { signal });
         this.#renewed = started;
         heartbeat.resolve(true);
       } catch (error) {

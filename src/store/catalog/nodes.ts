@@ -41,12 +41,14 @@ export type SiteState = {
   readonly doubtedTo?: Revision | undefined;
 };
 
+type SiteRead = CallOptions & { readonly known?: readonly NodeState[]; readonly isUrgent?: boolean };
+
 /** Reads one snapshot. The records that are the same as in `known`, an earlier result, are not decoded again. */
 export async function readSiteState(
   kv: Kv,
-  { known = [], ...options }: CallOptions & { readonly known?: readonly NodeState[] } = {},
+  { known = [], isUrgent = false, ...options }: SiteRead = {},
 ): Promise<SiteState> {
-  const { entries, doubtedTo } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16 }, options);
+  const { entries, doubtedTo } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16, isUrgent }, options);
   const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
     const found = new Map<string, Entry>();
     for (const entry of entries) {

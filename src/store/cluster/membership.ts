@@ -209,7 +209,7 @@ export class Membership {
   async #round(): Promise<SiteState> {
     const { kv, clock } = this.#options;
     const call = { signal: this.#stop.signal };
-    const state = await readSiteState(kv, { ...call, known: this.#state.nodes });
+    const state = await readSiteState(kv, { ...call, known: this.#state.nodes, isUrgent: true });
     const silent = this.#silence.observe(state.nodes, clock.monotonicMs());
     this.#state = state;
     this.clocks.observe(state.nodes);

@@ -1,4 +1,7 @@
-/** Batches the reads that are requested in the same iteration of the event loop into one round trip. */
+/**
+ * Batches the small reads that are requested in the same iteration of the event loop into one round trip. Only a few
+ * calls run at a time. Further reads wait here, where their timeout has not begun, and form larger groups.
+ */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -6,11 +9,13 @@ import { CopysetError } from '../../base/errors.ts';
 type PendingRead<Query, Answer> = { readonly query: Query; readonly settled: PromiseWithResolvers<Answer> };
 
 const maxWaiting = 10_000;
+const maxCalls = 8;
 
 export class GroupedReads<Query, Answer> {
   readonly #maxPerGroup: number;
   readonly #read: (queries: readonly Query[]) => Promise<readonly Answer[]>;
-  #waiting: PendingRead<Query, Answer>[] = [];
+  readonly #waiting = new Set<PendingRead<Query, Answer>>();
+  #calls = 0;
 
   /** `read` resolves with one answer per query, in order. */
   constructor(maxPerGroup: number, read: (queries: readonly Query[]) => Promise<readonly Answer[]>) {
@@ -19,25 +24,34 @@ export class GroupedReads<Query, Answer> {
   }
 
   async read(query: Query, { signal }: CallOptions): Promise<Answer> {
-    if (this.#waiting.length >= maxWaiting) throw new CopysetError('busy', `${maxWaiting} reads wait for the catalog`);
-    if (this.#waiting.length === 0) afterTurn(() => this.#send());
-    const waiting: PendingRead<Query, Answer> = { query, settled: Promise.withResolvers() };
-    this.#waiting.push(waiting);
-    return raceAbort(waiting.settled.promise, signal);
+    if (this.#waiting.size >= maxWaiting) throw new CopysetError('busy', `${maxWaiting} reads wait for the catalog`);
+    if (this.#waiting.size === 0) afterTurn(() => this.#send());
+    const pending: PendingRead<Query, Answer> = { query, settled: Promise.withResolvers() };
+    this.#waiting.add(pending);
+    try {
+      return await raceAbort(pending.settled.promise, signal);
+    } finally {
+      this.#waiting.delete(pending);
+    }
   }
 
   #send(): void {
-    const all = this.#waiting;
-    this.#waiting = [];
-    for (let at = 0; at < all.length; at += this.#maxPerGroup) void this.#answer(all.slice(at, at + this.#maxPerGroup));
+    while (this.#waiting.size > 0 && this.#calls < maxCalls) {
+      const group = this.#waiting.values().take(this.#maxPerGroup).toArray();
+      for (const pending of group) this.#waiting.delete(pending);
+      void this.#answer(group);
+    }
   }
 
   async #answer(group: readonly PendingRead<Query, Answer>[]): Promise<void> {
+    this.#calls += 1;
     try {
       const answers = await this.#read(group.map(({ query }) => query));
       for (const [at, { settled }] of group.entries()) settled.resolve(answers[at] as Answer);
     } catch (error) {
       for (const { settled } of group) settled.reject(error);
     }
+    this.#calls -= 1;
+    if (this.#waiting.size > 0) afterTurn(() => this.#send());
   }
 }

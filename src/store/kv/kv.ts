@@ -100,6 +100,8 @@ export type Commit = {
    * accepted even if the database is full. It may overtake other commits, and does not wait after a failover.
    */
   readonly isEssential?: boolean;
+  /** Marks an essential commit that takes, renews or ends a lease. It waits for no other commits of this client. */
+  readonly isUrgent?: boolean;
 };
 
 /**
@@ -121,7 +123,14 @@ export type RangeQuery = {
    * Results are the same without this hint, but it lets a driver cache the first entry of such a range.
    */
   readonly suffixBytes?: number | undefined;
+  /** Marks a read of the leases. It waits for no other reads of this client. */
+  readonly isUrgent?: boolean;
 };
+
+/** A large read never shares a call to the database with other reads. */
+export function isLargeRead({ limit }: Pick<RangeQuery, 'limit'>): boolean {
+  return limit > 16;
+}
 
 export type RangeResult = {
   readonly entries: readonly Entry[];

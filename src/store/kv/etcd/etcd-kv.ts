@@ -8,6 +8,7 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
@@ -21,6 +22,7 @@ import {
   type CommitResult,
   commonLimits,
   type Entry,
+  isLargeRead,
   type Kv,
   type KvStatus,
   type RangeQuery,
@@ -116,12 +118,8 @@ export class EtcdKv implements Kv {
   readonly #reserve: Reserve;
   readonly #inFlight = new InFlight();
   readonly #reads = new GroupedReads(maxReadsPerCall, (reads: readonly Read[]) => this.#client.read(reads));
-  readonly #commits = new CommitQueue({
-    limits: queueLimits,
-    run: (commits) => this.#commitAll(commits),
-    newBatch: () => newGroup(this.#space),
-    gather: () => nextTurn(),
-  });
+  readonly #commits = this.#newQueue();
+  readonly #urgentCommits = this.#newQueue();
   #closing: Promise<void> | undefined;
 
   constructor({ endpoints, managed, prefix, tls, user, ...timing }: EtcdKvOptions) {
@@ -158,6 +156,7 @@ export class EtcdKv implements Kv {
           limit: BigInt(limit),
         },
         options,
+        query.isUrgent === true || isLargeRead(query),
       );
     });
   }
@@ -166,7 +165,7 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkCommit(commit, this.limits);
       await this.#reserve.admit(commit, options);
-      return this.#commits.submit(commit, options);
+      return (commit.isUrgent === true ? this.#urgentCommits : this.#commits).submit(commit, options);
     });
   }
 
@@ -253,11 +252,20 @@ export class EtcdKv implements Kv {
     return this.#closing;
   }
 
+  #newQueue(): CommitQueue {
+    return new CommitQueue({
+      limits: queueLimits,
+      run: (commits) => this.#commitAll(commits),
+      newBatch: () => newGroup(this.#space),
+      gather: () => nextTurn(),
+    });
+  }
+
   async #finish(): Promise<void> {
     this.#reserve.stop();
     await this.#client.stopComparing();
     await this.#inFlight.settled();
-    await this.#commits.idle();
+    await Promise.all([this.#commits.idle(), this.#urgentCommits.idle()]);
     this.#client.close();
   }
 
@@ -271,8 +279,9 @@ export class EtcdKv implements Kv {
     return readSpace({ ...this.#client.options, endpoints: this.#client.endpoints }, options);
   }
 
-  async #readEntries(read: Read, options: CallOptions): Promise<RangeResult> {
-    const page = intact(await this.#reads.read(read, options));
+  async #readEntries(read: Read, options: CallOptions, isAlone = false): Promise<RangeResult> {
+    const [answer] = isAlone ? await this.#client.read([read], options) : [await this.#reads.read(read, options)];
+    const page = intact(present(answer, 'the answer to a read'));
     const entries = page.records.map(({ key, value, revision }) => ({
       key: this.#space.ofEntry(key),
       value,

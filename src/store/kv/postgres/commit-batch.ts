@@ -49,7 +49,8 @@ export async function commitBatch(
     text: `CALL ${names.commitBatch}($1, $2, $3, $4, $5, NULL, NULL)`,
     values: encode(commits),
   };
-  const [row] = await session.write<Answer>(call).catch((error: unknown) => {
+  const lane = commits.every(({ isUrgent }) => isUrgent) ? 'urgent' : 'commits';
+  const [row] = await session.write<Answer>(call, lane).catch((error: unknown) => {
     const failure = postgresError(error, session.server);
     if (wasRolledBack(error)) throw failure;
     throw new CopysetError('kv.unknown_outcome', `a commit was not confirmed: ${failure.message}`, { cause: error });

@@ -21,6 +21,7 @@ import {
   type CommitResult,
   commonLimits,
   type Entry,
+  isLargeRead,
   type Kv,
   type KvStatus,
   type RangeQuery,
@@ -46,7 +47,7 @@ import {
 } from './rows.ts';
 import { type Names, namesIn } from './schema.ts';
 import { surveyServers } from './servers.ts';
-import { openSession, type Session, type SessionOptions } from './session.ts';
+import { type Lane, openSession, type Session, type SessionOptions } from './session.ts';
 import { verifyTables } from './verify.ts';
 
 export type PostgresKvOptions = {
@@ -99,6 +100,7 @@ export class PostgresKv implements Kv {
   readonly #commits = this.#newQueue(() => this.#settled());
   /** Essential commits have their own queue, so that they can pass the commits that wait after a failover. */
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
+  readonly #urgentCommits = this.#newQueue(() => this.#connected());
   readonly #confirm = sharedConfirmation(this);
   /** The highest revision that `status` has returned. */
   #newestStatus: Revision = -1;
@@ -137,10 +139,10 @@ export class PostgresKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
-      const isShort = to !== undefined && limit <= maxShortRange;
+      const isShort = to !== undefined && limit <= maxShortRange && query.isUrgent !== true;
       const rows = isShort
         ? await this.#shortRanges.read({ from, to }, options)
-        : await this.#read<RangeRow>(rangeStatement(this.#names, query));
+        : await this.#read<RangeRow>(rangeStatement(this.#names, query), laneOf(query));
       return rangeOf(this.#names, rows, query);
     });
   }
@@ -148,6 +150,7 @@ export class PostgresKv implements Kv {
   commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
     return this.#admit(options, async () => {
       checkCommit(commit, this.limits);
+      if (commit.isUrgent === true) return this.#urgentCommits.submit(commit, options);
       return (commit.isEssential === true ? this.#essentialCommits : this.#commits).submit(commit, options);
     });
   }
@@ -167,8 +170,8 @@ export class PostgresKv implements Kv {
       const { head, log } = this.#names;
       // The statements are plain text, so that their locks do not depend on this process (see `Statement`).
       const columns = `trimmed_to = ${upTo}, checksum = checksum + ${upTo} - trimmed_to`;
-      await this.#read({ text: `UPDATE ${head} SET ${columns} WHERE trimmed_to < ${upTo}` });
-      await this.#read({ text: `DELETE FROM ${log} WHERE revision <= ${upTo}` });
+      await this.#read({ text: `UPDATE ${head} SET ${columns} WHERE trimmed_to < ${upTo}` }, 'large');
+      await this.#read({ text: `DELETE FROM ${log} WHERE revision <= ${upTo}` }, 'large');
     });
   }
 
@@ -205,7 +208,7 @@ export class PostgresKv implements Kv {
 
   async #finish(): Promise<void> {
     await this.#inFlight.settled();
-    await Promise.all([this.#commits.idle(), this.#essentialCommits.idle()]);
+    await Promise.all([this.#commits.idle(), this.#essentialCommits.idle(), this.#urgentCommits.idle()]);
     const session = await this.#session?.catch(() => undefined);
     await session?.close();
   }
@@ -275,8 +278,11 @@ export class PostgresKv implements Kv {
     return { revision, trimmedTo, incarnation: session.incarnation };
   }
 
-  async #read<Row extends object>(statement: Parameters<Session['read']>[0]): Promise<readonly Row[]> {
-    return (await this.#settled()).read<Row>(statement);
+  async #read<Row extends object>(
+    statement: Parameters<Session['read']>[0],
+    lane: Lane = 'small',
+  ): Promise<readonly Row[]> {
+    return (await this.#settled()).read<Row>(statement, lane);
   }
 
   /** Returns the current session as soon as it may be used for all calls. */
@@ -306,4 +312,9 @@ export class PostgresKv implements Kv {
     this.#session = session;
     return session;
   }
+}
+
+function laneOf(query: RangeQuery): Lane {
+  if (query.isUrgent === true) return 'urgent';
+  return isLargeRead(query) ? 'large' : 'small';
 }

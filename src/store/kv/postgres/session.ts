@@ -1,6 +1,6 @@
 /**
- * Connections to the primary server: one for commits and several for reads. All of them are opened and closed together,
- * so that reads never go to a different server than commits.
+ * Connections to the primary server: one for commits, one for leases and several for reads. All of them are opened and
+ * closed together, so that reads never go to a different server than commits.
  */
 import pg from 'pg';
 import { throwIfAborted } from '../../../base/async/abort.ts';
@@ -27,7 +27,10 @@ export type SessionOptions = {
  */
 export type Statement = Readonly<pg.QueryConfig>;
 
-const readConnections = 4;
+/** A connection runs its statements one after the other, so each kind of work has connections of its own. */
+export type Lane = 'commits' | 'urgent' | 'small' | 'large';
+
+type Connection = { readonly client: pg.Client; running: number };
 
 /**
  * The settings of every connection.
@@ -122,8 +125,7 @@ async function openOn(url: string, options: SessionOptions, signal: AbortSignal)
 export class Session {
   readonly server: string;
   readonly #writer: pg.Client;
-  readonly #readers: readonly pg.Client[];
-  #nextReader = 0;
+  readonly #lanes: Readonly<Record<Lane, readonly Connection[]>>;
   #incarnation = '';
   #instance = '';
   #isLost = false;
@@ -142,12 +144,20 @@ export class Session {
         query_timeout: callTimeoutMs,
       });
     this.#writer = connect();
-    this.#readers = Array.from({ length: readConnections }, connect);
+    const urgent = connect();
+    const lane = (...clients: pg.Client[]) => clients.map((client) => ({ client, running: 0 }));
+    this.#lanes = {
+      commits: lane(this.#writer),
+      urgent: lane(urgent),
+      small: lane(connect(), connect()),
+      large: lane(connect(), connect()),
+    };
     for (const client of this.#clients()) client.on('error', () => this.#lose());
     for (const client of this.#clients()) client.on('end', () => this.#lose());
-    this.#writer.on('notice', (warning) => {
-      this.#lastWarning = warning;
-    });
+    for (const client of [this.#writer, urgent])
+      client.on('notice', (warning) => {
+        this.#lastWarning = warning;
+      });
   }
 
   /**
@@ -189,11 +199,9 @@ export class Session {
   }
 
   /** Runs a statement on one of the read connections and returns its rows. */
-  async read<Row extends pg.QueryResultRow>(statement: Statement): Promise<readonly Row[]> {
-    const client = this.#readers[this.#nextReader] as pg.Client;
-    this.#nextReader = (this.#nextReader + 1) % this.#readers.length;
+  async read<Row extends pg.QueryResultRow>(statement: Statement, lane: Lane = 'large'): Promise<readonly Row[]> {
     try {
-      const { rows } = await client.query<Row>(statement);
+      const { rows } = await this.#query<Row>(statement, lane);
       // The caller's lease may have been renewed on a new primary by now, which says nothing about these rows.
       if (this.#isLost) throw new CopysetError('kv.unreachable', `the connection to ${this.server} was lost`);
       return rows;
@@ -206,10 +214,10 @@ export class Session {
    * Runs a statement that commits, and returns its rows. Errors of the `pg` client are not translated. PostgreSQL only
    * warns if it stopped waiting for the synchronous standby. A failover may then lose the commit, so the call rejects.
    */
-  async write<Row extends pg.QueryResultRow>(statement: Statement): Promise<readonly Row[]> {
+  async write<Row extends pg.QueryResultRow>(statement: Statement, lane: Lane = 'commits'): Promise<readonly Row[]> {
     const before = this.#lastWarning;
     try {
-      const { rows } = await this.#writer.query<Row>(statement);
+      const { rows } = await this.#query<Row>(statement, lane);
       if (this.#lastWarning === before) return rows;
       throw new CopysetError('kv.unreachable', `PostgreSQL at ${this.server}: ${this.#lastWarning?.message}`);
     } catch (error) {
@@ -225,7 +233,17 @@ export class Session {
   }
 
   #clients(): readonly pg.Client[] {
-    return [this.#writer, ...this.#readers];
+    return Object.values(this.#lanes).flatMap((lane) => lane.map(({ client }) => client));
+  }
+
+  async #query<Row extends pg.QueryResultRow>(statement: Statement, lane: Lane): Promise<pg.QueryResult<Row>> {
+    const connection = this.#lanes[lane].reduce((best, each) => (each.running < best.running ? each : best));
+    connection.running += 1;
+    try {
+      return await connection.client.query<Row>(statement);
+    } finally {
+      connection.running -= 1;
+    }
   }
 
   /** Asks every connection, because a proxy or a host name can switch to another server while they are opened. */
