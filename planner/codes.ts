@@ -1,9 +1,9 @@
 /** Compares erasure codes with copies by cost, durability and repair time, and recommends one of them. */
 import { parseCode } from '../src/base/erasure-code.ts';
-import { serversOf } from './capacity.ts';
-import { blockBytes, type Failure } from './failures.ts';
+import type { Failure } from './failures.ts';
+import { indexBytesOf } from './memory.ts';
 import { type Design, dataAtEnd, designWith, designWithCopies, failuresOf, type Question } from './plan.ts';
-import { isCode, slotsOf, spaceOf } from './redundancy.ts';
+import { isCode, spaceOf } from './redundancy.ts';
 
 export type Choice = Design & {
   /** The bytes on the disks of one site for each byte of data. */
@@ -26,7 +26,6 @@ export type Comparison = {
 };
 
 const offeredCodes = ['8+3', '4+2', '5+3', '5+4', '3+3'].map(parseCode);
-const indexBytesPerSlot = 64;
 /** Copies need less processor time and less traffic for repair, so a code must save this share of the cost. */
 const minSaving = 0.1;
 
@@ -55,13 +54,12 @@ function choiceOf(design: Design): Choice {
   const [site] = sites;
   const data = dataAtEnd(sites);
   const failures = failuresOf(design, data);
-  const blocks = data / Math.min(blockBytes, site.values.objectSize);
   return {
     ...design,
     space: spaceOf(redundancy, site.values),
     failures,
     diskRepairSec: failures.find(({ level }) => level === 'disk')?.repair?.seconds,
-    indexBytes: (blocks * slotsOf(redundancy) * indexBytesPerSlot) / serversOf(site),
+    indexBytes: indexBytesOf(site, redundancy, data),
   };
 }
 

@@ -22,6 +22,7 @@ import { type Failure, failureOf, type Risks, risksOf } from './failures.ts';
 import { type InputName, inputs, type KnownInputs } from './inputs.ts';
 import { type Links, linkShortcomings, linksOf, sentRateOf } from './links.ts';
 import { loadOf } from './load.ts';
+import { memoryOf, type PlannedMemory } from './memory.ts';
 import { sumOf } from './model/math.ts';
 import { isCode, printRedundancy, type Redundancy, shareOfSlot, sparesOf } from './redundancy.ts';
 import { maxServersInSite, maxSimulatedServers, type SiteLimit, siteLimitsOf } from './site-limits.ts';
@@ -60,6 +61,8 @@ export type Plan = {
   readonly failures: readonly Failure[];
   readonly peakLoad: number;
   readonly catalog: 'SQLite' | 'etcd' | 'PostgreSQL';
+  /** The memory of each server at the end of the period. */
+  readonly memory: PlannedMemory;
   /** The limits of the largest site that more servers do not raise. */
   readonly siteLimits: readonly SiteLimit[];
   /** Why the existing hardware, or any hardware, is not sufficient. */
@@ -103,6 +106,12 @@ export function planFor(question: Question): Plan {
     failures: failuresOf(design, data),
     peakLoad: Math.max(...sites.map((each) => loadOf(each, redundancy))),
     catalog: catalogOf(site, data),
+    memory: memoryOf(
+      sites,
+      redundancy,
+      data,
+      sites.some((each) => catalogOf(each, data) === 'etcd'),
+    ),
     siteLimits,
     shortcomings: [
       ...requests.flatMap((request) => {

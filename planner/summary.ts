@@ -24,6 +24,7 @@ export function summaryOf(plan: Plan, question: Question, { columns, advice }: L
     ...advice.map((each) => ['Advice', each]),
     ...racksIn(plan, question),
     ['Space', spaceIn(plan)],
+    ['Memory', memoryIn(plan)],
     ['Failures', failuresIn(plan)],
     ...(plan.links === undefined ? [] : [['Links', linksIn(plan.links, plan.design.sites[0].values)]]),
     ...(plan.links === undefined ? [] : [['Failover', failoverIn(plan.links)]]),
@@ -103,6 +104,11 @@ function spaceIn({ fill, limits: [first], design: { sites, redundancy } }: Plan)
   if (first === undefined || first.reachedInSec > farAheadSec) return `${stored} ${full}`;
   const end = first.reachedInSec <= 0 ? 'is exceeded' : `runs out in ${printTime(first.reachedInSec)}`;
   return `${stored} ${full} ${first.what} ${end}.`;
+}
+
+function memoryIn({ memory: { advisedBytes, indexBytes, etcdBytes } }: Plan): string {
+  const etcd = etcdBytes > 0 ? `, and etcd ${printBytes(etcdBytes)}` : '';
+  return `Give each server at least ${printBytes(advisedBytes)}. Its indexes take ${printBytes(indexBytes)}${etcd}.`;
 }
 
 function failuresIn({ failures, design }: Plan): string {

@@ -433,6 +433,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/disk',
       'store/kv',
       'store/catalog',
+      'store/volume',
       'store/startup',
       'api/s3',
       'api/admin',

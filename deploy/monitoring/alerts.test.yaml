@@ -196,6 +196,8 @@ tests:
     input_series:
       - { series: 'copyset_space_left_seconds{job="copyset", instance="a"}', values: "1200000x120" }
       - { series: 'copyset_space_left_seconds{job="copyset", instance="b"}', values: "1200000x120" }
+      - { series: 'copyset_memory_low{job="copyset", instance="a", node="c"}', values: "1x120" }
+      - { series: 'copyset_memory_low{job="copyset", instance="b", node="c"}', values: "1x120" }
       - { series: 'copyset_long_steps_total{job="copyset", instance="a"}', values: "0+1x120" }
       - { series: 'copyset_system_disk_low{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_volume_failing{job="copyset", instance="a", volume="v1"}', values: "1x120" }
@@ -210,6 +212,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetSpaceRunsOut"}', value: 1 }
           - { labels: '{alertname="CopysetDiskFailing"}', value: 1 }
+          - { labels: '{alertname="CopysetMemoryLow"}', value: 1 }
           - { labels: '{alertname="CopysetLongSteps"}', value: 1 }
           - { labels: '{alertname="CopysetSystemDisk"}', value: 1 }
           - { labels: '{alertname="CopysetSlow"}', value: 2 }

@@ -429,6 +429,14 @@ groups:
           summary: "The system disk of {{ $labels.instance }} is nearly full or cannot be written"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsystemdisk
 
+      - alert: CopysetMemoryLow
+        expr: max by (job, node) (copyset_memory_low) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The store will soon outgrow the memory of server {{ $labels.node }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetmemorylow
+
       - alert: CopysetLongSteps
         expr: increase(copyset_long_steps_total[1h]) > 3
         labels: { severity: warning }

@@ -169,6 +169,7 @@ async function startInto(
     voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
+    memoryBytes: options.memoryBytes,
     history: opened.history,
     date: started.date,
     directory: opened.directory,

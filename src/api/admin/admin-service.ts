@@ -44,6 +44,7 @@ import { jobIssues } from './failing-jobs.ts';
 import { joinReports } from './feature.ts';
 import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
+import { memoryIssues, memoryOfServers } from './memory.ts';
 import { allSystemDiskIssues, gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
@@ -187,10 +188,11 @@ async function storeStatus(
     front: parts.front(),
     ...(await uploadsAndLocks(storage, buckets, options)),
     jobs: siteJobs(parts, reports),
+    memory: memoryOfServers(reports, measured),
     teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
   };
   const ofServices = [...shortageIssues(reports), ...services.issues, ...(await rootKeyProblems(parts, options))];
-  const ofSite = siteIssues(parts, status, byNode);
+  const ofSite = [...siteIssues(parts, status, byNode), ...memoryIssues(status.memory)];
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));
   return explainUnopened(withIssues(status, explained), await findUnopened(parts, reports, options));

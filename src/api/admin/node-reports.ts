@@ -8,13 +8,23 @@ import { systemDiskIssues } from '../../clients/admin/system-disk.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { maxListedJobs } from './failing-jobs.ts';
+import { availableMemory } from './memory.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
 const maxReportedBlocks = 5_000;
 
 export function ownReport(parts: ServiceParts): NodeReport {
-  const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = parts;
+  const {
+    jobs,
+    positions,
+    garbageObstacle,
+    observations,
+    storage,
+    cluster,
+    directory,
+    memoryBytes: budgetBytes,
+  } = parts;
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
@@ -23,6 +33,8 @@ export function ownReport(parts: ServiceParts): NodeReport {
     restored: positions.restored,
     observed: observations(),
     teams: parts.teamUsage(),
+    memory:
+      budgetBytes === undefined ? undefined : { node: cluster?.name, availableBytes: availableMemory(), budgetBytes },
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
     garbageObstacle: garbageObstacle(),

@@ -49,6 +49,8 @@ export type ServiceParts = {
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;
+  /** The option `memory-bytes`. A simulated server has none. */
+  readonly memoryBytes?: number;
   /** A store in memory has none. */
   readonly systemDisk?: SystemDiskGauge | undefined;
   /** What each team has asked of this node in the last minute. */

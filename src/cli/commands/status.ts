@@ -1,5 +1,6 @@
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
+import { neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
 import { describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type {
@@ -125,6 +126,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     ...section('Checkpoint rules', (store.checkpoints ?? []).flatMap(describeCheckpointRules)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
     ...section('Busiest teams in the last minute', describeTeams(store.teams, showsDetails)),
+    ...section('Memory', showsDetails ? (store.memory ?? []).map(describeMemory) : []),
     ...section('Problems', problems.map(wrapProblem)),
     ...section('Warnings', store.warnings.map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
@@ -136,6 +138,12 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     ),
     showsDetails ? `\n${printDetails(store)}` : '',
   ].join('');
+}
+
+function describeMemory(memory: ServerMemory): string {
+  const { node = 'The server', availableBytes, indexBytes, etcdBytes } = memory;
+  const parts = `indexes ${printBytes(indexBytes)}${etcdBytes > 0 ? `, etcd ${printBytes(etcdBytes)}` : ''}`;
+  return `${node} needs up to ${printBytes(neededBytes(memory))} of ${printBytes(availableBytes)} (${parts})`;
 }
 
 function describeReplication({ replication = [], group, arbiter }: StoreStatus, showsDetails: boolean): string[] {

@@ -3,12 +3,10 @@
  * It changes nothing, except that it writes and deletes a small file on each disk.
  */
 
-import { totalmem } from 'node:os';
 import { managedCatalog } from '../../base/config/value.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { blake3Engine } from '../../base/hash.ts';
 import { libc } from '../../base/libc.ts';
-import { GiB } from '../../base/units.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { checkCache } from './cache.ts';
@@ -19,6 +17,7 @@ import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
 import { checkHubUpstream } from './hub-upstream.ts';
 import { checkManagedEtcd } from './managed-etcd.ts';
+import { checkMemory } from './memory.ts';
 import { checkServer } from './server.ts';
 import { checkSite } from './site.ts';
 
@@ -35,7 +34,7 @@ export async function* diagnose(
   const tls = options.siteTls !== undefined && status === undefined ? undefined : options.tls;
   const checks: readonly Check[] = [
     { name: 'clock', run: async () => checkClock() },
-    { name: 'memory', run: async () => checkMemory(options) },
+    { name: 'memory', run: () => checkMemory(options, status) },
     { name: 'modules', run: async () => checkModules() },
     { name: 'disks', run: () => checkDisks(options) },
     { name: 'certificate', run: () => checkCertificate({ tls }) },
@@ -58,26 +57,12 @@ export async function* diagnose(
   }
 }
 
-/** The largest safe fraction of available memory for `memory-bytes`. The program and the page cache need the rest. */
-const maxMemoryFraction = 0.75;
-
 function checkClock(): readonly Diagnosis[] {
   const isSynchronized = libc?.isClockSynchronized();
   if (isSynchronized === undefined) return [];
   if (isSynchronized) return [{ check: 'clock', state: 'ok', message: 'The clock is synchronized.' }];
   const message = 'The clock is not synchronized. Clients are rejected when their time differs by 15 minutes.';
   return [{ check: 'clock', state: 'warning', message, fix: 'Run chrony or systemd-timesyncd.' }];
-}
-
-function checkMemory({ memoryBytes }: Pick<ServerOptions, 'memoryBytes'>): readonly Diagnosis[] {
-  const limit = process.constrainedMemory();
-  const available = limit > 0 ? Math.min(limit, totalmem()) : totalmem();
-  const size = (bytes: number) => `${(bytes / GiB).toFixed(1)} GiB`;
-  const use = `memory-bytes is ${size(memoryBytes)} of ${size(available)}`;
-  if (memoryBytes <= available * maxMemoryFraction) return [{ check: 'memory', state: 'ok', message: `${use}.` }];
-  const message = `${use}. The system may kill the server when it uses all of it.`;
-  const fix = `Set memory-bytes to ${size(available / 2).replace(' ', '')} or less.`;
-  return [{ check: 'memory', state: 'problem', message, fix }];
 }
 
 /** Copyset works without its optional npm packages, but it is slower. */

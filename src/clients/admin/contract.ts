@@ -12,6 +12,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import type { ServerMemory } from '../../base/memory-needs.ts';
 import type { ObjectLockSetting } from '../../base/object-lock.ts';
 import type { TeamLimits } from '../../base/team.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
@@ -192,6 +193,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly mirror?: MirrorStatus | undefined;
   /** Set if this server has the Hub API only for these buckets. */
   readonly hubBuckets?: readonly string[] | undefined;
+  /** The memory of each server that answers, and what it needs. */
+  readonly memory?: readonly ServerMemory[];
   readonly jobs: readonly JobProgress[];
 };
 

@@ -67,6 +67,10 @@ export const issueCodes = {
   'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
   'node.clock': problem("A node's clock is far from those of the others, so it is not ready.", 'Correct its clock.'),
   'node.cloned': problem('A node has a copy of the volumes of another node.', 'Stop the clone, and empty its disks.'),
+  'node.memory_low': warning(
+    'The indexes and etcd will soon outgrow the memory of a server.',
+    'Add memory or nodes, or move the catalog to PostgreSQL.',
+  ),
   'node.system_disk_low': warning('The disk of a data directory is nearly full.', 'Free space or inodes on it.'),
   'node.system_disk_full': problem(
     'The disk of a data directory is full or read-only.',

@@ -11,6 +11,7 @@ import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
+import { isOutgrowingMemory, neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
@@ -57,6 +58,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineClasses(gauge);
   defineNodes(gauge);
   defineWarnings(gauge, own);
+  defineMemory(gauge);
   defineBackups(gauge, own);
   defineWebhooks(gauge);
   defineConflicts(gauge);
@@ -247,6 +249,17 @@ function defineRecovery(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   ]);
   gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
     (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
+  );
+}
+
+function defineMemory(gauge: StatusGauge): void {
+  const ofServers = (name: string, help: string, read: (memory: ServerMemory) => number) =>
+    gauge(name, help, ({ memory = [] }) =>
+      memory.map((each) => ({ value: read(each), labels: each.node === undefined ? {} : { node: each.node } })),
+    );
+  ofServers('copyset_memory_needed_bytes', 'Memory that the server needs, with its indexes and etcd.', neededBytes);
+  ofServers('copyset_memory_low', '1 if the store will soon outgrow the memory of the server.', (memory) =>
+    Number(isOutgrowingMemory(memory)),
   );
 }
 

@@ -2,6 +2,7 @@
 
 import type { VolumeId } from '../../base/ids.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
+import type { ServerMemory } from '../../base/memory-needs.ts';
 import type { Finding, JobProgress } from '../../clients/admin/contract.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
@@ -57,6 +58,7 @@ export type NodeReport = {
   readonly unreadable?: readonly string[] | undefined;
   /** Slow disks and nodes, and the errors of the node's own disks. */
   readonly observed?: Observations | undefined;
+  readonly memory?: Pick<ServerMemory, 'node' | 'availableBytes' | 'budgetBytes'> | undefined;
   readonly systemDisk?: SystemDiskStatus | undefined;
   /** The volumes in storage engines that the node is opening. */
   readonly opening?: readonly VolumeId[];

@@ -71,9 +71,6 @@ export type VolumeContents = {
   fingerprintAt(sequence: number): number;
 };
 
-/** The memory that the index of a volume takes for each block: a record of 64 bytes, and room to grow. */
-export const indexBytesPerBlock = 80;
-
 export type VolumeUsage = {
   readonly blocks: number;
   /** Total size of the stored blocks. */

@@ -7,7 +7,7 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { indexBytesPerBlock } from '../volume.ts';
+import { indexBytesPerBlock } from '../../../base/memory-needs.ts';
 import { BlockIndex } from './block-index.ts';
 import { Contents } from './contents.ts';
 import {

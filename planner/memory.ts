@@ -1,0 +1,36 @@
+/** The memory of each server in a design. */
+import { cacheOptions } from '../src/base/config/cache-options.ts';
+import {
+  advisedBytes,
+  etcdFileBytesPerObject,
+  etcdMemoryPerFileByte,
+  indexBytesPerBlock,
+  type MemoryNeeds,
+} from '../src/base/memory-needs.ts';
+import { type Site, serversOf } from './capacity.ts';
+import { blockBytes } from './failures.ts';
+import { type Redundancy, slotsOf } from './redundancy.ts';
+
+export type PlannedMemory = MemoryNeeds & { readonly advisedBytes: number };
+
+/** Returns the memory in which each server remembers where its copies or fragments are. `data` is in bytes. */
+export function indexBytesOf(site: Site, redundancy: Redundancy, data: number): number {
+  const blocks = data / Math.min(blockBytes, site.values.objectSize);
+  return (blocks * slotsOf(redundancy) * indexBytesPerBlock) / serversOf(site);
+}
+
+/** If the sites differ, the result is for the one whose servers hold the most. */
+export function memoryOf(
+  sites: readonly Site[],
+  redundancy: Redundancy,
+  data: number,
+  hasEtcd: boolean,
+): PlannedMemory {
+  const objects = data / Math.min(...sites.map(({ values }) => values.objectSize));
+  const needs = {
+    budgetBytes: cacheOptions.memoryBytes.default,
+    indexBytes: Math.max(...sites.map((site) => indexBytesOf(site, redundancy, data))),
+    etcdBytes: hasEtcd ? objects * etcdFileBytesPerObject * etcdMemoryPerFileByte : 0,
+  };
+  return { ...needs, advisedBytes: advisedBytes(needs) };
+}
