@@ -2,6 +2,7 @@
  * Divides the memory budget (`memoryBytes`). The budget does not include the program itself, the caches of the catalog,
  * and connections without a body.
  */
+import { totalmem } from 'node:os';
 import { minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 
 export type MemoryShares = {
@@ -52,4 +53,9 @@ export function divideMemory(
     keptReadBytes,
     s3Api: { keptBufferBytes, heldChunkBytes, heldDocumentBytes },
   };
+}
+
+/** Returns the bytes of this machine's memory, or the limit of this process's control group if that is lower. */
+export function availableMemory(): number {
+  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }

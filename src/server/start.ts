@@ -61,7 +61,7 @@ import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
-import { divideMemory, type MemoryShares } from './memory-shares.ts';
+import { availableMemory, divideMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileWaiting } from './missing-catalog.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -169,7 +169,7 @@ async function startInto(
     voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
-    memoryBytes: options.memoryBytes,
+    memory: () => ({ availableBytes: availableMemory(), budgetBytes: options.memoryBytes }),
     history: opened.history,
     date: started.date,
     directory: opened.directory,

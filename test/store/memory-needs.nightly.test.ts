@@ -2,8 +2,8 @@ import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { availableMemory } from '../../src/api/admin/memory.ts';
 import { MiB } from '../../src/base/units.ts';
+import { availableMemory } from '../../src/server/memory-shares.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 import { addSparseBlocks } from '../support/sparse-volume.ts';
 

@@ -78,10 +78,10 @@ test('a server that holds its main thread for long fails the file, and the step 
   const server = `
     import { MetricRegistry } from '${moduleUrl('base/observe/metrics/registry')}';
     import { meterSteps } from '${moduleUrl('server/monitoring/step-meter')}';
-    meterSteps(new MetricRegistry());
+    const meter = meterSteps(new MetricRegistry());
     const before = process.threadCpuUsage();
     for (let used = { user: 0, system: 0 }; used.user + used.system < 2.1e6; ) used = process.threadCpuUsage(before);
-    setTimeout(() => {});`;
+    setTimeout(() => meter[Symbol.dispose]());`;
   const args = JSON.stringify(['--input-type=module', '-e', server]);
   const { status, lines } = await runAll({ 'held.ci': `test('a', () => void spawnSync(process.execPath, ${args}));` });
   expect([status, lines.at(-2)]).toEqual([1, expect.stringContaining('A server held its main thread for 2.')]);

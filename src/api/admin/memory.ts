@@ -1,5 +1,4 @@
 /** The part of `status` that compares the memory of each server with what its share of the store needs. */
-import { totalmem } from 'node:os';
 import {
   advisedBytes,
   etcdMemoryPerFileByte,
@@ -11,11 +10,6 @@ import { GiB } from '../../base/units.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-
-/** Returns the bytes of this machine's memory, or the limit of this process's control group if that is lower. */
-export function availableMemory(): number {
-  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
-}
 
 export function memoryOfServers(
   reports: readonly NodeReport[],

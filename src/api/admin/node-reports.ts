@@ -8,7 +8,6 @@ import { systemDiskIssues } from '../../clients/admin/system-disk.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { maxListedJobs } from './failing-jobs.ts';
-import { availableMemory } from './memory.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
@@ -33,8 +32,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     restored: positions.restored,
     observed: observations(),
     teams: parts.teamUsage(),
-    memory:
-      budgetBytes === undefined ? undefined : { node: cluster?.name, availableBytes: availableMemory(), budgetBytes },
+    memory: parts.memory && { ...parts.memory(), node: cluster?.name },
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
     garbageObstacle: garbageObstacle(),

@@ -49,8 +49,8 @@ export type ServiceParts = {
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;
-  /** The option `memory-bytes`. A simulated server has none. */
-  readonly memoryBytes?: number;
+  /** The memory of the machine, and the option `memory-bytes`. A simulated server has neither. */
+  readonly memory?: () => { readonly availableBytes: number; readonly budgetBytes: number };
   /** A store in memory has none. */
   readonly systemDisk?: SystemDiskGauge | undefined;
   /** What each team has asked of this node in the last minute. */

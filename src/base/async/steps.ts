@@ -7,7 +7,7 @@ import { abortedError, type CallOptions } from './abort.ts';
 
 const stepMs = 5;
 
-/** Use it in a loop: `if (steps.isPauseDue()) await steps.pause(call)`. With a simulated clock, no pause is ever due. */
+/** Use it in a loop: `if (steps.isPauseDue()) await steps.pause(call)`. With a simulated clock, no pause is due. */
 export class Steps {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   #beganAtMs: number;

@@ -1,7 +1,7 @@
 /** Checks that the machine has enough memory. A server that lacks it may be unable to start, so files suffice. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { availableMemory, describeMemory, memoryRemedy, printGiB } from '../../api/admin/memory.ts';
+import { describeMemory, memoryRemedy, printGiB } from '../../api/admin/memory.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import {
@@ -12,6 +12,7 @@ import {
   type ServerMemory,
 } from '../../base/memory-needs.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { availableMemory } from '../../server/memory-shares.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';

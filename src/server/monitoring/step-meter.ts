@@ -3,6 +3,7 @@
  * CPU time, so a busy machine does not lengthen a step, as it would with Node's `monitorEventLoopDelay`.
  */
 import { channel } from 'node:diagnostics_channel';
+import { systemClock } from '../../base/clock.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 
 /** A measurement can exceed the real step by this time. */
@@ -18,6 +19,7 @@ export function meterSteps(metrics: Metrics): Disposable {
   let longestSeconds = 0;
   let usedSeconds = threadSeconds();
   const measure = () => {
+    cancel = systemClock.timer(everyMs, measure);
     const seconds = threadSeconds() - usedSeconds;
     usedSeconds += seconds;
     if (seconds > longStepSeconds) longSteps.add();
@@ -26,7 +28,8 @@ export function meterSteps(metrics: Metrics): Disposable {
     longest.set(seconds);
     channel('copyset.longest-step').publish(seconds);
   };
-  return setInterval(measure, everyMs).unref();
+  let cancel = systemClock.timer(everyMs, measure);
+  return { [Symbol.dispose]: () => cancel() };
 }
 
 function threadSeconds(): number {

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
-import { type Kv, withCommit } from './kv.ts';
+import type { Kv } from './kv.ts';
 
 /** The pauses between attempts add up to about a minute, which outlasts the failover of a database. */
 const pausesMs = [100, 200, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
@@ -22,7 +22,12 @@ export function withRetriedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
     return read();
   };
   return {
-    ...withCommit(kv, kv.commit.bind(kv)),
+    limits: kv.limits,
+    commit: kv.commit.bind(kv),
+    trim: kv.trim.bind(kv),
+    verify: kv.verify.bind(kv),
+    confirmReads: kv.confirmReads.bind(kv),
+    close: kv.close.bind(kv),
     get: (key, options) => retried(() => kv.get(key, options), options),
     range: (query, options) => retried(() => kv.range(query, options), options),
     changes: (after, limit, options) => retried(() => kv.changes(after, limit, options), options),
