@@ -1,6 +1,6 @@
 /** The nodes of a site, as the catalog knows them. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { equalBytes } from '../../base/bytes.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Entry, Kv, Revision } from '../kv/kv.ts';
 import { expulsion, type LeaseOptions, waitUntilFree } from './lease.ts';
@@ -43,12 +43,22 @@ export type SiteState = {
 
 type SiteRead = CallOptions & { readonly known?: readonly NodeState[]; readonly isUrgent?: boolean };
 
-/** Reads one snapshot. The records that are the same as in `known`, an earlier result, are not decoded again. */
-export async function readSiteState(
-  kv: Kv,
-  { known = [], isUrgent = false, ...options }: SiteRead = {},
-): Promise<SiteState> {
-  const { entries, doubtedTo } = await kv.range({ ...allLeaseRecords, limit: 3 * maxNodes + 16, isUrgent }, options);
+/** The records fit into one page, and so into one snapshot, unless hundreds of nodes list each other as unreachable. */
+async function readLeaseRecords(kv: Kv, { isUrgent = false, signal }: SiteRead) {
+  const options = { signal };
+  const query = { ...allLeaseRecords, limit: 3 * maxNodes + 16, isUrgent };
+  let page = await kv.range(query, options);
+  const entries = [...page.entries];
+  while (page.more) {
+    page = await kv.range({ ...query, from: successor((entries.at(-1) as Entry).key) }, options);
+    entries.push(...page.entries);
+  }
+  return { entries, doubtedTo: page.doubtedTo };
+}
+
+/** The records that are the same as in `known`, an earlier result, are not decoded again. */
+export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead = {}): Promise<SiteState> {
+  const { entries, doubtedTo } = await readLeaseRecords(kv, options);
   const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
     const found = new Map<string, Entry>();
     for (const entry of entries) {

@@ -1,4 +1,5 @@
 /** Reads, scans and guarded commits for all kinds of records. */
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -64,9 +65,8 @@ export async function* scanPages(
   for (let from = range.from; ; ) {
     const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
     yield entries;
-    const last = entries.at(-1);
-    if (!more || last === undefined) return;
-    from = successor(last.key);
+    if (!more) return;
+    from = successor(present(entries.at(-1), 'an entry of a page that is not the last').key);
   }
 }
 

@@ -8,7 +8,7 @@ import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { crc32c } from '../../base/hash.ts';
 
-const checksumBytes = 4;
+export const checksumBytes = 4;
 /** An operator needs the whole key to repair the record. Only a damaged key is longer than this. */
 const maxShownKeyBytes = 2048;
 

@@ -34,6 +34,9 @@ type QueuedCommit = {
   readonly settled: PromiseWithResolvers<CommitResult>;
 };
 
+/** A batch ends with the commit that reaches this many puts and deletes, because it holds a thread or a lock. */
+export const maxBatchWrites = 1024;
+
 export class CommitQueue {
   readonly #options: CommitQueueOptions;
   #queue: QueuedCommit[] = [];
@@ -79,13 +82,16 @@ export class CommitQueue {
     const { maxBatchCommits, maxBatchBytes } = this.#options.limits;
     const joins = this.#options.newBatch?.() ?? (() => true);
     const [batch, left]: [QueuedCommit[], QueuedCommit[]] = [[], []];
-    let [bytes, isFull] = [0, false];
+    let [bytes, writes, isFull] = [0, 0, false];
     for (const queued of this.#queue) {
       if (queued.signal?.aborted) continue;
       isFull ||= batch.length > 0 && (batch.length >= maxBatchCommits || bytes + queued.bytes > maxBatchBytes);
       const isTaken = !isFull && joins(queued.commit);
       (isTaken ? batch : left).push(queued);
-      if (isTaken) bytes += queued.bytes;
+      if (!isTaken) continue;
+      bytes += queued.bytes;
+      writes += (queued.commit.put?.length ?? 0) + (queued.commit.delete?.length ?? 0);
+      isFull = writes >= maxBatchWrites;
     }
     this.#queue = left;
     this.#queuedBytes = left.reduce((sum, queued) => sum + queued.bytes, 0);

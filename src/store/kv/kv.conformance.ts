@@ -5,6 +5,7 @@ import { batches } from './conformance/batches.conformance.ts';
 import { fixedLengthRanges } from './conformance/fixed-length-ranges.conformance.ts';
 import { logConformance } from './conformance/log.conformance.ts';
 import { modelConformance } from './conformance/model.conformance.ts';
+import { pagesConformance } from './conformance/pages.conformance.ts';
 import {
   bytes,
   everything,
@@ -41,6 +42,7 @@ export function kvConformance(name: string, open: () => Promise<Kv>, capabilitie
   describe(`${name}: kv`, () => {
     keysAndRanges(withKv);
     fixedLengthRanges(withKv);
+    pagesConformance(withKv);
     batches(withKv);
     commits(withKv, capabilities);
     limits(withKv);

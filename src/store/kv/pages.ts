@@ -9,6 +9,10 @@ export function bytesOfChange({ puts, deletes }: Change): number {
   return puts.reduce((sum, put) => sum + bytesOfEntry(put), 0) + deletes.reduce((sum, key) => sum + key.byteLength, 0);
 }
 
+export function bytesOfChanges(changes: readonly Change[]): number {
+  return changes.reduce((sum, change) => sum + bytesOfChange(change), 0);
+}
+
 /** Returns the items up to and including the one that fills a page. It does not ask for any further item. */
 export function firstPage<T>(items: Iterable<T>, bytesOf: (item: T) => number): T[] {
   const page: T[] = [];

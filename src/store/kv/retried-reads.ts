@@ -7,20 +7,24 @@ import type { Kv } from './kv.ts';
 
 /** The pauses between attempts add up to about a minute, which outlasts the failover of a database. */
 const pausesMs = [100, 200, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
+const unanswered = ['kv.unreachable', 'kv.unknown_outcome', 'timeout', 'busy', 'not_serving'] as const;
+
+/** Repeats a call while the database does not answer. The call must be harmless if it takes effect twice. */
+export async function untilAnswered<T>(call: () => Promise<T>, clock: Clock, { signal }: CallOptions = {}): Promise<T> {
+  for (const pauseMs of pausesMs) {
+    try {
+      return await call();
+    } catch (error) {
+      if (signal?.aborted || !isCopysetError(error, ...unanswered)) throw error;
+    }
+    await clock.sleep(pauseMs, { signal });
+  }
+  return call();
+}
 
 /** Returns a view of the store that repeats a read if the database did not answer. Commits are never repeated. */
 export function withRetriedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
-  const retried = async <T>(read: () => Promise<T>, { signal }: CallOptions = {}): Promise<T> => {
-    for (const pauseMs of pausesMs) {
-      try {
-        return await read();
-      } catch (error) {
-        if (signal?.aborted || !isCopysetError(error, 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
-      }
-      await clock.sleep(pauseMs, { signal });
-    }
-    return read();
-  };
+  const retried = <T>(read: () => Promise<T>, options?: CallOptions) => untilAnswered(read, clock, options);
   return {
     limits: kv.limits,
     commit: kv.commit.bind(kv),

@@ -12,7 +12,10 @@ export function damage(problem: string): CopysetError {
 }
 
 /** Throws `catalog.damaged` unless the keys ascend and lie within the bounds. */
-export function checkKeyOrder(entries: readonly Entry[], { from, to }: Pick<RangeQuery, 'from' | 'to'>): void {
+export function checkKeyOrder(
+  entries: readonly Pick<Entry, 'key'>[],
+  { from, to }: Pick<RangeQuery, 'from' | 'to'>,
+): void {
   let previous: Uint8Array | undefined;
   for (const { key } of entries) {
     const isInOrder = previous === undefined ? compareBytes(from, key) <= 0 : compareBytes(previous, key) < 0;

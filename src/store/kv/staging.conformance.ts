@@ -257,7 +257,7 @@ function restores(withKv: WithKv, open: () => Promise<StagingKv>): void {
       await other.commit({ put: [put('foreign', 'x')] });
       await other.restore(await kv.snapshot());
       expect((await visibleState(other)).entries).toEqual(entries);
-      expect(await other.status()).toEqual({ ...status, trimmedTo: status.revision });
+      expect(await other.status()).toEqual({ ...status, trimmedTo: status.revision, logBytes: 0 });
       await expect(other.changes(status.revision - 1, 1)).rejects.toMatchObject({ code: 'kv.compacted' });
       const next = status.revision + 1;
       expect(await other.commit({ put: [put('next', 'x')] })).toEqual({ committed: true, revision: next });

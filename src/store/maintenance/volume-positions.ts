@@ -333,8 +333,12 @@ export class VolumePositions {
 
   async #hasCopiesAfter(after: Revision, options: CallOptions): Promise<boolean> {
     try {
-      const changes = await this.#options.storage.repair.kv.changes(after, maxChangesAtOpen, options);
-      return changes.length === maxChangesAtOpen || changes.some(addsCopies);
+      const { kv } = this.#options.storage.repair;
+      const { revision } = await kv.status(options);
+      const changes = await kv.changes(after, maxChangesAtOpen, options);
+      if (changes.some(addsCopies)) return true;
+      const [unread] = await kv.changes(changes.at(-1)?.revision ?? after, 1, options);
+      return unread !== undefined && unread.revision <= revision;
     } catch (error) {
       if (!isCopysetError(error, 'kv.compacted')) throw error;
       return true;

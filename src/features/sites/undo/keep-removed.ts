@@ -9,7 +9,7 @@ import { findCurrent } from '../../../store/catalog/find-version.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
 import { keptPut, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
 import { type VersionRecord, versionCodec, versionsOf } from '../../../store/catalog/records/version.ts';
-import { asRead, readRecord } from '../../../store/catalog/stored.ts';
+import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { idOf } from '../core/merge.ts';
 import type { LinkRun } from '../link/link-run.ts';
@@ -68,9 +68,14 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
 /** Reads enough versions of each key to know the current one after all its removals. */
 async function readHistories({ parts, bucket, call }: LinkRun, effects: readonly Effect[]) {
   const read = async ([key, own]: [string, readonly Effect[]]): Promise<[string, VersionRecord[]]> => {
-    const limit = 1 + own.filter(({ isRemoval }) => isRemoval).length;
-    const { entries } = await parts.context.kv.range({ ...versionsOf(bucket.id, key), limit }, call);
-    return [key, entries.map(({ value }) => versionCodec.decode(value))];
+    const pageSize = 1 + own.filter(({ isRemoval }) => isRemoval).length;
+    const range = { ...versionsOf(bucket.id, key), pageSize };
+    const newest: VersionRecord[] = [];
+    for await (const { record } of scanRecords(parts.context.kv, versionCodec, range, call)) {
+      newest.push(record);
+      if (newest.length === pageSize) break;
+    }
+    return [key, newest];
   };
   return new Map(await Promise.all([...Map.groupBy(effects, ({ version }) => version.key)].map(read)));
 }

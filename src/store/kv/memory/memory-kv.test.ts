@@ -23,7 +23,7 @@ async function filled(commits: number): Promise<MemoryKvFile> {
 test('a store that opens an existing file continues at its revision', async () => {
   const kv = new MemoryKv({ random, file: await filled(3) });
   expect(await kv.get(key)).toEqual({ key, value: utf8('3'), revision: 3 });
-  expect(await kv.status()).toEqual({ revision: 3, trimmedTo: 0, incarnation: 'incarnation' });
+  expect(await kv.status()).toEqual({ revision: 3, trimmedTo: 0, incarnation: 'incarnation', logBytes: 12 });
   expect(await kv.commit({ delete: [key] })).toEqual({ committed: true, revision: 4 });
 });
 

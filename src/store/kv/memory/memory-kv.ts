@@ -25,6 +25,7 @@ import {
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
 import { ascend, find, insert, type OrderedMap } from '../ordered-map.ts';
+import { bytesOfChange, bytesOfChanges, bytesOfEntry, firstPage } from '../pages.ts';
 import { entryBatches, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 
@@ -62,7 +63,8 @@ export class MemoryKv implements StagingKv {
     checkRange(query);
     const { entries, revision } = this.#file.state;
     const found = [...ascend(entries, boundsOf(query.from, query.to)).take(query.limit + 1)];
-    return { entries: found.slice(0, query.limit), revision, more: found.length > query.limit };
+    const page = firstPage(found.slice(0, query.limit), bytesOfEntry);
+    return { entries: page, revision, more: found.length > page.length };
   }
 
   async commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
@@ -77,7 +79,7 @@ export class MemoryKv implements StagingKv {
     this.#admit(options);
     checkChanges(after, limit);
     checkNotTrimmed(after, this.#file.status);
-    return this.#file.changes(after, limit);
+    return firstPage(this.#file.changes(after, limit), bytesOfChange);
   }
 
   async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
@@ -213,6 +215,7 @@ export class MemoryKvFile {
   #states: MemoryState[] = [emptyState];
   /** The change log. Revisions have no gaps, so the change of revision r is at index r - trimmedTo - 1. */
   #log: Change[] = [];
+  #logBytes = 0;
   #trimmedTo: Revision = 0;
   #incarnation: string;
   #opener: object | undefined;
@@ -235,7 +238,12 @@ export class MemoryKvFile {
   }
 
   get status(): KvStatus {
-    return { revision: this.state.revision, trimmedTo: this.#trimmedTo, incarnation: this.#incarnation };
+    return {
+      revision: this.state.revision,
+      trimmedTo: this.#trimmedTo,
+      incarnation: this.#incarnation,
+      logBytes: this.#logBytes,
+    };
   }
 
   /** The revisions that can remain after a power cut, ascending; the last one is current. */
@@ -254,10 +262,11 @@ export class MemoryKvFile {
     this.#states.push({ entries, revision: this.state.revision + changes.length });
     if (this.#states.length > volatileStates) this.#states.shift();
     this.#log.push(...changes);
+    this.#logBytes += bytesOfChanges(changes);
   }
 
   trim(upTo: Revision): void {
-    this.#log.splice(0, upTo - this.#trimmedTo);
+    this.#logBytes -= bytesOfChanges(this.#log.splice(0, upTo - this.#trimmedTo));
     this.#trimmedTo = upTo;
     this.#states = this.#states.filter(({ revision }) => revision >= upTo);
   }
@@ -266,6 +275,7 @@ export class MemoryKvFile {
   clear(): void {
     this.#states = [emptyState];
     this.#log = [];
+    this.#logBytes = 0;
     this.#trimmedTo = 0;
   }
 
@@ -273,6 +283,7 @@ export class MemoryKvFile {
   restore(entries: OrderedMap<Entry>, status: KvStatus): void {
     this.#states = [{ entries, revision: status.revision }];
     this.#log = [];
+    this.#logBytes = 0;
     this.#trimmedTo = status.revision;
     this.#incarnation = status.incarnation;
   }
@@ -284,7 +295,7 @@ export class MemoryKvFile {
   rollbackTo(revision: Revision): void {
     const kept = this.#states.filter((state) => state.revision <= revision);
     this.#states = kept.length === 0 ? this.#states.slice(0, 1) : kept;
-    this.#log.length = this.state.revision - this.#trimmedTo;
+    this.#logBytes -= bytesOfChanges(this.#log.splice(this.state.revision - this.#trimmedTo));
   }
 
   /** Returns an independent copy, as `cp` would. This is cheap, because the immutable states need not be copied. */
@@ -292,6 +303,7 @@ export class MemoryKvFile {
     const copy = new MemoryKvFile(this.#incarnation);
     copy.#states = [...this.#states];
     copy.#log = [...this.#log];
+    copy.#logBytes = this.#logBytes;
     copy.#trimmedTo = this.#trimmedTo;
     return copy;
   }

@@ -9,9 +9,10 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { asBuffer, equalBytes } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -30,15 +31,18 @@ import {
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import type { DatabaseMembers } from '../members.ts';
+import { untilAnswered } from '../retried-reads.ts';
 import { damage, runVerification, sharedConfirmation, type VerifiedSoFar } from '../single-copy.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { commitBatch } from './commit-batch.ts';
 import {
   boundedScan,
+  deleteLogPage,
   type EntryRow,
   entryColumns,
   entryOf,
   headColumn,
+  headRow,
   type RangeRow,
   rangeOf,
   rangeStatement,
@@ -47,7 +51,7 @@ import {
 } from './rows.ts';
 import { type Names, namesIn } from './schema.ts';
 import { surveyServers } from './servers.ts';
-import { type Lane, openSession, type Session, type SessionOptions } from './session.ts';
+import { type Lane, openSession, type Session, type SessionOptions, type Statement } from './session.ts';
 import { verifyTables } from './verify.ts';
 
 export type PostgresKvOptions = {
@@ -102,6 +106,7 @@ export class PostgresKv implements Kv {
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
   readonly #urgentCommits = this.#newQueue(() => this.#connected());
   readonly #confirm = sharedConfirmation(this);
+  readonly #stop = new AbortController();
   /** The highest revision that `status` has returned. */
   #newestStatus: Revision = -1;
   /** Reads that began at this revision or earlier are never confirmed. */
@@ -164,14 +169,17 @@ export class PostgresKv implements Kv {
 
   trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     return this.#admit(options, async () => {
-      const { revision, trimmedTo } = await this.#status();
+      const session = await this.#settled();
+      const { revision, trimmedTo, deletedTo } = await readHead(session, this.#names);
       checkTrim(upTo, revision);
-      if (upTo <= trimmedTo) return;
-      const { head, log } = this.#names;
       // The statements are plain text, so that their locks do not depend on this process (see `Statement`).
       const columns = `trimmed_to = ${upTo}, checksum = checksum + ${upTo} - trimmed_to`;
-      await this.#read({ text: `UPDATE ${head} SET ${columns} WHERE trimmed_to < ${upTo}` }, 'large');
-      await this.#read({ text: `DELETE FROM ${log} WHERE revision <= ${upTo}` }, 'large');
+      const text = `UPDATE ${this.#names.head} SET ${columns} WHERE id = 1 AND trimmed_to < ${upTo}`;
+      if (upTo > trimmedTo) await session.read({ text });
+      for (let after = deletedTo; after < upTo; ) {
+        after = await deleteLogPage(session, this.#names, after, upTo);
+        if (after < upTo) this.#refuseEnded(options);
+      }
     });
   }
 
@@ -207,6 +215,7 @@ export class PostgresKv implements Kv {
   }
 
   async #finish(): Promise<void> {
+    this.#stop.abort(new CopysetError('closed', 'the catalog was closed'));
     await this.#inFlight.settled();
     await Promise.all([this.#commits.idle(), this.#essentialCommits.idle(), this.#urgentCommits.idle()]);
     const session = await this.#session?.catch(() => undefined);
@@ -228,8 +237,16 @@ export class PostgresKv implements Kv {
     this.#newestDoubted = this.#newestStatus;
   }
 
+  /** A page is read again after a lost connection, but the pass ends if another server answers. */
   async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
-    for await (const step of verifyTables({ session: await this.#settled(), names: this.#names })) {
+    const { incarnation } = await this.#settled();
+    const signal = anySignal(this.#stop.signal, options.signal);
+    const read = async <Row extends object>(statement: Statement) => {
+      const rows = await untilAnswered(() => this.#read<Row>(statement, 'large'), systemClock, { signal });
+      if (this.#latest?.incarnation === incarnation) return rows;
+      throw new CopysetError('busy', 'PostgreSQL has failed over while the catalog was verified; try again');
+    };
+    for await (const step of verifyTables({ session: { read }, names: this.#names })) {
       yield step;
       this.#refuseEnded(options);
     }
@@ -260,7 +277,7 @@ export class PostgresKv implements Kv {
     const scan = boundedScan(this.#names, { from: 'asked.low', to: 'asked.high', limit: String(maxShortRange + 1) });
     const rows = await this.#read<RangeRow & Numbered>({
       name: 'ranges',
-      text: `SELECT (SELECT ${headColumn} FROM ${this.#names.head} AS head), asked.number::int, found.*
+      text: `SELECT (SELECT ${headColumn} FROM ${headRow(this.#names)}), asked.number::int, found.*
              FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS asked (low, high, number)
              LEFT JOIN LATERAL (${scan}) AS found ON true ORDER BY asked.number, found.key`,
       values: [ranges.map(({ from }) => asBuffer(from)), ranges.map(({ to }) => asBuffer(to))],
@@ -271,17 +288,14 @@ export class PostgresKv implements Kv {
 
   async #status(): Promise<KvStatus> {
     const session = await this.#settled();
-    const { revision, trimmedTo, indexFile } = await readHead(session, this.#names);
+    const { revision, trimmedTo, logBytes, indexFile } = await readHead(session, this.#names);
     if (indexFile !== this.#indexFile) this.#doubtEarlierReads();
     this.#indexFile = indexFile;
     this.#newestStatus = Math.max(this.#newestStatus, revision);
-    return { revision, trimmedTo, incarnation: session.incarnation };
+    return { revision, trimmedTo, logBytes, incarnation: session.incarnation };
   }
 
-  async #read<Row extends object>(
-    statement: Parameters<Session['read']>[0],
-    lane: Lane = 'small',
-  ): Promise<readonly Row[]> {
+  async #read<Row extends object>(statement: Statement, lane: Lane = 'small'): Promise<readonly Row[]> {
     return (await this.#settled()).read<Row>(statement, lane);
   }
 

@@ -3,12 +3,25 @@ import pg from 'pg';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { decodeChanges } from '../change-codec.ts';
-import { verifiedValue } from '../checksum.ts';
-import type { Change, Entry, KvStatus, RangeQuery, RangeResult, Revision } from '../kv.ts';
+import { checksumBytes, verifiedValue } from '../checksum.ts';
+import {
+  type Change,
+  type Entry,
+  type KvStatus,
+  maxPageBytes,
+  type RangeQuery,
+  type RangeResult,
+  type Revision,
+} from '../kv.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
+import { bytesOfEntry, firstPage } from '../pages.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
-import { changeChecksum, type Names } from './schema.ts';
+import { changeChecksum, lacksChecksums, type Names } from './schema.ts';
 import type { Session, Statement } from './session.ts';
+
+export type Reader = Pick<Session, 'read'>;
+
+const deletesPerStatement = 5_000;
 
 /** In both kinds of rows, the revision is null if it is damaged. */
 export type HeadRow = { readonly head: string | null; readonly trimmed_to?: string };
@@ -18,28 +31,42 @@ export type RangeRow = HeadRow & EntryRow & { readonly was_missed?: boolean | nu
 export const headColumn = 'CASE WHEN head.checksum = head.revision + head.trimmed_to THEN head.revision END AS head';
 export const entryColumns = 'key, value, CASE WHEN revision = revision_copy THEN revision END AS revision';
 
+/** The row is found through its index, because a long transaction, such as a dump, leaves the table large for good. */
+export function headRow({ head }: Names): string {
+  return `(SELECT * FROM ${head} WHERE id = 1) AS head`;
+}
+
 function headOf(row: HeadRow | undefined): Revision {
   if (row === undefined || row.head === null) throw damage('has a damaged row in its table `head`');
   return Number(row.head);
 }
 
-type Head = Omit<KvStatus, 'incarnation'> & {
+type Head = Required<Omit<KvStatus, 'incarnation'>> & {
+  /** The rows of the log up to this revision are deleted. */
+  readonly deletedTo: Revision;
   readonly revisionSum: bigint;
   /** The number of the file that has the index of the records. It changes when the index or the table is rebuilt. */
   readonly indexFile: number | undefined;
 };
 
-export async function readHead(session: Session, { head, entries }: Names): Promise<Head> {
-  const [row] = await session.read<HeadRow & { readonly sum: string; readonly file: number }>({
+export async function readHead(session: Reader, names: Names): Promise<Head> {
+  const [row] = await session.read<HeadRow & Record<'sum' | 'deleted_to' | 'log_bytes', string> & { file: number }>({
     name: 'status',
-    text: `SELECT ${headColumn}, trimmed_to, round(revision_sum) AS sum, (
+    text: `SELECT ${headColumn}, trimmed_to, deleted_to, log_bytes, round(revision_sum) AS sum, (
              SELECT pg_relation_filenode(indexrelid) FROM pg_index
-             WHERE indrelid = ${pg.escapeLiteral(entries)}::regclass AND indisprimary
-           ) AS file FROM ${head} AS head`,
+             WHERE indrelid = ${pg.escapeLiteral(names.entries)}::regclass AND indisprimary
+           ) AS file FROM ${headRow(names)}`,
     values: [],
   });
   const revisionSum = BigInt(row?.sum ?? 0);
-  return { revision: headOf(row), trimmedTo: Number(row?.trimmed_to), revisionSum, indexFile: row?.file };
+  return {
+    revision: headOf(row),
+    trimmedTo: Number(row?.trimmed_to),
+    deletedTo: Number(row?.deleted_to),
+    logBytes: Number(row?.log_bytes),
+    revisionSum,
+    indexFile: row?.file,
+  };
 }
 
 export function damagedIndex({ entries }: Names): CopysetError {
@@ -60,9 +87,10 @@ export function boundedScan({ entries }: Names, { from, to, limit }: Record<'fro
           UNION ALL
           SELECT *, true FROM (
             SELECT ${entryColumns} FROM ${entries} WHERE key >= coalesce(${afterPage}, ${from}) ORDER BY key LIMIT 1
-          ) AS next WHERE key < ${to} AND (SELECT count(*) FROM page) < ${limit}`;
+          ) AS next WHERE ${lacksChecksums} AND key < ${to} AND (SELECT count(*) FROM page) < ${limit}`;
 }
 
+/** Selects a page and the row after it. PostgreSQL knows the length of a large value without reading the value. */
 export function rangeStatement(names: Names, { from, to, limit }: RangeQuery): Statement {
   const scan =
     to === undefined
@@ -70,8 +98,11 @@ export function rangeStatement(names: Names, { from, to, limit }: RangeQuery): S
       : boundedScan(names, { from: '$1', to: '$3', limit: '$2' });
   return {
     name: `range ${to === undefined}`,
-    text: `SELECT ${headColumn}, found.* FROM ${names.head} AS head
-           LEFT JOIN LATERAL (${scan}) AS found ON true ORDER BY found.key`,
+    text: `SELECT ${headColumn}, found.* FROM ${headRow(names)} LEFT JOIN (
+             SELECT *, sum(length(key) + length(value) - ${checksumBytes})
+               OVER (ORDER BY key ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) >= ${maxPageBytes} AS is_beyond
+             FROM (${scan}) AS scanned
+           ) AS found ON is_beyond IS NOT TRUE ORDER BY found.key`,
     values: [asBuffer(from), limit + 1, ...(to === undefined ? [] : [asBuffer(to)])],
   };
 }
@@ -81,7 +112,8 @@ export function rangeOf(names: Names, rows: readonly RangeRow[], query: RangeQue
   const found = rows.filter(({ key }) => key !== null).map(entryOf);
   if (rows.some((row) => row.was_missed === true)) throw damagedIndex(names);
   checkKeyOrder(found, query);
-  return { entries: found.slice(0, query.limit), revision: headOf(rows[0]), more: found.length > query.limit };
+  const entries = firstPage(found.slice(0, query.limit), bytesOfEntry);
+  return { entries, revision: headOf(rows[0]), more: found.length > entries.length };
 }
 
 export function entryOf(row: EntryRow): Entry {
@@ -96,14 +128,38 @@ type LoggedChange = {
   readonly replaced: readonly string[];
 };
 
+/** Returns a query for the first page of the rows of the log that meet the condition. */
+function logPage({ log }: Names, condition: string, limit: string): string {
+  return `SELECT * FROM (
+            SELECT *, sum(length(change)) OVER (ORDER BY revision ROWS UNBOUNDED PRECEDING) - length(change) AS earlier
+            FROM (SELECT * FROM ${log} WHERE ${condition} ORDER BY revision LIMIT ${limit}) AS scanned
+          ) AS summed WHERE earlier < ${maxPageBytes}`;
+}
+
+/** Deletes a page of the changes in (after, upTo], and returns the revision up to which the log is deleted. */
+export async function deleteLogPage(session: Reader, names: Names, after: Revision, upTo: Revision): Promise<Revision> {
+  const page = logPage(names, `revision > ${after} AND revision <= ${upTo}`, String(deletesPerStatement));
+  const [row] = await session.read<{ deleted_to: string }>({
+    text: `WITH last AS (
+             SELECT least(max(revision), ${upTo}) FROM (${page}) AS page
+           ), deleted AS (
+             DELETE FROM ${names.log} WHERE revision > ${after} AND revision <= (TABLE last)
+             RETURNING length(change) AS bytes
+           ) UPDATE ${names.head} SET deleted_to = greatest(deleted_to, (TABLE last), ${after + 1}),
+             log_bytes = greatest(0, log_bytes - (SELECT coalesce(sum(bytes), 0) FROM deleted))
+           WHERE id = 1 RETURNING deleted_to`,
+  });
+  return Number(row?.deleted_to);
+}
+
 /** A row that fails its checksum is not returned, which `checkComplete` notices. */
-export async function readLog(session: Session, names: Names, after: Revision, limit: number): Promise<LoggedChange[]> {
+export async function readLog(session: Reader, names: Names, after: Revision, limit: number): Promise<LoggedChange[]> {
   const rows = await session.read<HeadRow & { change: Buffer | null; replaced: string[] }>({
     name: 'changes',
-    text: `SELECT ${headColumn}, head.trimmed_to, found.change, found.replaced
-           FROM ${names.head} AS head LEFT JOIN LATERAL (
-             SELECT * FROM ${names.log} WHERE revision > $1 ORDER BY revision LIMIT $2
-           ) AS found ON found.checksum = ${changeChecksum} ORDER BY found.revision`,
+    text: `SELECT ${headColumn}, head.trimmed_to, found.replaced,
+             CASE WHEN found.checksum = ${changeChecksum} THEN change END AS change
+           FROM ${headRow(names)} LEFT JOIN (${logPage(names, 'revision > $1', '$2')}) AS found ON true
+           ORDER BY found.revision`,
     values: [after, limit],
   });
   const newest = headOf(rows[0]);
@@ -112,7 +168,8 @@ export async function readLog(session: Session, names: Names, after: Revision, l
     change === null ? [] : { change: changeOf(change), replaced },
   );
   const changes = logged.map(({ change }) => change);
-  checkComplete(changes, after, Math.min(after + limit, newest));
+  const isFull = rows.reduce((sum, { change }) => sum + (change?.byteLength ?? 0), 0) >= maxPageBytes;
+  checkComplete(changes, after, Math.min(after + (isFull ? rows.length : limit), newest));
   return logged;
 }
 

@@ -29,6 +29,20 @@ export const currentInstance = 'extract(epoch FROM pg_postmaster_start_time())::
 /** An SQL expression for the checksum of a row of the log. PostgreSQL 15 has no function for a CRC. */
 export const changeChecksum = 'substr(sha256(change), 1, 4)';
 
+/**
+ * An SQL condition for servers that do not verify their pages. Only those are searched for rows that a damaged index
+ * hides, because that search passes all deleted keys up to the next record.
+ */
+export const lacksChecksums = "current_setting('data_checksums') = 'off'";
+
+/**
+ * Scans pass deleted keys until a vacuum removes them from the index. By default, that waits until a fifth of the table
+ * is dead, and is skipped if few pages are affected.
+ */
+const vacuumSettings = `
+  autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.005, autovacuum_vacuum_cost_limit = 1000,
+  vacuum_index_cleanup = on`;
+
 /** The SQLSTATEs which mean that another process created the same objects concurrently. */
 const alreadyCreated: readonly string[] = ['23505', '42P06', '42P07', '42710', '42723'];
 
@@ -67,10 +81,10 @@ function createTables({ schema, entries, log, head }: Names): string {
     CREATE SCHEMA IF NOT EXISTS ${schema};
     CREATE TABLE ${entries} (
       key bytea PRIMARY KEY, value bytea NOT NULL, revision bigint NOT NULL, revision_copy bigint NOT NULL
-    );
+    ) WITH (${vacuumSettings});
     CREATE TABLE ${log} (
       revision bigint PRIMARY KEY, change bytea NOT NULL, checksum bytea NOT NULL, replaced bigint[] NOT NULL
-    );
+    ) WITH (${vacuumSettings});
     CREATE TABLE ${head} (
       id int PRIMARY KEY CHECK (id = 1),
       format int NOT NULL,
@@ -79,7 +93,9 @@ function createTables({ schema, entries, log, head }: Names): string {
       incarnation text NOT NULL,
       connects bigint NOT NULL,
       revision_sum numeric NOT NULL,
-      checksum bigint NOT NULL CHECK (checksum = revision + trimmed_to)
+      checksum bigint NOT NULL CHECK (checksum = revision + trimmed_to),
+      deleted_to bigint NOT NULL DEFAULT 0,
+      log_bytes bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 10);
     INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0, 0, 0)`;
 }
@@ -157,8 +173,10 @@ function createCommitBatch({ commitBatch, entries, log, head, varint }: Names): 
       WITH logged AS (
         INSERT INTO ${log} SELECT newest - cardinality(changes) + n, change, ${changeChecksum}, replaced::bigint[]
         FROM unnest(changes, all_formers) WITH ORDINALITY AS each (change, replaced, n)
+        RETURNING length(change) AS bytes
       ) UPDATE ${head}
-        SET revision = newest, checksum = checksum + newest - revision, revision_sum = revision_sum + added
+        SET revision = newest, checksum = checksum + newest - revision, revision_sum = revision_sum + added,
+          log_bytes = log_bytes + (SELECT coalesce(sum(bytes), 0) FROM logged)
         WHERE id = 1;
       COMMIT;
     END`;
@@ -175,7 +193,7 @@ function findExpectedRow(entries: string): string {
       SELECT key, value INTO seen_key, seen_value FROM ${entries}
         WHERE key >= keys[i] AND key < operands[i] ORDER BY key LIMIT 1;
       -- A damaged key in the index can end a scan early, but only if the scan has an upper bound.
-      IF NOT FOUND THEN
+      IF NOT FOUND AND ${lacksChecksums} THEN
         SELECT key, value INTO seen_key, seen_value
           FROM (SELECT key, value FROM ${entries} WHERE key >= keys[i] ORDER BY key LIMIT 1) AS following
           WHERE key < operands[i];

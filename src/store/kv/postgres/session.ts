@@ -34,8 +34,8 @@ type Connection = { readonly client: pg.Client; running: number };
 
 /**
  * The settings of every connection.
- * - Sequential scans are disabled, because a plan that was made for an empty table would still be used once the table
- *   is large.
+ * - Sequential, bitmap and parallel scans are disabled. They read far more than a page needs, and a plan that was made
+ *   for an empty table would still be used once the table is large.
  * - JIT is off, because disabling sequential scans inflates the estimated cost of scanning `head`. PostgreSQL would
  *   then compile each query, which takes 60 ms.
  * - A batch must see what was committed while it waited for the lock, which requires the level "read committed".
@@ -47,6 +47,8 @@ type Connection = { readonly client: pg.Client; running: number };
 const settings = (callTimeoutMs: number) => `
   SET synchronous_commit = on;
   SET enable_seqscan = off;
+  SET enable_bitmapscan = off;
+  SET max_parallel_workers_per_gather = 0;
   SET jit = off;
   SET plan_cache_mode = force_generic_plan;
   SET default_transaction_isolation = 'read committed';

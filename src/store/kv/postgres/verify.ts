@@ -9,14 +9,13 @@ import { compareBytes, emptyBytes, successor } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Entry, RangeResult, Revision } from '../kv.ts';
 import { damage, type VerifiedSoFar } from '../single-copy.ts';
-import { damagedIndex, type RangeRow, rangeOf, rangeStatement, readHead, readLog } from './rows.ts';
+import { damagedIndex, type RangeRow, type Reader, rangeOf, rangeStatement, readHead, readLog } from './rows.ts';
 import type { Names } from './schema.ts';
-import type { Session } from './session.ts';
 
 const pageRows = 500;
 
-/** All pages are read in one session, so they come from one server. */
-type Source = { readonly session: Session; readonly names: Names };
+/** All pages must come from one server. */
+type Source = { readonly session: Reader; readonly names: Names };
 
 export async function* verifyTables(source: Source): AsyncGenerator<VerifiedSoFar> {
   const { revision, trimmedTo, revisionSum } = await readHead(source.session, source.names);
@@ -66,8 +65,10 @@ async function readPage({ session, names }: Source, from: Uint8Array): Promise<R
 /** Returns the former revisions of the keys from `from` on that changed after `after`, up to `upTo`. */
 async function readReplaced(source: Source, from: Uint8Array, after: Revision, upTo: Revision): Promise<Revision[]> {
   const revisions: Revision[] = [];
-  for (let at = after; at < upTo; at += pageRows) {
+  for (let at = after; at < upTo; ) {
     const logged = await readLog(source.session, source.names, at, Math.min(pageRows, upTo - at)).catch(retryIfTrimmed);
+    if (logged.length === 0) throw damage('has lost its newest changes');
+    at += logged.length;
     for (const { change, replaced } of logged) {
       const keys = [...change.puts.map(({ key }) => key), ...change.deletes];
       for (const [place, key] of keys.entries())
@@ -85,8 +86,7 @@ function retryIfTrimmed(cause: unknown): never {
 /** Returns the revision after which the next page starts. */
 async function verifyLogPage({ session, names }: Source, after: Revision): Promise<Revision> {
   try {
-    await readLog(session, names, after, pageRows);
-    return after + pageRows;
+    return after + Math.max(1, (await readLog(session, names, after, pageRows)).length);
   } catch (error) {
     if (!isCopysetError(error, 'kv.compacted')) throw error;
     return (await readHead(session, names)).trimmedTo;

@@ -175,7 +175,7 @@ function create(database: DatabaseSync, incarnation: string): void {
   database.exec(`PRAGMA application_id = ${applicationId}; COMMIT`);
 }
 
-function scalar(database: DatabaseSync, sql: string): unknown {
+export function scalar(database: DatabaseSync, sql: string): unknown {
   return Object.values(database.prepare(sql).get() ?? {})[0];
 }
 

@@ -2,17 +2,20 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { successor } from '../../../base/bytes.ts';
 import { verifiedValue } from '../checksum.ts';
-import type { Change, Entry, RangeQuery, Revision } from '../kv.ts';
+import { type Change, type Entry, maxPageBytes, type RangeQuery, type RangeResult, type Revision } from '../kv.ts';
+import { bytesOfChange, bytesOfChanges, bytesOfEntry, firstPage } from '../pages.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
 import { prepareRows, type RowStatement } from './catalog-file.ts';
 import { changeOf } from './rows.ts';
 import { Searches } from './searches.ts';
 
-/**
- * The maximum number of rows that are packed into one blob. It keeps the blob far below SQLite's limit of 1 GB per
- * value.
- */
+/** The maximum number of rows that are packed into one blob. */
 const pageRows = 512;
+/** Larger values are read one by one, so that a blob is not much larger than a page. */
+const maxPackedValueBytes = maxPageBytes / pageRows;
+
+/** A row of a packed page has only its key if its value is large. */
+type PackedRow = Entry | Pick<Entry, 'key'>;
 
 export class SqliteReader {
   readonly #database: DatabaseSync;
@@ -36,27 +39,23 @@ export class SqliteReader {
     return this.#searches.find(key)?.entry;
   }
 
-  /** Returns up to `limit` + 1 entries. The extra entry shows that the range has more. */
-  range({ from, to, limit }: RangeQuery): Entry[] {
-    if (limit === 1) return this.#searches.firstTwo(from, to);
+  range(query: RangeQuery): Pick<RangeResult, 'entries' | 'more'> {
     const entries: Entry[] = [];
-    for (let start = from; entries.length <= limit; ) {
-      const rows = Math.min(pageRows, limit + 1 - entries.length);
-      const page = this.#readPage({ from: start, to, limit: rows });
-      for (const entry of page) entries.push(entry);
-      if (page.length > 0) start = successor((page.at(-1) as Entry).key);
-      if (page.length === rows) continue;
-      // The row at which SQLite stopped may have a damaged key that only seems to lie beyond the range.
-      if (this.#searches.firstTwo(start, to).length > 0) throw damage('left out records of a range');
-      break;
+    let bytes = 0;
+    for (const row of query.limit === 1 ? this.#searches.firstTwo(query.from, query.to) : this.#rowsOf(query)) {
+      const entry = 'value' in row ? row : this.get(row.key);
+      if (entry === undefined) throw damage('has a record that cannot be found by its key');
+      if (entries.length === query.limit || bytes >= maxPageBytes) return { entries, more: true };
+      entries.push(entry);
+      bytes += bytesOfEntry(entry);
     }
-    return entries;
+    return { entries, more: false };
   }
 
-  /** `upTo` must not exceed the newest revision. */
+  /** Returns the first page of these changes. `upTo` must not exceed the newest revision. */
   changes(after: Revision, upTo: Revision): Change[] {
-    const changes = this.#changes.all(after, upTo).map(changeOf);
-    checkComplete(changes, after, upTo);
+    const changes = firstPage(Iterator.from(this.#changes.iterate(after, upTo)).map(changeOf), bytesOfChange);
+    checkComplete(changes, after, bytesOfChanges(changes) < maxPageBytes ? upTo : after + changes.length);
     return changes;
   }
 
@@ -64,7 +63,21 @@ export class SqliteReader {
     this.#database.close();
   }
 
-  #readPage({ from, to, limit }: RangeQuery): Entry[] {
+  /** Yields up to `limit` + 1 rows. The extra row shows that the range has more. */
+  *#rowsOf({ from, to, limit }: RangeQuery): Generator<PackedRow> {
+    for (let [start, left] = [from, limit + 1]; left > 0; left -= pageRows) {
+      const rows = Math.min(pageRows, left);
+      const page = this.#readPage({ from: start, to, limit: rows });
+      yield* page;
+      if (page.length > 0) start = successor((page.at(-1) as PackedRow).key);
+      if (page.length === rows) continue;
+      // The row at which SQLite stopped may have a damaged key that only seems to lie beyond the range.
+      if (this.#searches.firstTwo(start, to).length > 0) throw damage('left out records of a range');
+      return;
+    }
+  }
+
+  #readPage({ from, to, limit }: RangeQuery): PackedRow[] {
     const row = to === undefined ? this.#openPage.get(from, limit) : this.#boundedPage.get(from, to, limit);
     const [bytes, numbers, rows] = row as [Uint8Array | null, string | null, number];
     const page = bytes === null ? [] : splitPage(bytes, JSON.parse(`[${numbers ?? ''}]`) as number[]);
@@ -83,7 +96,9 @@ export class SqliteReader {
  */
 function packedPage(where: string): string {
   const numbers = `length(key) || ',' || length(value) || ',' || CAST(revision AS INTEGER)`;
-  const rows = `SELECT key, value, revision FROM entries WHERE ${where} ORDER BY key LIMIT ?`;
+  const isLarge = `length(value) > ${maxPackedValueBytes}`;
+  const columns = `key, iif(${isLarge}, x'', value) AS value, iif(${isLarge}, 0, revision) AS revision`;
+  const rows = `SELECT ${columns} FROM entries WHERE ${where} ORDER BY key LIMIT ?`;
   return `SELECT CAST(group_concat(key || value, '') AS BLOB), group_concat(${numbers}), count(*) FROM (${rows})`;
 }
 
@@ -91,14 +106,15 @@ function packedPage(where: string): string {
  * Splits a packed page into entries, which are views of the same buffer. `numbers` contains the key length, value
  * length and revision of each row.
  */
-function splitPage(bytes: Uint8Array, numbers: readonly number[]): Entry[] {
-  const entries: Entry[] = [];
+function splitPage(bytes: Uint8Array, numbers: readonly number[]): PackedRow[] {
+  const entries: PackedRow[] = [];
   let at = 0;
   for (let index = 0; index < numbers.length; index += 3) {
     const valueAt = at + (numbers[index] as number);
     const end = valueAt + (numbers[index + 1] as number);
     const [key, revision] = [bytes.subarray(at, valueAt), numbers[index + 2] as number];
-    entries.push({ key, value: verifiedValue(key, bytes.subarray(valueAt, end), revision), revision });
+    if (end === valueAt) entries.push({ key });
+    else entries.push({ key, value: verifiedValue(key, bytes.subarray(valueAt, end), revision), revision });
     at = end;
   }
   return entries;

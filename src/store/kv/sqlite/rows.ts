@@ -21,14 +21,14 @@ export function count(tally: Tally, stored: unknown, sign: 1 | -1): void {
 }
 
 /** The only row of `meta`, which every transaction updates. */
-export type Meta = KvStatus &
+export type Meta = Required<KvStatus> &
   Tally & {
     readonly format: number;
     /** True if a restore has not finished, so that the tables are incomplete. */
     readonly restoring: boolean;
   };
 
-export const emptyState = { revision: 0, trimmedTo: 0, records: 0, digest: 0, restoring: false } as const;
+export const emptyState = { revision: 0, trimmedTo: 0, logBytes: 0, records: 0, digest: 0, restoring: false } as const;
 
 const metaKey = utf8('meta');
 

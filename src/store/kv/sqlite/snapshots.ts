@@ -1,140 +1,170 @@
-/** Reads the whole file, for the snapshots of the journals and for verification. */
+/**
+ * Reads the whole file, for the snapshots of the journals and for verification. The process that writes the file holds
+ * no transaction between pages. The write-ahead log would grow for as long, and its checkpoint would hold the thread.
+ */
 
+import { statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { emptyBytes, successor } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
 import type { Entry } from '../kv.ts';
-import { checkKeyOrder, damage, runVerification, type VerifiedSoFar } from '../single-copy.ts';
+import { damage, runVerification, type VerifiedSoFar } from '../single-copy.ts';
 import { entryBatches } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
-import { checkSchema, openConnection, prepareRows, readMeta, sqliteError } from './catalog-file.ts';
+import { checkSchema, openConnection, readMeta, sqliteError } from './catalog-file.ts';
+import { FormerRows } from './former-rows.ts';
 import { SqliteReader } from './reader.ts';
-import { count, entryOf, type Meta, selectEntries, type Tally } from './rows.ts';
-import { RunningTally } from './running-tally.ts';
+import type { Meta, Tally } from './rows.ts';
+import { type RowChange, RunningTally } from './running-tally.ts';
 import type { Transactions } from './transactions.ts';
 
 const changesPerTurn = 64;
+const maxWalGrowthBytes = 64 * MiB;
 
-type Pinned = Disposable & { readonly database: DatabaseSync; readonly meta: Meta };
+type Scan = {
+  readonly database: DatabaseSync;
+  /** The state when the scan began. */
+  readonly meta: Meta;
+  readonly restores: number | undefined;
+  readonly running: RunningTally;
+  readonly resources: DisposableStack;
+};
 
-/** Verifies a file without changing it. This is safe while a server uses the file. */
+/** Verifies a file without changing it, in one transaction. Rejects with `busy` if a server writes much meanwhile. */
 export function verifyCatalogFile(path: string, options: VerifyOptions = {}): Promise<Verification> {
-  const snapshots = new Snapshots(path, (error) => sqliteError(error, path));
-  return runVerification(snapshots.verify(undefined, options), options);
+  const walBytes = () => statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
+  async function* steps(): AsyncGenerator<VerifiedSoFar> {
+    const maxBytes = walBytes() + maxWalGrowthBytes;
+    for await (const step of new Snapshots(path, undefined, (error) => sqliteError(error, path)).verify(options)) {
+      if (walBytes() > maxBytes)
+        throw new CopysetError('busy', `a server is writing to ${path}; run \`copyset catalog verify\` instead`);
+      yield step;
+    }
+  }
+  return runVerification(steps(), options);
 }
 
-/** Each snapshot reads through a new connection, so SQLite's cache cannot hide damage from it. */
+/** Each scan reads through a new connection, so SQLite's cache cannot hide damage from it. */
 export class Snapshots {
   readonly #path: string;
+  readonly #writes: Transactions | undefined;
   readonly #translate: (error: unknown) => CopysetError;
-  readonly #open = new Set<DatabaseSync>();
+  readonly #open = new Set<DisposableStack>();
 
-  /** `translate` receives every error of a read. */
-  constructor(path: string, translate: (error: unknown) => CopysetError) {
+  /** `writes` are those of this process. `translate` receives every error of a read. */
+  constructor(path: string, writes: Transactions | undefined, translate: (error: unknown) => CopysetError) {
     this.#path = path;
+    this.#writes = writes;
     this.#translate = translate;
   }
 
   /**
-   * Yields all entries at the time of the call. `written` is what this process last committed. If a record is missing
-   * or outdated, the iteration rejects after the last batch, so the caller must not publish anything before that.
+   * Yields all entries at the time of the call. If a record is missing or outdated, the iteration rejects after the
+   * last batch, so the caller must not publish anything before that.
    */
-  take(written: Meta): AsyncGenerator<readonly Entry[]> {
-    return this.#inTurns(this.#pin(written), verifiedBatches, {});
+  take(): AsyncGenerator<readonly Entry[]> {
+    const scan = this.#begin();
+    const former = scan.resources.adopt(new FormerRows(this.#path), (rows) => rows.close());
+    const follow = (changes: readonly RowChange[]) => {
+      for (const { key, removed } of changes)
+        if (removed !== undefined && removed.revision <= scan.meta.revision && !scan.running.hasPassed(key))
+          former.add(removed);
+    };
+    scan.resources.use(this.#writes?.inform({ follow }));
+    return this.#inTurns(scan, this.#batches(scan, former), {});
   }
 
-  /** With `writes`, no snapshot is held between pages, because the write-ahead log would grow for as long. */
-  async *verify(writes: Transactions | undefined, options: CallOptions): AsyncGenerator<VerifiedSoFar> {
-    const restores = writes?.restores;
-    function* steps(pinned: Pinned): Generator<VerifiedSoFar> {
-      if (writes !== undefined) pinned.database.exec('COMMIT');
-      for (const step of verifyTables(pinned, writes)) {
-        yield step;
-        writes?.refuseFailed();
-        if (writes?.restores !== restores) throw new CopysetError('busy', 'a restore interrupted the verification');
-      }
-    }
-    yield* this.#inTurns(this.#pin(writes?.meta), steps, options);
+  async *verify(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
+    const scan = this.#begin();
+    yield* this.#inTurns(scan, this.#verifyTables(scan), options);
   }
 
   close(): void {
-    for (const database of this.#open) database.close();
-    this.#open.clear();
+    for (const resources of this.#open) resources.dispose();
   }
 
-  #pin(written: Meta | undefined): Pinned {
-    const database = openConnection(this.#path, { readOnly: true });
-    this.#open.add(database);
-    const release = () => {
-      if (this.#open.delete(database)) database.close();
-    };
+  #begin(): Scan {
+    const writes = this.#writes;
+    const resources = new DisposableStack();
+    const database = resources.use(openConnection(this.#path, { readOnly: true }));
+    this.#open.add(resources);
+    resources.defer(() => this.#open.delete(resources));
     try {
-      database.exec('BEGIN');
-      checkSchema(database, this.#path); // The first read pins the state that the transaction sees.
+      if (writes === undefined) database.exec('BEGIN');
+      checkSchema(database, this.#path);
       const meta = readMeta(database);
-      if (written !== undefined && !isDeepStrictEqual(meta, written)) throw damage('has lost its newest changes');
-      return { database, meta, [Symbol.dispose]: release };
+      if (writes !== undefined && !isDeepStrictEqual(meta, writes.meta)) throw damage('has lost its newest changes');
+      const running = new RunningTally(database);
+      resources.use(writes?.inform(running));
+      return { database, meta, restores: writes?.restores, running, resources };
     } catch (error) {
-      release();
+      resources.dispose();
       throw this.#translate(error);
     }
   }
 
-  async *#inTurns<T>(pinned: Pinned, read: (pinned: Pinned) => Iterable<T>, call: CallOptions): AsyncGenerator<T> {
-    using _ = pinned;
+  /** Lets other work run after each step. A step without a result is undefined. */
+  async *#inTurns<T>(scan: Scan, steps: Iterable<T | undefined>, call: CallOptions): AsyncGenerator<T> {
+    using _ = scan.resources;
     try {
-      for (const step of read(pinned)) {
-        yield step;
+      this.#refuseInterrupted(scan);
+      for (const step of steps) {
+        if (step !== undefined) yield step;
         await nextTurn();
         throwIfAborted(call.signal);
-        if (!this.#open.has(pinned.database)) throw new CopysetError('closed', 'the store was closed');
+        this.#refuseInterrupted(scan);
       }
     } catch (error) {
       throwIfAborted(call.signal);
       throw this.#translate(error);
     }
   }
-}
 
-function* verifyTables(pinned: Pinned, writes: Transactions | undefined): Generator<VerifiedSoFar> {
-  const meta = () => (writes ?? pinned).meta;
-  const running = new RunningTally(pinned.database);
-  using _ = writes?.inform(running);
-  do yield { revision: meta().revision, records: running.tally.records };
-  while (running.readPage());
-  checkTally(running.tally, meta());
-  const { revision, records } = meta();
-  yield { revision, records };
-  const reader = new SqliteReader(pinned.database);
-  for (let after = meta().trimmedTo; after < revision; after = Math.max(after + changesPerTurn, meta().trimmedTo)) {
-    reader.changes(after, Math.min(after + changesPerTurn, revision));
+  #refuseInterrupted({ resources, restores }: Scan): void {
+    if (resources.disposed) throw new CopysetError('closed', 'the store was closed');
+    this.#writes?.refuseFailed();
+    if (this.#writes?.restores !== restores)
+      throw new CopysetError('busy', 'a restore interrupted a scan of the catalog');
+  }
+
+  *#batches(scan: Scan, former: FormerRows): Generator<readonly Entry[] | undefined> {
+    const { running, meta } = scan;
+    let records = 0;
+    for (let { from } = running; from !== undefined; { from } = running) {
+      const unchanged = running.readPage().filter(({ revision }) => revision <= meta.revision);
+      if (unchanged.length === 0) yield undefined;
+      for (const batch of entryBatches(former.mergedWith(unchanged, from, running.from))) {
+        records += batch.length;
+        yield batch;
+      }
+    }
+    checkTally(running.tally, (this.#writes ?? scan).meta);
+    if (records !== meta.records)
+      throw new CopysetError('busy', `a snapshot has ${records} records instead of ${meta.records}`);
+  }
+
+  *#verifyTables(scan: Scan): Generator<VerifiedSoFar> {
+    const meta = () => (this.#writes ?? scan).meta;
+    const { running } = scan;
+    while (running.from !== undefined) {
+      yield { revision: meta().revision, records: running.tally.records };
+      running.readPage();
+    }
+    checkTally(running.tally, meta());
+    const { revision, records } = meta();
     yield { revision, records };
+    const reader = new SqliteReader(scan.database);
+    for (let after = meta().trimmedTo; after < revision; after = Math.max(after, meta().trimmedTo)) {
+      after += reader.changes(after, Math.min(after + changesPerTurn, revision)).length;
+      yield { revision, records };
+    }
   }
-}
-
-function* verifiedBatches({ database, meta }: Pinned): Generator<readonly Entry[]> {
-  const tally = { records: 0, digest: 0 };
-  let from = emptyBytes;
-  for (const batch of entryBatches(countedEntries(database, tally))) {
-    checkKeyOrder(batch, { from });
-    from = successor((batch.at(-1) as Entry).key);
-    yield batch;
-  }
-  checkTally(tally, meta);
 }
 
 function checkTally(tally: Tally, meta: Meta): void {
   if (tally.records !== meta.records) throw damage(`has ${tally.records} records instead of ${meta.records}`);
   if (tally.digest !== meta.digest) throw damage('has outdated records');
-}
-
-function* countedEntries(database: DatabaseSync, tally: Tally): Generator<Entry> {
-  for (const row of prepareRows(database, `${selectEntries} ORDER BY key`).iterate()) {
-    const entry = entryOf(row);
-    count(tally, row[0], 1);
-    yield entry;
-  }
 }

@@ -27,10 +27,12 @@ import {
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
+import { bytesOfChanges, bytesOfEntry } from '../pages.ts';
 import { runVerification, sharedConfirmation, type VerifiedSoFar } from '../single-copy.ts';
 import { batchBytes, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { createCatalogFile, ensureSchema, openConnection, sqliteError, translated } from './catalog-file.ts';
+import { ReadBudget } from './read-budget.ts';
 import { type EntryCacheLimits, ReadCache } from './read-cache.ts';
 import { SqliteReader } from './reader.ts';
 import { Snapshots } from './snapshots.ts';
@@ -59,9 +61,8 @@ const queueLimits: CommitQueueLimits = {
 const cacheLimits: EntryCacheLimits = { maxEntries: 8192, maxBytes: 8 * MiB };
 const pageCache = 'PRAGMA cache_size = -16384';
 const maxWaitingWriters = 1024;
-const trimStep = 512;
-/** SQLite reads without waiting, so a long scan must pause after this many entries, or no request would be served. */
-const entriesPerTurn = 500;
+/** One call of `maintain` returns up to 4 MiB. Its steps are small, because SQLite searches a list for each page. */
+const shrinking = { steps: 32, pagesPerStep: 32 };
 
 /**
  * Opens or creates the file. Rejects damaged files, files of other programs or newer formats, and old SQLite versions.
@@ -70,14 +71,25 @@ export async function openSqliteKv(options: SqliteKvOptions): Promise<SqliteKv> 
   const { path, reserveBytes = 0 } = options;
   createCatalogFile(path);
   try {
-    return openFile(options);
+    return await openFile(options);
   } catch (error) {
     if (!isCopysetError(error, 'disk.full') || !new Reserve(path, reserveBytes).give()) throw error;
     return openFile(options);
   }
 }
 
-function openFile(options: SqliteKvOptions): SqliteKv {
+async function openFile(options: SqliteKvOptions): Promise<SqliteKv> {
+  const kv = connect(options);
+  try {
+    await kv.dropPartialRestore();
+    return kv;
+  } catch (error) {
+    await kv.close();
+    throw error;
+  }
+}
+
+function connect(options: SqliteKvOptions): SqliteKv {
   const { path, random, synchronous = 'normal' } = options;
   const database = openConnection(path, { readOnly: false });
   try {
@@ -100,6 +112,8 @@ export class SqliteKv implements StagingKv {
   readonly #reader: SqliteReader;
   readonly #cache = new ReadCache(cacheLimits);
   readonly #snapshots: Snapshots;
+  /** Damage that these scans find does not make the store fail. */
+  readonly #examinations: Snapshots;
   readonly #failed = Promise.withResolvers<CopysetError>();
   readonly #turn = new Semaphore('writes to the catalog', 1, maxWaitingWriters);
   readonly #queue = new CommitQueue({
@@ -108,7 +122,7 @@ export class SqliteKv implements StagingKv {
     gather: () => nextTurn(),
   });
   readonly #confirm = sharedConfirmation(this);
-  #entriesSinceTurn = 0;
+  readonly #budget = new ReadBudget();
   #restoring = false;
   /** Why all calls are refused: the store has failed or was closed. */
   #refusal: CopysetError | undefined;
@@ -122,16 +136,16 @@ export class SqliteKv implements StagingKv {
       reserveBytes,
       onFailure: (error) => this.#onFailure(error),
     });
-    if (this.#transactions.meta.restoring) this.#transactions.run((writer) => writer.dropPartialRestore());
     const reading = openConnection(path, { readOnly: true });
     reading.exec(pageCache);
     this.#reader = new SqliteReader(reading);
-    this.#snapshots = new Snapshots(path, (error) => this.#transactions.failOnDamage(error));
+    this.#snapshots = new Snapshots(path, this.#transactions, (error) => this.#transactions.failOnDamage(error));
+    this.#examinations = new Snapshots(path, this.#transactions, (error) => sqliteError(error, path));
   }
 
   get #status(): KvStatus {
-    const { incarnation, trimmedTo, revision } = this.#transactions.meta;
-    return { incarnation, trimmedTo, revision };
+    const { incarnation, trimmedTo, revision, logBytes } = this.#transactions.meta;
+    return { incarnation, trimmedTo, revision, logBytes };
   }
 
   get isFull(): boolean {
@@ -148,27 +162,24 @@ export class SqliteKv implements StagingKv {
   }
 
   async get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
+    if (this.#budget.isSpent) await this.#budget.renew();
     this.#admitRead(options);
     checkKey(key, this.limits);
-    return this.#cache.get(key) ?? this.#transactions.read(() => this.#get(key));
+    const entry = this.#cache.get(key) ?? this.#transactions.read(() => this.#get(key));
+    this.#budget.spend(1, entry?.value.byteLength ?? 0);
+    return entry;
   }
 
   async range(query: RangeQuery, options: CallOptions = {}): Promise<RangeResult> {
-    if (query.limit > 1 && this.#entriesSinceTurn >= entriesPerTurn) {
-      await nextTurn();
-      this.#entriesSinceTurn = 0;
-    }
+    // A read of one entry waits for one turn at most, so it overtakes a crowd of listings.
+    if (this.#budget.isSpent) await this.#budget.renew();
+    while (query.limit > 1 && this.#budget.isSpent) await this.#budget.renew();
     this.#admitRead(options);
     checkRange(query);
-    const { revision } = this.#status;
-    const first = this.#cache.first(query);
-    if (first !== undefined) return { entries: first.entries, revision, more: first.more };
-    const entries = this.#transactions.read(() => this.#reader.range(query));
-    const more = entries.length > query.limit;
-    if (more) entries.pop();
-    this.#entriesSinceTurn += entries.length;
-    this.#cache.keepFirst(query, { entries, more });
-    return { entries, revision, more };
+    const { entries, more } = this.#cache.first(query) ?? this.#transactions.read(() => this.#range(query));
+    const bytes = entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
+    this.#budget.spend(entries.length, bytes);
+    return { entries, revision: this.#status.revision, more };
   }
 
   async commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
@@ -178,10 +189,14 @@ export class SqliteKv implements StagingKv {
   }
 
   async changes(after: Revision, limit: number, options: CallOptions = {}): Promise<readonly Change[]> {
+    while (this.#budget.isSpent) await this.#budget.renew();
     this.#admitRead(options);
     checkChanges(after, limit);
     checkNotTrimmed(after, this.#status);
-    return this.#transactions.read(() => this.#reader.changes(after, Math.min(after + limit, this.#status.revision)));
+    const upTo = Math.min(after + limit, this.#status.revision);
+    const changes = this.#transactions.read(() => this.#reader.changes(after, upTo));
+    this.#budget.spend(changes.length, bytesOfChanges(changes));
+    return changes;
   }
 
   async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
@@ -189,12 +204,12 @@ export class SqliteKv implements StagingKv {
     checkTrim(upTo, this.#status.revision);
     if (upTo <= this.#status.trimmedTo) return;
     await this.#write(options, (writer) => writer.trimTo(upTo));
-    while (await this.#write(options, (writer) => writer.forget(upTo, trimStep))) await nextTurn();
+    while (await this.#write(options, (writer) => writer.forget(upTo), batchBytes / 4)) await nextTurn();
   }
 
-  /** Checks whether a full disk has free space again. Call this periodically. */
+  /** Shrinks a file with many free pages, and checks whether a full disk has space again. Call this periodically. */
   async maintain(options: CallOptions = {}): Promise<void> {
-    if (!this.isFull) return;
+    if (!this.isFull) return this.#shrink(options);
     this.#admit(options);
     using _ = await this.#turn.acquire(1, options);
     this.#transactions.refuseFailed();
@@ -209,6 +224,12 @@ export class SqliteKv implements StagingKv {
   /** Damage makes the store fail, as it does in any other read. */
   verify(options: VerifyOptions = {}): Promise<Verification> {
     return runVerification(this.#verifySteps(options), options);
+  }
+
+  /** Works like `verify`, but the store keeps serving its intact records if there is damage. */
+  async examine(options: VerifyOptions = {}): Promise<Verification> {
+    this.#admitRead(options);
+    return runVerification(this.#examinations.verify(options), options);
   }
 
   confirmReads(_since: Revision, options: CallOptions = {}): Promise<void> {
@@ -233,11 +254,12 @@ export class SqliteKv implements StagingKv {
     const fresh = checkReplay(changes, this.#status.revision);
     this.#cache.forget(fresh);
     this.#transactions.run((writer) => redo(writer, fresh), bytesOf(fresh));
+    await nextTurn();
   }
 
   async snapshot(options: CallOptions = {}): Promise<KvSnapshot> {
     this.#admitRead(options);
-    return { status: this.#status, batches: this.#snapshots.take(this.#transactions.meta) };
+    return { status: this.#status, batches: this.#snapshots.take() };
   }
 
   async restore(snapshot: KvSnapshot, options: CallOptions = {}): Promise<void> {
@@ -249,15 +271,25 @@ export class SqliteKv implements StagingKv {
     try {
       await this.#fill(snapshot, options);
     } catch (error) {
-      this.#dropPartialRestore();
+      // If this fails too, the next start removes the partial restore.
+      await this.dropPartialRestore().catch((cause: unknown) =>
+        this.#transactions.fail(sqliteError(cause, this.#path)),
+      );
       throw error;
     } finally {
       this.#restoring = false;
     }
   }
 
+  /** Deletes the result of an interrupted restore, if any, and returns to revision 0. No other call may be writing. */
+  async dropPartialRestore(): Promise<void> {
+    if (!this.#transactions.meta.restoring) return;
+    await this.#clear();
+    this.#transactions.run((writer) => writer.endRestore(this.#status));
+  }
+
   async #fill({ status, batches }: KvSnapshot, { signal }: CallOptions): Promise<void> {
-    this.#transactions.run((writer) => writer.beginRestore());
+    await this.#clear();
     for await (const batch of batches) {
       throwIfAborted(signal);
       this.#transactions.run((writer) => writer.insertEntries(batch), batchBytes);
@@ -266,11 +298,16 @@ export class SqliteKv implements StagingKv {
     this.#transactions.run((writer) => writer.endRestore(status));
   }
 
-  #dropPartialRestore(): void {
-    try {
-      this.#transactions.run((writer) => writer.dropPartialRestore());
-    } catch (error) {
-      this.#transactions.fail(sqliteError(error, this.#path)); // The next start removes the partial restore.
+  async #clear(): Promise<void> {
+    this.#transactions.run((writer) => writer.beginRestore());
+    while (this.#transactions.run((writer) => writer.clearSome(), batchBytes / 4)) await nextTurn();
+  }
+
+  async #shrink(options: CallOptions): Promise<void> {
+    const { steps, pagesPerStep } = shrinking;
+    for (let step = 0; step < steps && this.#refusal === undefined && this.#transactions.hasExcessPages; step++) {
+      await this.#write(options, (writer) => writer.vacuum(pagesPerStep), 2 * pagesPerStep * pageBytes);
+      await nextTurn();
     }
   }
 
@@ -314,23 +351,29 @@ export class SqliteKv implements StagingKv {
     return entry;
   }
 
+  #range(query: RangeQuery): Pick<RangeResult, 'entries' | 'more'> {
+    const page = this.#reader.range(query);
+    this.#cache.keepFirst(query, page);
+    return page;
+  }
+
   async #commitGroup(commits: readonly Commit[]): Promise<readonly CommitResult[]> {
     const batch = await this.#stage(commits, {});
     await batch.accept();
     return batch.results;
   }
 
-  /** Runs one transaction after the writes that are already waiting. */
-  async #write<T>(options: CallOptions, work: (writer: SqliteWriter) => T): Promise<T> {
+  /** Runs one transaction after the writes that are already waiting. `bytes` estimates how much it writes. */
+  async #write<T>(options: CallOptions, work: (writer: SqliteWriter) => T, bytes = 0): Promise<T> {
     using _ = await this.#turn.acquire(1, options);
     this.#transactions.refuseFailed();
-    return this.#transactions.run(work);
+    return this.#transactions.run(work, bytes);
   }
 
   async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
     this.#admitRead(options);
     this.#transactions.checkFiles();
-    yield* this.#snapshots.verify(this.#transactions, options);
+    yield* this.#snapshots.verify(options);
     this.#transactions.refuseFailed();
   }
 
@@ -343,6 +386,7 @@ export class SqliteKv implements StagingKv {
     await this.#queue.idle();
     using _ = await this.#turn.acquire();
     this.#snapshots.close();
+    this.#examinations.close();
     this.#reader.close();
     this.#transactions.close();
   }

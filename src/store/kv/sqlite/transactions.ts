@@ -11,9 +11,19 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { withChecksum } from '../checksum.ts';
 import type { MutableState } from '../evaluate.ts';
 import type { Change, Entry, KvStatus, Put, Revision } from '../kv.ts';
-import { checkCatalogFile, identifyCatalogFile, onDisk, readMeta, sqliteError, translated } from './catalog-file.ts';
+import { firstPage } from '../pages.ts';
+import {
+  checkCatalogFile,
+  identifyCatalogFile,
+  onDisk,
+  prepareRows,
+  readMeta,
+  scalar,
+  sqliteError,
+  translated,
+} from './catalog-file.ts';
 import { count, emptyState, encodeLogged, encodeMeta, type Meta } from './rows.ts';
-import type { RowChange, RunningTally } from './running-tally.ts';
+import type { Follower, RowChange } from './running-tally.ts';
 import { Searches } from './searches.ts';
 
 export type TransactionOptions = {
@@ -30,6 +40,9 @@ export const pageBytes = 4096;
 const overheadBytes = 5 * pageBytes;
 /** Free pages returned to the file system per call. */
 const vacuumPages = 256;
+/** The file keeps this many free pages for new records, or a quarter of its size if that is more. */
+const minSparePages = 2048;
+const deletesPerStep = 512;
 
 export class Transactions {
   readonly #path: string;
@@ -62,10 +75,14 @@ export class Transactions {
     return this.#failure !== undefined;
   }
 
-  /** Tells the tally about all commits, until the result is disposed of. */
-  inform(tally: RunningTally): Disposable {
-    this.#writer.followers.add(tally);
-    return { [Symbol.dispose]: () => this.#writer.followers.delete(tally) };
+  get hasExcessPages(): boolean {
+    return this.read(() => this.#writer.hasExcessPages);
+  }
+
+  /** Tells the follower about all commits, until the result is disposed of. */
+  inform(follower: Follower): Disposable {
+    this.#writer.followers.add(follower);
+    return { [Symbol.dispose]: () => this.#writer.followers.delete(follower) };
   }
 
   /** The number of restores that have begun. */
@@ -214,7 +231,7 @@ export class Transactions {
  * The only connection that writes. A staged batch is an open transaction, invisible to readers until its COMMIT.
  */
 export class SqliteWriter implements MutableState {
-  readonly followers = new Set<RunningTally>();
+  readonly followers = new Set<Follower>();
   restores = 0;
   readonly #database: DatabaseSync;
   readonly #begin: StatementSync;
@@ -245,6 +262,11 @@ export class SqliteWriter implements MutableState {
 
   get committed(): Meta {
     return this.#committed;
+  }
+
+  get hasExcessPages(): boolean {
+    const pages = Number(scalar(this.#database, 'PRAGMA page_count'));
+    return Number(scalar(this.#database, 'PRAGMA freelist_count')) > Math.max(minSparePages, pages / 4);
   }
 
   begin(): void {
@@ -300,7 +322,9 @@ export class SqliteWriter implements MutableState {
   }
 
   record(change: Change): void {
-    this.#log.run(change.revision, encodeLogged(change));
+    const logged = encodeLogged(change);
+    this.#log.run(change.revision, logged);
+    this.#meta.logBytes += logged.byteLength;
     this.#meta.revision = change.revision;
   }
 
@@ -313,32 +337,32 @@ export class SqliteWriter implements MutableState {
     this.#meta.trimmedTo = Math.max(this.#meta.trimmedTo, revision);
   }
 
-  /**
-   * Deletes at most `steps` of the oldest revisions from the log, but none after `upTo`. Returns false if there was
-   * nothing to delete.
-   */
-  forget(upTo: Revision, steps: number): boolean {
-    const oldest = this.#database.prepare('SELECT min(revision) AS revision FROM log').get()?.revision ?? null;
-    if (oldest === null || Number(oldest) > upTo) return false;
-    const last = Math.min(upTo, Number(oldest) + steps - 1);
-    return this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(last).changes > 0;
+  /** Deletes a page of the oldest changes, but none after `upTo`. Returns false if there was nothing to delete. */
+  forget(upTo: Revision): boolean {
+    const oldest = `SELECT revision, length(change) FROM log WHERE revision <= ? ORDER BY revision LIMIT ${deletesPerStep}`;
+    const rows = firstPage(prepareRows(this.#database, oldest).all(upTo), ([, bytes]) => Number(bytes));
+    if (rows.length === 0) return false;
+    for (const [, bytes] of rows) this.#meta.logBytes = Math.max(0, this.#meta.logBytes - Number(bytes));
+    return this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(Number(rows.at(-1)?.[0])).changes > 0;
   }
 
-  /** Deletes the whole content and marks the file as incomplete until `endRestore`. */
+  /** Marks the file as incomplete until `endRestore`. Then call `clearSome` until it returns false. */
   beginRestore(): void {
     this.restores += 1;
-    this.#database.exec('DELETE FROM entries; DELETE FROM log');
     this.#meta = { ...this.#meta, ...emptyState, restoring: true };
+  }
+
+  /** Deletes a part of the content, and returns false once the tables are empty. */
+  clearSome(): boolean {
+    const some = `DELETE FROM entries WHERE key IN (SELECT key FROM entries LIMIT ${deletesPerStep})`;
+    if (this.forget(Number.MAX_SAFE_INTEGER) || this.#database.prepare(some).run().changes > 0) return true;
+    // Rows with damaged keys may be left.
+    this.#database.exec('DELETE FROM entries; DELETE FROM log');
+    return false;
   }
 
   endRestore({ revision, incarnation }: KvStatus): void {
     this.#meta = { ...this.#meta, revision, trimmedTo: revision, incarnation, restoring: false };
-  }
-
-  /** Deletes the result of an interrupted restore and returns to revision 0. */
-  dropPartialRestore(): void {
-    this.beginRestore();
-    this.#meta.restoring = false;
   }
 
   close(): void {
@@ -362,7 +386,7 @@ export class SqliteWriter implements MutableState {
    */
   #uncount(key: Uint8Array): boolean {
     const found = this.#searches.find(key);
-    if (found !== undefined) this.#count({ key, stored: found.row[0] as Uint8Array, sign: -1 });
+    if (found !== undefined) this.#count({ key, stored: found.row[0] as Uint8Array, sign: -1, removed: found.entry });
     return found !== undefined;
   }
 }
