@@ -142,7 +142,7 @@ export class Life {
       onLost: (id) => this.#release(id),
     });
     this.#journalScrubber = new JournalScrubber({
-      catalog: { journals: () => kv.journalStatus().places, scrubJournals: (options) => kv.scrubJournals(options) },
+      catalog: { kv, journals: () => kv.journalStatus().places, scrubJournals: (options) => kv.scrubJournals(options) },
       jobs: ground.jobs,
       clock: ground.clock,
       log,

@@ -59,7 +59,12 @@ async function examineRunning(admin: AdminService, status: StoreStatus, director
   let damage: CatalogFinding | undefined;
   if (directory !== undefined) {
     await becomeFileOwner(directory);
-    damage = await examineSqlite(directory);
+    try {
+      damage = await examineSqlite(directory);
+    } catch (error) {
+      if (!isCopysetError(error, 'busy')) throw error;
+      return examineRunning(admin, status); // The server writes too much for another process to read the whole file.
+    }
     // Journals that are being written cannot be compared reliably.
     const loss = isReadOnly && damage === undefined ? await examineJournals(directory) : undefined;
     if (loss !== undefined && loss.state !== 'lost') return loss;

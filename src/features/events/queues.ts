@@ -83,16 +83,16 @@ export function hasDroppedLately(queue: Pick<EventQueueRecord, 'droppedAtMs'> | 
  * because the oldest events may be delivered while the others are counted.
  */
 async function countQueue(rules: QueueRules, options: CallOptions) {
-  const starts: Uint8Array[] = [];
+  const starts: { readonly from: Uint8Array; readonly index: number }[] = [];
   let count = 0;
   for await (const page of pagesOf(rules, options)) {
-    starts.push(Uint8Array.from(page[0]?.key ?? []));
+    starts.push({ from: Uint8Array.from(page[0]?.key ?? []), index: count });
     count += page.length;
   }
   const last = count - rules.maxWaiting - 1;
-  const from = starts[Math.floor(last / pageSize)];
+  const { from, index = 0 } = starts.findLast((start) => start.index <= last) ?? {};
   if (from === undefined) return { count, lastExcess: undefined };
-  const query = { from, to: eventsFor(rules.webhook).to, limit: (last % pageSize) + 1 };
+  const query = { from, to: eventsFor(rules.webhook).to, limit: last - index + 1 };
   const { entries } = await rules.kv.range(query, options);
   // If the page has lost its beginning, the queue is getting shorter, and the next round decides.
   const isIntact = entries[0] !== undefined && equalBytes(entries[0].key, from);

@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest';
 import { utf8 } from '../../base/bytes.ts';
+import { systemClock } from '../../base/clock.ts';
+import { FaultSchedule } from '../../base/fault-schedule.ts';
 import { seededRandom } from '../../base/random.ts';
+import { withKvFaults } from '../kv/faults/faulty-kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { copyCatalog } from './copy-catalog.ts';
 
@@ -56,4 +59,21 @@ test('the record of the active process belongs to each catalog alone', async () 
   await to.commit({ put: [{ key: utf8('A'), value: utf8('to') }] });
   expect(await copyCatalog(from, to)).toBe(0);
   expect((await to.get(utf8('A')))?.value).toEqual(utf8('to'));
+});
+
+test('a copy survives a failed page and a lost commit', async () => {
+  const [from, to] = [newKv(), newKv()];
+  await fill(from, 2_000, 1);
+  const faults = { schedule: new FaultSchedule({ seed: 1 }), clock: systemClock };
+  faults.schedule.force('range', 'error', 3);
+  faults.schedule.force('commit', 'torn', 2);
+  await copyCatalog(withKvFaults(from, faults), withKvFaults(to, faults), { clock: systemClock });
+  expect(await contentOf(to)).toEqual(await contentOf(from));
+});
+
+test('a large copy does not stay in the change log of the target', async () => {
+  const [from, to] = [newKv(), newKv()];
+  for (let at = 0; at < 40; at++) await from.commit({ put: [{ key: utf8(`O${at}`), value: new Uint8Array(500_000) }] });
+  expect(await copyCatalog(from, to)).toBe(40);
+  expect((await to.status()).logBytes).toBeLessThan(10_000_000);
 });

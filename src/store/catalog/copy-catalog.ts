@@ -5,14 +5,18 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
+import type { Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { Commit, Entry, Kv, Put } from '../kv/kv.ts';
+import type { Commit, Entry, Kv, Put, RangeResult } from '../kv/kv.ts';
+import { untilAnswered } from '../kv/retried-reads.ts';
 import { keyPrefixes } from './codec/keys.ts';
 import { logCursorKey } from './records/bucket-log.ts';
 
 export type CopyOptions = CallOptions & {
-  /** Called with the number of entries that were compared since the last call. */
+  /** Called with the number of the source's entries that were read since the last call. */
   readonly onProgress?: ((entries: number) => void) | undefined;
+  /** With a clock, the calls that a database does not answer are repeated. */
+  readonly clock?: Clock;
   /** If true, the differences are only counted, and nothing is written. */
   readonly onlyCompares?: boolean;
 };
@@ -21,11 +25,13 @@ const entriesPerPage = 1_000;
 /** A batch is sent when it reaches this size. That leaves room in the commit for one more value of maximum size. */
 const bytesPerCommit = 512 * 1024;
 const parallelCommits = 32;
+/** Nobody reads the target's change log, which would otherwise become as large as the catalog. */
+const bytesPerTrim = 16 * 1024 * 1024;
 
 /** Copies all entries that `isCopied` accepts. Resolves with the number of entries that were different. */
 export async function copyCatalog(from: Pick<Kv, 'range'>, to: Kv, options: CopyOptions = {}): Promise<number> {
   const writer = new BatchWriter(to, options);
-  const [left, right] = [new EntryReader(from, options), new EntryReader(to, options)];
+  const [left, right] = [new EntryReader(from, options), new EntryReader(to, { ...options, onProgress: undefined })];
   let [source, target] = [await left.next(), await right.next()];
   while (source !== undefined || target !== undefined) {
     const order = compareKeys(source, target);
@@ -38,6 +44,10 @@ export async function copyCatalog(from: Pick<Kv, 'range'>, to: Kv, options: Copy
   }
   await writer.finish();
   return writer.differences;
+}
+
+function patiently<T>(call: () => Promise<T>, { clock, signal }: CopyOptions): Promise<T> {
+  return clock === undefined ? call() : untilAnswered(call, clock, { signal });
 }
 
 /** A missing entry sorts last. */
@@ -63,18 +73,18 @@ export function isRestored({ key }: Pick<Entry, 'key'>): boolean {
   return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
 }
 
-/** Reads the entries that are copied, in key order. */
+/** Reads the entries that are copied, in key order and one page ahead. */
 class EntryReader {
   readonly #kv: Pick<Kv, 'range'>;
   readonly #options: CopyOptions;
-  #from: Uint8Array = new Uint8Array(0);
+  #coming: Promise<RangeResult> | undefined;
   #page: readonly Entry[] = [];
   #at = 0;
-  #isEnd = false;
 
   constructor(kv: Pick<Kv, 'range'>, options: CopyOptions) {
     this.#kv = kv;
     this.#options = options;
+    this.#coming = this.#request(new Uint8Array(0));
   }
 
   /** Returns the next entry of the current page, or undefined at the end of the page. */
@@ -83,18 +93,22 @@ class EntryReader {
   }
 
   async next(): Promise<Entry | undefined> {
-    while (!this.#isEnd) {
-      const { entries, more } = await this.#kv.range({ from: this.#from, limit: entriesPerPage }, this.#options);
+    while (this.#coming !== undefined) {
+      const { entries, more } = await this.#coming;
       this.#page = entries.filter(isCopied);
       this.#at = 0;
-      this.#isEnd = !more;
-      const last = entries.at(-1);
-      if (last !== undefined) this.#from = successor(last.key);
+      this.#coming = more ? this.#request(successor((entries.at(-1) as Entry).key)) : undefined;
       this.#options.onProgress?.(entries.length);
       const first = this.takeBuffered();
       if (first !== undefined) return first;
     }
     return undefined;
+  }
+
+  #request(from: Uint8Array): Promise<RangeResult> {
+    const page = patiently(() => this.#kv.range({ from, limit: entriesPerPage }, this.#options), this.#options);
+    page.catch(() => undefined); // `next` throws the error, unless the copy has failed before.
+    return page;
   }
 }
 
@@ -105,6 +119,7 @@ class BatchWriter {
   #puts: Put[] = [];
   #deletes: Uint8Array[] = [];
   #bytes = 0;
+  #untrimmedBytes = 0;
   #failure: CopysetError | undefined;
   differences = 0;
 
@@ -146,14 +161,22 @@ class BatchWriter {
     if (this.#puts.length + this.#deletes.length === 0) return;
     this.#puts = [];
     this.#deletes = [];
+    this.#untrimmedBytes += this.#bytes;
     this.#bytes = 0;
     const permit = await this.#running.acquire(1, this.#options);
     void this.#commit(commit).finally(() => permit.release());
+    if (this.#untrimmedBytes < bytesPerTrim) return;
+    this.#untrimmedBytes = 0;
+    await patiently(() => this.#trim(), this.#options);
+  }
+
+  async #trim(): Promise<void> {
+    await this.#kv.trim((await this.#kv.status(this.#options)).revision, this.#options);
   }
 
   async #commit(commit: Commit): Promise<void> {
     try {
-      const { committed } = await this.#kv.commit(commit, this.#options);
+      const { committed } = await patiently(() => this.#kv.commit(commit, this.#options), this.#options);
       if (!committed) throw new CopysetError('conflict', 'another process writes the catalog');
     } catch (error) {
       this.#failure ??= toCopysetError(error);

@@ -19,6 +19,7 @@ import { readRecord } from '../catalog/stored.ts';
 import type { Verification } from '../kv/verification.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import { surveyCatalog } from '../startup/catalog/verify-catalog.ts';
+import { ScrubTimes } from './catalog-scrub-times.ts';
 import type { Duties } from './duties.ts';
 
 type CatalogScrubberOptions = {
@@ -31,8 +32,6 @@ type CatalogScrubberOptions = {
   readonly scrubPeriodMs: number;
 };
 
-/** The time of the last scrub is not stored, so the first one runs early. */
-const firstScrubAfterMs = 3_600_000;
 const minPollMs = 5_000;
 const pausePerTimeTaken = 9;
 const maxRecordedProblems = 20;
@@ -43,12 +42,13 @@ export class CatalogScrubber {
   #known: readonly string[] = [];
   /** Whether the record lacks them, because the damage has also kept it from being written. */
   #isUnrecorded = false;
-  #dueMs: number;
+  readonly #times: ScrubTimes;
   #pollAtMs = 0;
 
   constructor(options: CatalogScrubberOptions) {
     this.#options = options;
-    this.#dueMs = options.clock.monotonicMs() + Math.min(firstScrubAfterMs, options.scrubPeriodMs);
+    const { catalog, clock, scrubPeriodMs } = options;
+    this.#times = new ScrubTimes('catalog scrub', { kv: catalog.kv, clock }, scrubPeriodMs);
     // This metric does not come from the status, which a damaged record can make fail.
     options.metrics.observed('copyset_catalog_damaged', '1 while damage to the catalog stops deletions.', () => [
       { value: Number(this.#known.length > 0) },
@@ -56,17 +56,17 @@ export class CatalogScrubber {
   }
 
   async round(call: CallOptions): Promise<void> {
-    const { clock, duties, jobs, scrubPeriodMs } = this.#options;
+    const { clock, duties, jobs } = this.#options;
     await this.#recordMetDamage(call);
     const beganMs = clock.monotonicMs();
     if (beganMs < this.#pollAtMs || (!duties.isCoordinator() && this.#known.length === 0)) return;
     this.#pollAtMs = beganMs + minPollMs;
-    const isDue = (await this.#read(call)).length > 0 || beganMs >= this.#dueMs;
+    const isDue = (await this.#read(call)).length > 0 || (await this.#times.isDue(call));
     if (!isDue || !(duties.isCoordinator() || this.#isUnrecorded)) return;
     const work = async (job: JobControl) => void (await this.scrub(job));
     try {
       await jobs.finished(jobs.start({ kind: 'catalog-verify', unit: 'records', inBackground: true }, work), call);
-      this.#dueMs = beganMs + scrubPeriodMs;
+      await this.#times.record(beganMs, { ...call, isComplete: this.#known.length === 0 });
     } finally {
       const nowMs = clock.monotonicMs();
       this.#pollAtMs = nowMs + Math.max(minPollMs, pausePerTimeTaken * (nowMs - beganMs));

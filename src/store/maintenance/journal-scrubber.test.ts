@@ -22,6 +22,7 @@ async function scrubber() {
   const paces: number[] = [];
   const chosen: unknown[] = [];
   const catalog: ConstructorParameters<typeof JournalScrubber>[0]['catalog'] = {
+    kv,
     journals: () => kv.journalStatus().places,
     scrubJournals: (options) => {
       paces.push(options.bytesPerSecond);
@@ -29,12 +30,14 @@ async function scrubber() {
       return kv.scrubJournals(options);
     },
   };
-  const scrubbing = new JournalScrubber({ catalog, jobs: new Jobs(clock), clock, log, metrics, periodMs });
-  const pass = async (ms: number) => {
+  const start = (own = new MetricRegistry()) =>
+    new JournalScrubber({ catalog, jobs: new Jobs(clock), clock, log, metrics: own, periodMs });
+  const scrubbing = start(metrics);
+  const pass = async (ms: number, running = scrubbing) => {
     await machine.time.until(clock.sleep(ms), ms + 1);
-    await machine.until(scrubbing.round(new AbortController().signal));
+    await machine.until(running.round(new AbortController().signal));
   };
-  return { machine, kv, scrubbing, pass, lines, metrics, paces, chosen };
+  return { machine, kv, scrubbing, start, pass, lines, metrics, paces, chosen };
 }
 
 test('the journals are read soon after a start, and then once per period', async () => {
@@ -48,6 +51,14 @@ test('the journals are read soon after a start, and then once per period', async
   await pass(4000);
   expect(paces).toHaveLength(2);
   expect(lines).toEqual([]);
+});
+
+test('a server that restarts often scrubs once per period', async () => {
+  const { start, pass, paces } = await scrubber();
+  for (const scrubs of [1, 1, 2, 2]) {
+    await pass(hourMs + 1000, start());
+    expect(paces).toHaveLength(scrubs);
+  }
 });
 
 test('damage is logged, counted and repaired, and only that journal is read again soon', async () => {

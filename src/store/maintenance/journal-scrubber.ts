@@ -12,9 +12,10 @@ import { MiB } from '../../base/units.ts';
 import type { Damage } from '../kv/journal/member.ts';
 import type { JournalScrub, ScrubOptions } from '../kv/journal/scrub.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
+import { ScrubTimes } from './catalog-scrub-times.ts';
 
 export type JournalScrubberOptions = {
-  readonly catalog: Pick<OpenCatalog, 'scrubJournals' | 'journals'>;
+  readonly catalog: Pick<OpenCatalog, 'kv' | 'scrubJournals' | 'journals'>;
   readonly jobs: Jobs;
   readonly clock: Clock;
   readonly log: Log;
@@ -28,8 +29,6 @@ export type JournalScrubberOptions = {
 const minBytesPerSecond = 8 * MiB;
 /** The rate of a scrub that an operator has started and is waiting for. */
 const manualBytesPerSecond = 256 * MiB;
-/** The first scrub runs early, because a starting server reads the logs but only part of the snapshots. */
-const firstScrubAfterMs = 3_600_000;
 /** Journals that were damaged or could not be read are checked again after this time. */
 const recheckAfterMs = 600_000;
 
@@ -38,7 +37,7 @@ export class JournalScrubber {
   readonly #found: Counter;
   /** Damage that was already logged. */
   readonly #loggedDamage = new Map<VolumeId, Damage>();
-  #dueMs: number;
+  readonly #times: ScrubTimes;
   /** The journals to check again before the next full scrub. */
   #toRecheck: readonly VolumeId[] = [];
   #recheckAtMs = 0;
@@ -49,15 +48,16 @@ export class JournalScrubber {
       'copyset_journal_damage_found_total',
       'Number of scrubs that found damage in the journal.',
     );
-    this.#dueMs = options.clock.monotonicMs() + Math.min(firstScrubAfterMs, options.periodMs);
+    this.#times = new ScrubTimes('journal scrub', { kv: options.catalog.kv, clock: options.clock }, options.periodMs);
   }
 
   /** Logs the progress of repairs, and scrubs when it is due. */
   async round(signal: AbortSignal): Promise<void> {
-    const { clock, jobs, periodMs } = this.#options;
+    const { catalog, clock, jobs, periodMs } = this.#options;
+    if (catalog.journals().length === 0) return;
     this.#logDamageChanges();
     const nowMs = clock.monotonicMs();
-    const isDue = nowMs >= this.#dueMs;
+    const isDue = await this.#times.isDue({ signal });
     if (!isDue && (this.#toRecheck.length === 0 || nowMs < this.#recheckAtMs)) return;
     const only = isDue ? undefined : this.#toRecheck;
     const work = async (job: JobControl) => {
@@ -65,7 +65,7 @@ export class JournalScrubber {
       this.#toRecheck = scrubs.filter(({ outcome }) => outcome !== 'whole').map(({ id }) => id);
     };
     await jobs.finished(jobs.start({ kind: 'journal-scrub', unit: 'bytes', inBackground: true }, work), { signal });
-    if (isDue) this.#dueMs = nowMs + periodMs;
+    if (isDue) await this.#times.record(nowMs, { signal, isComplete: this.#toRecheck.length === 0 });
     this.#recheckAtMs = nowMs + Math.min(recheckAfterMs, periodMs);
   }
 

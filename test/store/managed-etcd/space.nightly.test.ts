@@ -85,6 +85,17 @@ test(
   timeoutMs,
 );
 
+test('a catalog that has no room left can still be moved', { timeout: timeoutMs }, async () => {
+  await using stack = new AsyncDisposableStack();
+  const url = String(stack.adopt(await postgres.start(), (engine) => engine.stop()).options.catalog);
+  await using site = await ManagedSite.create({ disks: 1 });
+  const a = await site.init('a');
+  await restartWithQuota(a, quotaBytes);
+  await expect(fillCatalog(a, 2 * quotaBytes)).rejects.toMatchObject({ code: 'disk.full' });
+  expect(await a.run('catalog', 'migrate', url)).toMatchObject({ code: 0 });
+  await untilLogged(a, 'The catalog was moved to');
+});
+
 test('a node frees a member at the quota itself, because no store can run then', async () => {
   await using site = await ManagedSite.create({ disks: 3 });
   const a = await site.init('a');

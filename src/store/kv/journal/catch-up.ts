@@ -24,18 +24,19 @@ export type CatchUp = {
   readonly damaged: (id: VolumeId) => void;
 };
 
-const applyBytes = 4 * 1024 * 1024;
+/** Applying this much holds the thread for some tens of milliseconds. */
+const applyBytes = 256 * 1024;
 
 /** Resolves when `inner` is up to date. Rejects with `journal.damaged` if no snapshot is readable. */
 export async function catchUp({ inner, history, progress, damaged }: CatchUp): Promise<void> {
   const { revision, incarnation } = await inner.status();
-  const { tail, chain, base, incarnation: ours } = history.journal;
+  const { tail, chain, incarnation: ours } = history.journal;
   const meter = new Meter(history.bytes, progress);
   if (incarnation !== ours || revision < chain.revision) {
     const restored = await restoreNewest({ inner, history, damaged }, meter);
     await replay(inner, history.records(restored), meter);
   } else if (revision < tail.revision) {
-    await replay(inner, history.records(revision < base.revision ? chain.after : base.sequence), meter);
+    await replay(inner, history.records(history.sequenceBefore(revision)), meter);
   }
   const reached = (await inner.status()).revision;
   assert(reached === tail.revision, `the store is at revision ${reached}, its journal ends at ${tail.revision}`);
@@ -147,6 +148,23 @@ export class AdoptedHistory {
   records(after: number): AsyncGenerator<EncodedRecord> {
     const { place, view } = this.#source;
     return readRecords({ place, storeId: this.#storeId, files: view.files, after, until: this.tail.sequence });
+  }
+
+  /** Returns a recent sequence after which all changes above `revision` follow. */
+  sequenceBefore(revision: number): number {
+    const { base, chain } = this.journal;
+    const starts = this.#source.view.files.flatMap(({ header, until }) =>
+      header !== undefined && header.previous.sequence <= Math.min(until, this.tail.sequence) ? header.previous : [],
+    );
+    // Files from before the snapshot may be left from another history.
+    const points = [
+      base,
+      ...starts.filter(({ sequence, term }) => sequence > base.sequence && term.number >= base.term.number),
+    ];
+    return Math.max(
+      chain.after,
+      ...points.filter((point) => point.revision <= revision).map(({ sequence }) => sequence),
+    );
   }
 
   /** Whether the method `from` can be called with this sequence. */

@@ -84,6 +84,9 @@ function numbersAfter(names: readonly string[], prefix: string): number[] {
     .toSorted((left, right) => left - right);
 }
 
+/** One sync of a whole snapshot would delay the syncs of the log beyond their timeout. */
+const bytesPerSync = 32 * 1024 * 1024;
+
 /** Appends to a file. */
 export class FileAppender {
   readonly #file: DiskFile;
@@ -97,6 +100,7 @@ export class FileAppender {
     const at = this.bytes;
     this.bytes += pieces.reduce((sum, piece) => sum + piece.byteLength, 0);
     await this.#file.write(pieces, at);
+    if (Math.floor(this.bytes / bytesPerSync) > Math.floor(at / bytesPerSync)) await this.#file.sync();
   }
 }
 

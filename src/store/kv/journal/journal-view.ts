@@ -3,7 +3,8 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
-import { HistoryWalk } from './core/history.ts';
+import type { KvStatus } from '../kv.ts';
+import { HistoryWalk, type Point } from './core/history.ts';
 import type { JournalReport } from './core/recovery.ts';
 import { checkIdentity, logName, logNumbers, type ReadablePlace, snapshotName, snapshotSequences } from './files.ts';
 import type { LogFileView } from './log-file.ts';
@@ -24,12 +25,22 @@ export type JournalView = {
   /** Size of logs and snapshots. */
   readonly bytes: number;
   readonly logBytes: number;
+  /** True if some records were skipped. */
+  readonly isPartial: boolean;
   readonly problems: readonly JournalProblem[];
+};
+
+/** Lets a reader skip old log files whose changes the database has. Only a scrub then finds damage within them. */
+export type Skipping = {
+  readonly database: KvStatus;
+  /** At least this much of the end of the log is read. */
+  readonly readBytes: number;
 };
 
 export type ReadingOptions = CallOptions & {
   /** Problems after this sequence are ignored. Set this for a journal that is being written. */
   readonly upTo?: number | undefined;
+  readonly skipping?: Skipping | undefined;
 };
 
 type ReadContext = {
@@ -51,7 +62,8 @@ export async function readJournal(
   const reading: ReadContext = { place, storeId, names: await place.disk.list('', options), problems: [] };
   const base = await newestSnapshot(reading, options);
   const walk = new HistoryWalk(base);
-  const files = await walkFiles(reading, { ...options, walk });
+  const skipping = options.skipping?.database.incarnation === base?.status.incarnation ? options.skipping : undefined;
+  const files = await walkFiles(reading, { ...options, walk, skipping });
   const logBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const snapshotBytes = await snapshotBytesOf(reading, options);
   return {
@@ -60,6 +72,7 @@ export async function readJournal(
     synced: walk.synced,
     files,
     logBytes,
+    isPartial: walk.hasSkipped,
     bytes: logBytes + snapshotBytes,
     problems: reading.problems,
   };
@@ -107,7 +120,7 @@ async function newestSnapshot(
  */
 async function walkFiles(
   { place, storeId, names, problems }: ReadContext,
-  { upTo = Number.POSITIVE_INFINITY, walk, ...options }: ReadingOptions & { readonly walk: HistoryWalk },
+  { upTo = Number.POSITIVE_INFINITY, walk, skipping, ...options }: ReadingOptions & { readonly walk: HistoryWalk },
 ): Promise<LogFileView[]> {
   await using open = new AsyncDisposableStack();
   const scans: { file: LogFileView; scan: LogScan }[] = [];
@@ -121,14 +134,41 @@ async function walkFiles(
     scans.unshift({ file: { name, fileNumber, bytes: scan.fileBytes, header, until }, scan });
     until = Math.min(until, header?.previous.sequence ?? until);
   }
-  for (const { file, scan } of scans) await walkFile(file, scan, { walk, problems, upTo });
-  return scans.map(({ file }) => file);
+  const files = scans.map(({ file }) => file);
+  for (const [at, { file, scan }] of scans.entries()) {
+    const skipTo = skipping && skippableEnd(file, files.slice(at + 1), walk, skipping);
+    await walkFile(file, scan, { walk, problems, upTo, skipTo });
+  }
+  return files;
 }
+
+/** Returns the last point of the file, which the next header names, unless the file must be read to its end. */
+function skippableEnd(
+  file: LogFileView,
+  later: readonly LogFileView[],
+  walk: HistoryWalk,
+  { database, readBytes }: Skipping,
+): Point | undefined {
+  const [end, newest] = [later[0]?.header?.previous, later.at(-1)?.header];
+  if (end?.sequence !== file.until || later[0]?.fileNumber !== file.fileNumber + 1 || newest === undefined)
+    return undefined;
+  // A header can lack a change of the set only until the next commit.
+  const hasSameSet = newest.previous.revision > end.revision && newest.set.number === walk.sets.at(-1)?.set.number;
+  const isOld = later.reduce((sum, { bytes }) => sum + bytes, 0) >= readBytes;
+  return hasSameSet && isOld && end.revision <= database.revision ? end : undefined;
+}
+
+type FileWalk = {
+  readonly walk: HistoryWalk;
+  readonly problems: JournalProblem[];
+  readonly upTo: number;
+  readonly skipTo: Point | undefined;
+};
 
 async function walkFile(
   { name, header, until }: LogFileView,
   { frames }: LogScan,
-  { walk, problems, upTo }: { readonly walk: HistoryWalk; readonly problems: JournalProblem[]; readonly upTo: number },
+  { walk, problems, upTo, skipTo }: FileWalk,
 ): Promise<void> {
   if (header !== undefined && header.previous.sequence > until) return;
   if (header !== undefined) walk.file(header.previous, header.set);
@@ -139,6 +179,7 @@ async function walkFile(
     if (isMissed) problems.push({ file: name, problem: `unreadable bytes before ${frame.position}` });
     last = frame.record.point.sequence;
     if (last <= until) walk.record(seenIn(frame));
+    if (skipTo !== undefined && walk.skip(frame.record.point, skipTo)) return;
   }
 }
 

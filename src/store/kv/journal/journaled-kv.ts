@@ -77,7 +77,9 @@ async function recoverWhenPossible(
 ): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return await recover(context, group, journals);
+      const skipping = { database: await context.inner.status(), readBytes: context.limits.startReadBytes };
+      // The first attempt may have failed because of damage in a file that it had skipped.
+      return await recover(context, group, journals, attempt === 1 ? skipping : undefined);
     } catch (error) {
       if (waitFor !== undefined && isCopysetError(error, 'journal.missing', 'journal.damaged')) await waitFor(error);
       else if (attempt >= maxAttempts || !isCopysetError(error, ...transientCodes)) throw error;

@@ -164,8 +164,8 @@ export type PauseOptions = CallOptions & {
 
 /**
  * Adds pauses to the writing of a snapshot, which takes seconds of CPU time for a large catalog and would otherwise
- * delay requests. The pauses stop if many commits arrive, because an open snapshot forces the store to retain
- * everything that is written in the meantime. That is 5 KB per commit, or 13 GB after 3 million commits.
+ * delay requests. The pauses stop if many commits arrive, because the store retains the records that they replace,
+ * and the log cannot be shortened until the snapshot is complete.
  */
 export async function* withPauses<T>(
   batches: AsyncIterable<T>,

@@ -27,6 +27,8 @@ export type JournalLimits = CommitQueueLimits & {
   readonly snapshotBytes: number;
   /** A snapshot is also written when there are more log files than this, because every start creates a new file. */
   readonly maxLogFiles: number;
+  /** A start reads at least this much of the end of each log, and skips older files if it can. */
+  readonly startReadBytes: number;
   /** The disk space that is reserved for each journal and freed when its disk is full. With 0, nothing is reserved. */
   readonly reserveBytes: number;
   /** While the disks are full, a commit with deletes can put up to this many bytes. */
@@ -49,6 +51,7 @@ export const defaultJournalLimits: JournalLimits = {
   rotateBytes: 64 * MiB,
   snapshotBytes: 64 * MiB,
   maxLogFiles: 64,
+  startReadBytes: 64 * MiB,
   reserveBytes: 4 * MiB,
   fullPutBytes: 4096,
   maintainIntervalMs: 1000,

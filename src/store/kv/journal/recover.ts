@@ -35,7 +35,7 @@ import { createJournals, recreateJournals } from './create-journals.ts';
 import type { JournalPlace } from './files.ts';
 import { copyJournal, extendJournal, holdSnapshot } from './fill-journal.ts';
 import type { JournalGroup } from './group.ts';
-import { readJournal } from './journal-view.ts';
+import { readJournal, type Skipping } from './journal-view.ts';
 import type { Member, OpenedJournal } from './member.ts';
 import type { JournalContext } from './options.ts';
 import { diskWithTimeouts } from './read-disk.ts';
@@ -45,9 +45,10 @@ export async function recover(
   context: JournalContext,
   group: JournalGroup,
   places: readonly JournalPlace[],
+  skipping?: Skipping,
 ): Promise<void> {
   throwIfAborted(context.stopping);
-  const found = await Promise.all(places.map((place) => inspect(context, group.member(place))));
+  const found = await Promise.all(places.map((place) => inspect(context, group.member(place), skipping)));
   const shown = markOutdated({ reports: found.map(({ report }) => report), inner: await context.inner.status() });
   const findings = found.map((finding, at) => ({ ...finding, report: shown.reports[at] ?? finding.report }));
   const decision = decideRecovery(shown.reports, shown.inner);
@@ -55,6 +56,9 @@ export async function recover(
     const history = historyOf(context, findings, decision.source);
     return adopt(context, group, { findings, decision, history });
   }
+  // A loss is judged only after all files were read.
+  if (decision.kind !== 'create' && findings.some(({ source }) => source?.view.isPartial))
+    return recover(context, group, places);
   if (decision.kind === 'create') await createJournals(context, findings);
   else {
     const remaining = findings.some(isReachable) ? findRemaining(shown) : undefined;
@@ -76,14 +80,14 @@ function isReachable({ source }: Finding): boolean {
  * Locks and reads one journal. If its disk does not answer, the journal counts as missing, and the hung call continues
  * in the background.
  */
-async function inspect(context: JournalContext, member: Member): Promise<Finding> {
+async function inspect(context: JournalContext, member: Member, skipping: Skipping | undefined): Promise<Finding> {
   const { clock, limits, storeId } = context;
   const { id } = member;
   member.end('missing');
   try {
     await lockJournal(context, member);
     const place = { id, disk: diskWithTimeouts(member.place.disk, clock, limits.inspectTimeoutMs) };
-    const view = await readJournal(place, storeId);
+    const view = await readJournal(place, storeId, { skipping });
     member.foundRevision ??= endOf(view.report)?.revision;
     return { member, report: view.report, source: { place, view }, error: undefined };
   } catch (cause) {

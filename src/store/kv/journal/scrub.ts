@@ -15,6 +15,8 @@ export type ScrubOptions = CallOptions &
   Omit<ReadRate, 'clock'> & {
     /** Restricts the scrub to these journals. By default, all journals are scrubbed. */
     readonly only?: readonly VolumeId[] | undefined;
+    /** This is asked when damage was found. If it resolves with false, the journal is left as it is. */
+    readonly mayRepair?: () => Promise<boolean>;
   };
 
 /** The result of scrubbing one journal. */
@@ -22,8 +24,8 @@ export type JournalScrub = {
   readonly id: VolumeId;
   readonly path: string;
   /**
-   * `damaged` means that the journal is being repaired. `unread` means that it is inactive or could not be read in
-   * time.
+   * `damaged` means that the journal is being repaired. `unread` means that it is inactive, could not be read in
+   * time, or must not be repaired yet.
    */
   readonly outcome: 'whole' | 'damaged' | 'unread';
   readonly problems: readonly JournalProblem[];
@@ -69,6 +71,8 @@ async function scrubMember(task: ScrubTask): Promise<JournalScrub> {
     if (result.kind === 'unread') return scrub('unread', [problem(result.why)]);
     if (result.kind === 'read' && result.problems.length === 0) return scrub('whole');
     if (at < maxChecks) continue;
+    if ((await task.options.mayRepair?.()) === false || member.attempt !== attempt)
+      return scrub('unread', result.kind === 'read' ? result.problems : [problem(result.why)]);
     if (result.kind === 'read') {
       member.setDamage({ found: result.problems.map(describe).join('; ') });
       return scrub('damaged', result.problems);

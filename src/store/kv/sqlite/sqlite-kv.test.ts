@@ -12,11 +12,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, describe, expect, test } from 'vitest';
-import { utf8 } from '../../../base/bytes.ts';
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import type { ErrorCode } from '../../../base/errors.ts';
-import { seededRandom } from '../../../base/random.ts';
+import { pick, seededRandom } from '../../../base/random.ts';
+import { everything } from '../conformance/support.conformance.ts';
 import { kvConformance } from '../kv.conformance.ts';
-import type { Kv } from '../kv.ts';
+import type { Commit, Entry, Kv } from '../kv.ts';
 import { stagingConformance } from '../staging.conformance.ts';
 import { readMeta, refuseOldSqlite, sqliteError } from './catalog-file.ts';
 import { encodeMeta } from './rows.ts';
@@ -47,16 +48,56 @@ kvConformance('sqlite', () => openAt(newPath(), 'full'), {
 stagingConformance('sqlite', openNew, { runs: 30 });
 
 describe('sqlite', () => {
-  test('a long scan lets other work run', async () => {
+  test.each<[string, (kv: Kv) => Promise<unknown>]>([
+    ['pages', (kv) => kv.range({ from: utf8('key'), limit: 500 })],
+    ['first entries', (kv) => kv.range({ from: utf8('key'), limit: 1 })],
+    ['keys', (kv) => kv.get(utf8('key'))],
+    ['changes', (kv) => kv.changes(0, 1)],
+  ])('a loop that reads %s lets other work run', async (_, read) => {
     const kv = await openNew();
-    await Promise.all(Array.from({ length: 500 }, (_, at) => kv.commit({ put: [pair(`key ${at}`)] })));
+    await kv.commit({ put: [pair('key')] });
     let hasRun = false;
     setImmediate(() => {
       hasRun = true;
     });
-    for (let page = 0; page < 4; page++) await kv.range({ from: utf8('key'), limit: 500 });
+    for (let call = 0; call < 300; call++) await read(kv);
     expect(hasRun).toBe(true);
     await kv.close();
+  });
+
+  test('a snapshot has the rows that commits replace meanwhile, and does not hold up checkpoints', async () => {
+    const kv = await openNew();
+    const change = (commitOf: (at: number) => Commit) =>
+      Promise.all(Array.from({ length: 900 }, (_, at) => kv.commit(commitOf(at))));
+    const outline = ({ key, value, revision }: Entry) => `${fromUtf8(key)} ${value.byteLength} ${revision}`;
+    // These rows exceed the cache of the scratch database.
+    await change((at) => ({ put: [pair(`key ${at}`, 4_000)] }));
+    const before = (await everything(kv)).map(outline);
+    using other = new DatabaseSync(pathOf(kv));
+    const seen: string[] = [];
+    for await (const batch of (await kv.snapshot()).batches) {
+      seen.push(...batch.map(outline));
+      await change((at) =>
+        pick(random, [{ put: [pair(`key ${at}`), pair(`key ${at}+`)] }, { delete: [utf8(`key ${at}`)] }, {}]),
+      );
+      const result = other.prepare('PRAGMA wal_checkpoint(PASSIVE)').get();
+      expect(result?.checkpointed).toBe(result?.log);
+    }
+    expect(seen).toEqual(before);
+    await kv.close();
+  });
+
+  test('the file shrinks after its records and changes are deleted', async () => {
+    const kv = await openNew();
+    const puts = Array.from({ length: 12 }, (_, at) => pair(`key ${at}`, 500_000));
+    await Promise.all(puts.map((each) => kv.commit({ put: [each] })));
+    await kv.commit({ delete: puts.map(({ key }) => key) });
+    expect((await kv.status()).logBytes).toBeGreaterThan(6_000_000);
+    await kv.trim(13);
+    expect((await kv.status()).logBytes).toBe(0);
+    await kv.maintain();
+    await kv.close();
+    expect(statSync(pathOf(kv)).size).toBeLessThan(9_000_000);
   });
 
   test('a verification follows commits, rollbacks and trims, and does not hold up checkpoints', async () => {

@@ -152,6 +152,10 @@ export class SqliteKv implements StagingKv {
     return this.#transactions.isFull;
   }
 
+  get records(): number {
+    return this.#transactions.meta.records;
+  }
+
   get hasFailed(): boolean {
     return this.#transactions.hasFailed;
   }
@@ -229,6 +233,7 @@ export class SqliteKv implements StagingKv {
   /** Works like `verify`, but the store keeps serving its intact records if there is damage. */
   async examine(options: VerifyOptions = {}): Promise<Verification> {
     this.#admitRead(options);
+    this.#transactions.checkFiles();
     return runVerification(this.#examinations.verify(options), options);
   }
 
@@ -372,7 +377,7 @@ export class SqliteKv implements StagingKv {
 
   async *#verifySteps(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
     this.#admitRead(options);
-    this.#transactions.checkFiles();
+    this.#transactions.read(() => this.#transactions.checkFiles());
     yield* this.#snapshots.verify(options);
     this.#transactions.refuseFailed();
   }

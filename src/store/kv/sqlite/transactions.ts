@@ -123,9 +123,9 @@ export class Transactions {
     });
   }
 
-  /** Fails if the files were deleted or replaced. */
+  /** Throws `catalog.damaged` if the files were deleted or replaced. */
   checkFiles(): void {
-    this.read(() => checkCatalogFile(this.#path, this.#opened));
+    checkCatalogFile(this.#path, this.#opened);
   }
 
   /** Runs a read. Damage and I/O errors are considered permanent, so they make the whole store fail. */
@@ -339,8 +339,8 @@ export class SqliteWriter implements MutableState {
 
   /** Deletes a page of the oldest changes, but none after `upTo`. Returns false if there was nothing to delete. */
   forget(upTo: Revision): boolean {
-    const oldest = `SELECT revision, length(change) FROM log WHERE revision <= ? ORDER BY revision LIMIT ${deletesPerStep}`;
-    const rows = firstPage(prepareRows(this.#database, oldest).all(upTo), ([, bytes]) => Number(bytes));
+    const oldest = 'SELECT revision, length(change) FROM log WHERE revision <= ? ORDER BY revision LIMIT ?';
+    const rows = firstPage(prepareRows(this.#database, oldest).all(upTo, deletesPerStep), ([, bytes]) => Number(bytes));
     if (rows.length === 0) return false;
     for (const [, bytes] of rows) this.#meta.logBytes = Math.max(0, this.#meta.logBytes - Number(bytes));
     return this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(Number(rows.at(-1)?.[0])).changes > 0;

@@ -16,6 +16,8 @@ const databaseName = 'catalog.sqlite';
 const reserveBytes = 8 * 1024 * 1024;
 /** A start waits this long for the verification of the database. The rest is verified while requests are served. */
 const verifyWaitMs = 2_000;
+/** A larger catalog is left to the scrub, so that its start costs no more than that of a small one. */
+const maxRecordsAtStart = 250_000;
 
 export function databasePath(folder: string): string {
   return join(folder, databaseName);
@@ -25,7 +27,7 @@ export async function openDatabase({ folder, random, log }: DatabaseOptions): Pr
   await mkdir(folder, { recursive: true, mode: 0o700 });
   const path = databasePath(folder);
   try {
-    return await openVerified({ path, random, reserveBytes });
+    return await openVerified({ path, random, reserveBytes }, maxRecordsAtStart);
   } catch (error) {
     if (!isCopysetError(error, 'catalog.damaged')) throw error;
     log.warn('Catalog database is damaged. Rebuilding it from the journals.', { path, error });
@@ -35,9 +37,9 @@ export async function openDatabase({ folder, random, log }: DatabaseOptions): Pr
 }
 
 /** Opens a database and starts to verify it. Damage that is found only after this call resolves its `failed`. */
-export async function openVerified(options: SqliteKvOptions): Promise<SqliteKv> {
+export async function openVerified(options: SqliteKvOptions, maxRecords = Number.POSITIVE_INFINITY): Promise<SqliteKv> {
   const kv = await openSqliteKv(options);
-  await settlesWithin(kv.verify(), verifyWaitMs, { clock: systemClock });
+  if (kv.records <= maxRecords) await settlesWithin(kv.verify(), verifyWaitMs, { clock: systemClock });
   if (!kv.hasFailed) return kv;
   await kv.close();
   const cause = await kv.failed;

@@ -147,7 +147,7 @@ export async function compareWith(url: string, store: Omit<Migration, 'from' | '
 
 /** Copies in rounds until a round finds no differences, which proves that the two catalogs are equal. */
 export async function copyUntilEqual(from: Kv, to: Kv, job: JobControl): Promise<void> {
-  const options = { signal: job.signal, onProgress: (entries: number) => job.advance(entries) };
+  const options = { signal: job.signal, clock: systemClock, onProgress: (entries: number) => job.advance(entries) };
   const confirmSource = await beginReads(from, job);
   for (let rounds = 0; (await copyCatalog(from, to, options)) > 0; rounds++) {
     if (rounds === 3) throw new CopysetError('conflict', 'the catalog changes while it is copied: stop all servers');

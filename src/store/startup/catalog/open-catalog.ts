@@ -8,7 +8,7 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../../base/async/gather.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import type { Log } from '../../../base/observe/log.ts';
@@ -109,7 +109,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
   const kv = await openWithJournals(database, places, options);
   const parts = {
     databasePath: databasePath(folder),
-    kv,
+    database,
     verifyJournals: (call: CallOptions) => verifyOpenJournals(kv, call),
   };
   return {
@@ -122,10 +122,10 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     checkSpace: (call) => database.maintain(call),
     journalVolumes: () => kv.journalStatus().members,
     journals: () => kv.journalStatus().places,
-    verifyRecords: async (call = {}) =>
-      (await isDamagedLastCopy(parts, call)) ? verifyCatalogFile(parts.databasePath, call) : kv.verify(call),
+    verifyRecords: (call = {}) => verifyRecords(database, parts, call),
     // A journal is repaired from the database, and reading a damaged one would give that up.
-    scrubJournals: async (scrub) => ((await isDamagedLastCopy(parts, scrub)) ? [] : kv.scrubJournals(scrub)),
+    scrubJournals: (scrub) =>
+      kv.scrubJournals({ ...scrub, mayRepair: async () => !(await isDamagedLastCopy(parts, scrub)) }),
     moveJournals: async (volumes) => {
       await Promise.all(volumes.map((known) => createJournalFolder(known, clock)));
       await kv.changeJournals(volumes.map(journalPlace));
@@ -280,7 +280,7 @@ async function verifyOpenJournals(kv: JournaledKv, call: CallOptions): Promise<J
 export type CatalogParts = {
   readonly databasePath: string;
   /** The open database, if a server is running. */
-  readonly kv?: Kv;
+  readonly database?: SqliteKv;
   readonly verifyJournals: (options: CallOptions) => Promise<readonly JournalVerification[]>;
 };
 
@@ -310,17 +310,28 @@ function summaryOf([first, ...others]: readonly Finding[]): string {
  * read, so that the server keeps serving the intact records.
  */
 function verifyDatabase(
-  { databasePath: path, kv }: CatalogParts,
+  parts: CatalogParts,
   journals: readonly JournalVerification[],
   options: VerifyOptions,
 ): Promise<Verification> {
-  return kv !== undefined && canRebuild(journals) ? kv.verify(options) : verifyFile(path, options);
+  return parts.database !== undefined && canRebuild(journals)
+    ? parts.database.verify(options)
+    : verifyFile(parts, options);
+}
+
+/** Works like `verifyDatabase`, but reads the journals only if the database is damaged. */
+async function verifyRecords(database: SqliteKv, parts: CatalogParts, options: VerifyOptions): Promise<Verification> {
+  const found = await verifyFile(parts, options);
+  return found.problems.length > 0 && canRebuild(await parts.verifyJournals(options))
+    ? database.verify(options)
+    : found;
 }
 
 /** A file that cannot be opened is a finding, too. */
-function verifyFile(path: string, options: VerifyOptions): Promise<Verification> {
-  return verifyCatalogFile(path, options).catch((error: unknown) => {
+function verifyFile({ database, databasePath: path }: CatalogParts, options: VerifyOptions): Promise<Verification> {
+  return (database?.examine(options) ?? verifyCatalogFile(path, options)).catch((error: unknown) => {
     throwIfAborted(options.signal);
+    if (isCopysetError(error, 'busy', 'closed')) throw error;
     return { revision: 0, records: 0, problems: [toCopysetError(error).message], members: [] };
   });
 }
@@ -331,7 +342,7 @@ function canRebuild(journals: readonly JournalVerification[]): boolean {
 }
 
 async function isDamagedLastCopy(parts: CatalogParts, { signal }: CallOptions): Promise<boolean> {
-  const { problems } = await verifyFile(parts.databasePath, { signal });
+  const { problems } = await verifyFile(parts, { signal });
   return problems.length > 0 && !canRebuild(await parts.verifyJournals({ signal }));
 }
 

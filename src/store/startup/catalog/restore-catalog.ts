@@ -24,7 +24,8 @@ import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import type { Entry, Kv, Put } from '../../kv/kv.ts';
+import { type Entry, type Kv, maxPageBytes, type Put } from '../../kv/kv.ts';
+import { bytesOfEntry } from '../../kv/pages.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
 import { joinStore, refuseOtherFormat, unfinishedRestore } from '../directory/open-directory.ts';
 import { readStoreFile } from '../directory/store-file.ts';
@@ -130,15 +131,17 @@ export async function loadCatalog(kv: Kv, { storeId, atMs, records, onProgress, 
 /** `copyCatalog` reads its source once from beginning to end, so each call returns the next page. */
 function asPages(records: AsyncIterable<Put>): Pick<Kv, 'range'> {
   const iterator = records[Symbol.asyncIterator]();
+  let ahead: IteratorResult<Put> | undefined;
   return {
     range: async ({ limit }) => {
       const entries: Entry[] = [];
-      while (entries.length < limit) {
-        const next = await iterator.next();
-        if (next.done === true) break;
-        entries.push({ ...next.value, revision: 0 });
+      let bytes = 0;
+      ahead ??= await iterator.next();
+      for (; ahead.done !== true && entries.length < limit && bytes < maxPageBytes; ahead = await iterator.next()) {
+        entries.push({ ...ahead.value, revision: 0 });
+        bytes += bytesOfEntry(ahead.value);
       }
-      return { entries, revision: 0, more: entries.length === limit };
+      return { entries, revision: 0, more: ahead.done !== true };
     },
   };
 }

@@ -92,6 +92,7 @@ export class HistoryWalk {
   committed = 0;
   /** Everything up to this sequence was durable in this journal. */
   synced = 0;
+  hasSkipped = false;
 
   constructor(base: { readonly point: Point; readonly set: JournalSet } | undefined) {
     this.damaged = base === undefined;
@@ -121,6 +122,26 @@ export class HistoryWalk {
     if (this.#extend(seen)) return;
     this.#expectDurable(seen.synced, seen.point);
     if (this.damaged && !this.#isStale(seen.point)) this.#noteSet(seen);
+  }
+
+  /**
+   * Continues at `to` as if the records after `from`, the one that was just read, had been read too. They must not
+   * change the set. Returns false, without any effect, if they may contain a new term or the snapshot's last record.
+   */
+  skip(from: Point, to: Point): boolean {
+    const isSameTerm = from.term.number === to.term.number && from.term.nonce === to.term.nonce;
+    if (this.damaged || !isSameTerm || to.sequence <= from.sequence) return false;
+    if (this.tail === from) {
+      this.tail = to;
+      this.#reach(to);
+      extendRuns(this.#runs, to);
+    } else {
+      if (this.#covered?.last !== from || to.sequence >= (this.#base?.sequence ?? 0)) return false;
+      this.#covered.last = to;
+      extendRuns(this.#covered.runs, to);
+    }
+    this.hasSkipped = true;
+    return true;
   }
 
   /** The start of the available records, which can be older than the snapshot. */
