@@ -124,6 +124,7 @@ function reasonOf(
   if (state === 'full') return 'Less than one block is free. Reads and deletes go on. Delete objects or add a volume.';
   if (state === 'drained') return 'Nothing on it is needed, so it can be removed with `volume forget`.';
   if (outage === undefined) return entry.reason;
+  if (outage.isLoading) return 'It is being opened, and is used as soon as its index has been read.';
   const cause = checkError?.code === 'disk.io' ? `: ${checkError.message}. Check the disk or storage engine` : '';
   const since = `${state === 'gone' ? 'Offline' : 'Not answering'} since ${timeOf(outage.sinceMs)}${cause}.`;
   if (outage.hasLastCopies) return `${since} The store waits for it, because it may have the last copy of some data.`;

@@ -18,7 +18,7 @@ export const repairOptions = {
   collectPeriodMs: option(
     duration(100, 30 * day),
     600_000,
-    'pause between two garbage collections; they run more often while a volume is nearly full',
+    'pause between two garbage collections; they run more often while a volume is over 80 % full',
   ),
   keepDeletedMs: optional(
     duration(0, 30 * day),

@@ -33,6 +33,8 @@ export type VolumeStatus = {
   readonly liveBytes: number;
   readonly usedBytes: number;
   readonly freeBytes: number;
+  /** Garbage that the volume removes by itself when it needs the space. It counts as both used and free. */
+  readonly reclaimableBytes?: number | undefined;
   /** The memory that the volume's index takes on the node that has the volume open. */
   readonly indexBytes?: number | undefined;
   /** Identifies the file system among those of its node. */

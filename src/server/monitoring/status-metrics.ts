@@ -26,6 +26,7 @@ import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
+import { capacityOf } from '../../store/volume/volume.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;
@@ -300,10 +301,14 @@ function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
     own(`copyset_volume_${name}`, help, ({ volumes }) =>
       volumes.filter(isReadable).map((volume) => ({ value: read(volume), labels: { volume: volume.id } })),
     );
-  each('free_bytes', 'Free bytes on the device.', ({ freeBytes }) => freeBytes);
+  each(
+    'free_bytes',
+    'Free bytes on the device, including garbage that compaction can reclaim.',
+    ({ freeBytes }) => freeBytes,
+  );
   each('used_bytes', 'Bytes that the volume uses, including deleted blocks.', ({ usedBytes }) => usedBytes);
   each('live_bytes', 'Bytes in blocks that are not deleted.', ({ liveBytes }) => liveBytes);
-  each('capacity_bytes', 'Used and free bytes.', ({ usedBytes, freeBytes }) => usedBytes + freeBytes);
+  each('capacity_bytes', 'Used and free bytes.', capacityOf);
   each('weight', 'Share of the data, relative to the other volumes.', ({ weight }) => weight);
   each('blocks', 'Number of blocks.', ({ blocks }) => blocks);
   gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues }) => [

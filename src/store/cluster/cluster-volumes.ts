@@ -60,8 +60,14 @@ export class ClusterVolumes implements Duties {
     await this.#reload(call);
     await membership.refresh(call);
     const own = storage.registry.all().filter(({ entry }) => entry.state !== 'lost' && this.mayOpen(entry));
-    const opened = await Promise.all(own.map(({ entry }) => directory.open(entry, call)));
-    for (const [at, { entry }] of own.entries()) storage.registry.set(entry, opened[at]);
+    await Promise.all(own.map(({ entry }) => directory.open(entry, call)));
+    await directory.waitForDisks(
+      own.map(({ entry }) => entry),
+      call,
+    );
+    // A volume may have been changed or removed in the meantime.
+    for (const { entry } of own.flatMap((before) => storage.registry.get(before.entry.id) ?? []))
+      storage.registry.set(entry, directory.volume(entry.id));
   }
 
   /** From now on the heartbeat keeps its list of volumes, so that others can tell what a stopped node had. */

@@ -41,6 +41,7 @@ export class VolumeReports {
       checksVolumes: clock.monotonicMs() - this.#checkedAtMs < stuckAfterMs,
       failingVolumes: own.flatMap(({ entry, isOffline }): VolumeId | [] => (isOffline ? entry.id : [])),
       hasSpace: own.every(({ isOffline, hasSpace }) => isOffline || hasSpace === true),
+      isLowOnSpace: own.some(({ isLowOnSpace }) => isLowOnSpace),
     };
     if (JSON.stringify(report) === this.#sent) return;
     this.#sent = JSON.stringify(report);
@@ -52,8 +53,8 @@ export class VolumeReports {
     const { membership, connections } = this.#parts;
     const { entry, isOnOtherNode, reported: before } = registered;
     const owner = isOnOtherNode ? membership.ownerOf(entry.id) : undefined;
-    const { checksVolumes = false, failingVolumes = [], hasSpace } = owner?.heartbeat ?? {};
-    if (isOnOtherNode) registered.hasSpace = hasSpace;
+    const { checksVolumes = false, failingVolumes = [], hasSpace, isLowOnSpace } = owner?.heartbeat ?? {};
+    if (isOnOtherNode) Object.assign(registered, { hasSpace, isLowOnSpace });
     if (owner !== undefined && connections.hasMissedPing(owner)) registered.reported = 'failing';
     else if (checksVolumes) registered.reported = failingVolumes.includes(entry.id) ? 'failing' : 'ok';
     else registered.reported = undefined;

@@ -24,5 +24,9 @@ export function splitPath(path: string): { directory: string; name: string } {
 
 /** Compares names by their UTF-8 bytes, which is the order of directory listings. */
 export function compareNames(left: string, right: string): number {
-  return compareBytes(utf8(left), utf8(right));
+  let at = 0;
+  while (at < left.length && left.charCodeAt(at) === right.charCodeAt(at)) at++;
+  // A large disk has 160,000 names in one directory, so names that differ in an ASCII character are not encoded.
+  const isAscii = left.charCodeAt(at) < 0x80 && right.charCodeAt(at) < 0x80;
+  return isAscii ? left.charCodeAt(at) - right.charCodeAt(at) : compareBytes(utf8(left), utf8(right));
 }

@@ -138,7 +138,8 @@ async function openAndWait({ storage, directory }: AdoptContext, known: KnownVol
   const untilMs = clock.monotonicMs() + (isUrl(known.path) ? maxOpeningMs : 0);
   const opened = await directory.open(known, options);
   if (opened !== undefined) return opened;
-  while (directory.isOpening(known.id) && clock.monotonicMs() < untilMs) await clock.sleep(pollIntervalMs, options);
+  const isWorthWaiting = () => directory.isLoading(known.id) || clock.monotonicMs() < untilMs;
+  while (directory.isOpening(known.id) && isWorthWaiting()) await clock.sleep(pollIntervalMs, options);
   return directory.volume(known.id);
 }
 

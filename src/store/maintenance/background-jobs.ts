@@ -296,6 +296,7 @@ function newVolumeMonitor(
     rule: { goneGraceMs: lostAfterMs, silentGraceMs: Math.max(lostAfterMs, minSilentGraceMs) },
     onLayoutChange,
     isOpening: (id) => directory.isOpening(id),
+    isLoading: (id) => directory.isLoading(id),
     isElsewhere: (id) => !duties.judges(id),
     onLost: (id) => directory.release(id),
   });

@@ -1,5 +1,5 @@
 /**
- * Decides when garbage is collected: rarely while there is space, and continuously while a volume is nearly full. A
+ * Decides when garbage is collected: rarely while there is space, and continuously while a volume is low on it. A
  * pass reads the whole catalog, so it is followed by a pause that grows with its duration.
  *
  * A process collects the slices that `Duties` gives it, one at a time. A pass keeps its range and runs to its end, even
@@ -24,9 +24,9 @@ const maxPauseMs = 6 * 60 * minute;
 const pauses = {
   /** All volumes have enough free space. The option `collect-period` is the shortest pause. */
   normal: { minMs: Number.POSITIVE_INFINITY, ratio: 9 },
-  /** Space is needed, and the last pass found garbage or deleted some. */
+  /** Space is low, and the last pass found garbage or deleted some. */
   urgent: { minMs: 0, ratio: 1 },
-  /** The last pass failed, or it found nothing although space is needed. A user may delete data soon. */
+  /** The last pass failed, or it found nothing although space is low. A user may delete data soon. */
   watchful: { minMs: 20_000, ratio: 4 },
 } as const;
 
@@ -178,7 +178,8 @@ export class Collection {
 
   #isDue(slice: Slice): boolean {
     const { endedMs, tookMs, wasUseful, failure } = this.#lastPassOf(slice);
-    const need = this.#isSpaceNeeded || failure !== undefined ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
+    const isLow = this.#options.storage.registry.holding().some(({ isLowOnSpace }) => isLowOnSpace);
+    const need = isLow || this.#isSpaceNeeded || failure !== undefined ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
     const { storage, collectPeriodMs } = this.#options;
     return storage.repair.clock.monotonicMs() - endedMs >= pauseAfterPass(need, tookMs, collectPeriodMs);
   }

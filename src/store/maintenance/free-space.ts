@@ -7,7 +7,7 @@ import { maxNodeSkewMs } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
-import { isNearlyFull } from '../replica/nearly-full.ts';
+import { isLowOnSpace, isNearlyFull } from '../replica/nearly-full.ts';
 import { removeExtraCopies, removeMovedCopies } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -25,6 +25,7 @@ export async function freeSpaceRound({ registry, repair, history }: Storage, sig
     // The volume monitor deals with a volume that does not answer.
     const usage = await withVolumeTimeout(clock, { signal }, (call) => volume.usage(call)).catch(throwIfBug);
     registered.hasSpace = usage === undefined ? undefined : !isNearlyFull(usage);
+    registered.isLowOnSpace = usage !== undefined && entry.state === 'active' && isLowOnSpace(usage);
     if (registered.hasSpace === false && entry.state === 'active' && history?.isOld !== true)
       await removeMovedCopies(repair, volume, { signal });
   }

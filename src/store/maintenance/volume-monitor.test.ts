@@ -31,6 +31,7 @@ type Kept = {
   readonly volumeMonitor: VolumeMonitor;
   readonly first: RegisteredVolume;
   readonly lost: VolumeId[];
+  readonly loading: Set<VolumeId>;
   readonly fail: (failure: CopysetError | undefined) => void;
   readonly pass: (ms: number) => Promise<void>;
 };
@@ -44,10 +45,12 @@ async function keep(work: (kept: Kept) => Promise<void>, schedule = new FaultSch
   const kv = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule, clock });
   const storage = await startMemoryStorage({ volumes: 5, clock, kv });
   const lost: VolumeId[] = [];
+  const loading = new Set<VolumeId>();
   const volumeMonitor = new VolumeMonitor({
     storage: { ...storage, layouts: storage.repair.layouts },
     log: silentLog,
     rule,
+    isLoading: (id) => loading.has(id),
     onLayoutChange: () => undefined,
     onLost: async (id) => void lost.push(id),
   });
@@ -58,7 +61,7 @@ async function keep(work: (kept: Kept) => Promise<void>, schedule = new FaultSch
     await volumeMonitor.round(signal);
   };
   await time.run(
-    work({ storage, volumeMonitor, first, lost, fail: (failure) => volume.fail(failure), pass }),
+    work({ storage, volumeMonitor, first, lost, loading, fail: (failure) => volume.fail(failure), pass }),
     3_600_000,
     'a test of the volume monitor',
   );
@@ -81,6 +84,17 @@ describe('the volume monitor', () => {
       expect(verdicts).toEqual([false, false, true]);
       await pass(rule.silentGraceMs);
       expect(lost).toEqual([id]);
+    }));
+
+  it('does not give up a volume as long as it makes progress with its index', () =>
+    keep(async ({ first, lost, loading, pass }) => {
+      first.volume = undefined;
+      loading.add(first.entry.id);
+      for (let round = 0; round < 3; round++) await pass(rule.silentGraceMs);
+      expect(lost).toEqual([]);
+      loading.clear();
+      for (let round = 0; round < 2; round++) await pass(rule.goneGraceMs);
+      expect(lost).toEqual([first.entry.id]);
     }));
 
   it('goes on reading a draining volume that takes no writes', () =>

@@ -44,6 +44,8 @@ export type VolumeMonitorOptions = {
   readonly onLayoutChange: () => void;
   /** Whether the volume is still being opened. */
   readonly isOpening?: (id: VolumeId) => boolean;
+  /** Whether the opening makes progress. The volume is not given up then, however long that takes. */
+  readonly isLoading?: (id: VolumeId) => boolean;
   /** Whether another node decides when the volume is lost. It can be offline here, but is never marked lost. */
   readonly isElsewhere?: (id: VolumeId) => boolean;
   /** Called to close a lost volume. */
@@ -99,6 +101,7 @@ export type Outage = {
    * Whether the volume is past its deadline but was not marked lost, because it may have the last copy of some data.
    */
   readonly hasLastCopies: boolean;
+  readonly isLoading?: true;
 };
 
 const postponedError = new CopysetError('busy', 'the repair queue is still being read, or the volume has returned');
@@ -145,7 +148,17 @@ export class VolumeMonitor {
     if (state !== 'gone' && state !== 'silent') return undefined;
     const wallMs = clock.wallMs() - (clock.monotonicMs() - sinceMs);
     const lostAtMs = wallMs + (state === 'gone' ? rule.goneGraceMs : rule.silentGraceMs);
-    return { sinceMs: wallMs, lostAtMs, hasLastCopies: this.#withLastCopies.has(id) };
+    return {
+      sinceMs: wallMs,
+      lostAtMs,
+      hasLastCopies: this.#withLastCopies.has(id),
+      ...(this.#isLoading(id) && { isLoading: true }),
+    };
+  }
+
+  #isLoading(id: VolumeId): boolean {
+    const { storage, isLoading } = this.#options;
+    return storage.registry.get(id)?.volume === undefined && isLoading?.(id) === true;
   }
 
   /**
@@ -201,7 +214,7 @@ export class VolumeMonitor {
     const due = onVolumeCheck(this.#ruleOf(id), before, check).state;
     if (due === 'retired' && registered.entry.state !== 'retired')
       await this.#recordFailure(registered, 'retired', signal);
-    else if (due === 'lost' || (await this.#wasRecordedAsLost(id, signal)))
+    else if ((due === 'lost' && !this.#isLoading(id)) || (await this.#wasRecordedAsLost(id, signal)))
       await this.#recordFailure(registered, 'lost', signal);
     return this.healthOf(id);
   }
@@ -250,7 +263,8 @@ export class VolumeMonitor {
   async #check(registered: RegisteredVolume, signal: AbortSignal): Promise<CheckResult | 'pending'> {
     const { clock } = this.#options.storage.repair;
     const { volume, entry } = registered;
-    if (volume === undefined) return this.#options.isOpening?.(entry.id) ? 'silent' : 'gone';
+    if (volume === undefined)
+      return this.#options.isOpening?.(entry.id) || this.#isLoading(entry.id) ? 'silent' : 'gone';
     const isFailing = registered.isOnOtherNode && registered.reported === 'failing';
     if (!isUrl(entry.path)) return this.#ask(registered, volume, isFailing ? recheckTimeoutMs : checkTimeoutMs, signal);
     const timed = async () => {

@@ -122,14 +122,15 @@ export class VolumePositions {
       const volumePosition = (await readRecord(kv, volumePositionCodec, volumePositionKey(volume.id), options))?.record;
       if (volumePosition === undefined) continue;
       if (volume.position === undefined) {
-        if (hasOtherBlocks(volume, volumePosition)) await this.#markBehind(volume, volumePosition, true, options);
+        if (await hasOtherBlocks(volume, volumePosition, options))
+          await this.#markBehind(volume, volumePosition, true, options);
         else if (volumePosition.isBehind === true) this.#schedule(volume.id, { missing: 1, isOnlyMarked: true });
         continue;
       }
       const moving = layouts && partitionsMovingTo(layouts, new Set([volume.id]));
       if (moving !== undefined) this.#openedAt.set(volume.id, { after: status.revision, moving, missing: 0 });
       if (!this.#areJournalsChecked) this.#checkJournal(volumePosition);
-      const hasLostBlocks = hasOtherBlocks(volume, volumePosition);
+      const hasLostBlocks = await hasOtherBlocks(volume, volumePosition, options);
       if (hasLostBlocks || isBehind(volumePosition, volume.position, status))
         await this.#markBehind(volume, volumePosition, hasLostBlocks, options);
       else upToDate.push(volumePosition);
@@ -438,9 +439,14 @@ function isBehind(volumePosition: VolumePosition, position: number, { incarnatio
   );
 }
 
-function hasOtherBlocks({ contents }: Volume, { position, fingerprint, hasLostBlocks }: VolumePosition): boolean {
+async function hasOtherBlocks(
+  { contents }: Volume,
+  { position, fingerprint, hasLostBlocks }: VolumePosition,
+  options: CallOptions,
+): Promise<boolean> {
   if (hasLostBlocks === true) return true;
-  return contents !== undefined && fingerprint !== undefined && contents.fingerprintAt(position) !== fingerprint;
+  if (contents === undefined || fingerprint === undefined) return false;
+  return (await contents.fingerprintAt(position, options)) !== fingerprint;
 }
 
 function positionOf({ id, position, blocks, contents }: Volume, { revision, incarnation }: KvStatus): VolumePosition {

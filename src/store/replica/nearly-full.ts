@@ -1,7 +1,7 @@
 /** Tells whether space is running out. Garbage collection then hurries, and optional work stops. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { Volume, VolumeUsage } from '../volume/volume.ts';
+import { capacityOf, lowSpaceShare, type Volume, type VolumeUsage } from '../volume/volume.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 /** A volume is nearly full if its free space is below either limit. */
@@ -24,12 +24,17 @@ export function isNearlyFull(usage: VolumeUsage): boolean {
   return usage.freeBytes < nearlyFullBytes(usage);
 }
 
+/** Garbage collection then runs more often, so that the volume does not become nearly full. Nothing is given up. */
+export function isLowOnSpace(usage: VolumeUsage): boolean {
+  return usage.freeBytes < lowSpaceShare * capacityOf(usage);
+}
+
 /** The free space that background work leaves for clients. A very small disk keeps only a quarter of its size. */
 export function clientReserveOf(usage: VolumeUsage): number {
-  const { usedBytes, freeBytes, totalBytes = usedBytes + freeBytes } = usage;
+  const { totalBytes = capacityOf(usage) } = usage;
   return Math.min(nearlyFullBytes(usage), totalBytes / 4);
 }
 
-function nearlyFullBytes({ usedBytes, freeBytes }: VolumeUsage): number {
-  return Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
+function nearlyFullBytes(usage: VolumeUsage): number {
+  return Math.max(minFreeBytes, minFreeFraction * capacityOf(usage));
 }

@@ -42,6 +42,8 @@ export type RegisteredVolume = {
   reported?: 'ok' | 'failing' | undefined;
   /** True if the owner has recently found that the volume is not nearly full. */
   hasSpace?: boolean | undefined;
+  /** See nearly-full.ts. For a volume of another node, this is true if it holds for any volume of that node. */
+  isLowOnSpace?: boolean | undefined;
   /** How long the last check took. Only volumes in storage engines have it. */
   checkMs?: number;
   /** At the last check, the volume had no space for a full block. */

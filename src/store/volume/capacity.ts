@@ -13,6 +13,9 @@ export type CapacityOptions = {
   readonly measureEngine?: () => Promise<number>;
 };
 
+/** Removes the garbage of a volume. `makeRoom` resolves with true when it has removed some, and false if it cannot. */
+type Reclaimer = { readonly reclaimableBytes: number; makeRoom(): Promise<boolean> };
+
 /** How long the volume counts as full after the engine has rejected a write. A successful write ends this early. */
 const fullForMs = 60_000;
 const lowSpaceFraction = 0.1;
@@ -20,6 +23,8 @@ const lowSpaceFraction = 0.1;
 export class Capacity {
   readonly #options: CapacityOptions;
   readonly #used: (() => number)[] = [];
+  #reclaimer: Reclaimer | undefined;
+  #isEngineShort = false;
   #limitBytes: number;
   /** Total size of the writes that are running. */
   #writingBytes = 0;
@@ -45,18 +50,25 @@ export class Capacity {
     this.#used.push(used);
   }
 
-  /** Returns the bytes that can be stored now. */
+  reclaimWith(reclaimer: Reclaimer): void {
+    this.#reclaimer = reclaimer;
+  }
+
+  /** Returns the bytes that can be stored. Garbage does not add to the engine's space, which a merge needs first. */
   async measure(options: CallOptions = {}): Promise<number> {
     await raceAbort(this.#measureEngine(), options.signal);
     return this.#options.clock.monotonicMs() < this.#fullUntilMs
       ? 0
-      : Math.min(this.#leftUntilLimit(), this.#leftInEngine);
+      : Math.min(this.#leftUntilLimit(this.#reclaimer?.reclaimableBytes), this.#leftInEngine);
   }
 
   /** Runs `work`, which writes this many bytes. Rejects with `disk.full` instead if there is not enough space. */
   async write<T>(bytes: number, work: () => Promise<T>): Promise<T> {
     const { where, clock } = this.#options;
-    if (bytes > this.#leftUntilLimit()) throw new CopysetError('disk.full', `${where} has reached its maximum size`);
+    while (bytes > this.#leftUntilLimit()) {
+      if (!(await this.#reclaimer?.makeRoom()))
+        throw new CopysetError('disk.full', `${where} has reached its maximum size`);
+    }
     if (bytes > this.#leftInEngine) await this.#measureEngine();
     if (bytes > this.#leftInEngine) {
       throw new CopysetError('disk.full', `${where} has no space left, or its quota is used up`);
@@ -78,7 +90,7 @@ export class Capacity {
   /** Whether so little space is left that even small amounts of garbage are worth removing. */
   get isShort(): boolean {
     const isRefused = this.#options.clock.monotonicMs() < this.#fullUntilMs;
-    return isRefused || this.#leftUntilLimit() < this.#limitBytes * lowSpaceFraction;
+    return isRefused || this.#isEngineShort || this.#leftUntilLimit() < this.#limitBytes * lowSpaceFraction;
   }
 
   #measureEngine(): Promise<void> {
@@ -87,6 +99,7 @@ export class Capacity {
     this.#measuring ??= measureEngine()
       .then((bytes) => {
         this.#leftInEngine = bytes;
+        this.#isEngineShort = bytes < (this.#usedBytes() + bytes) * lowSpaceFraction;
       })
       .finally(() => {
         this.#measuring = undefined;
@@ -94,7 +107,11 @@ export class Capacity {
     return this.#measuring;
   }
 
-  #leftUntilLimit(): number {
-    return Math.max(0, this.#limitBytes - this.#used.reduce((sum, used) => sum + used(), this.#writingBytes));
+  #leftUntilLimit(reclaimedBytes = 0): number {
+    return Math.max(0, this.#limitBytes - this.#usedBytes() + reclaimedBytes);
+  }
+
+  #usedBytes(): number {
+    return this.#used.reduce((sum, used) => sum + used(), this.#writingBytes);
   }
 }

@@ -25,6 +25,7 @@
  *   read the copy, or the volume would not find it after a restart), `volume.gone` (the path is missing or belongs to
  *   another volume), `volume.retired` (a sync failed, so puts are rejected until the volume is emptied, and listed
  *   blocks may not be durable), `closed`. A volume of another node can also reject with the errors of rpc/rpc.ts.
+ * - Space: a put that does not fit waits as long as the volume can make room by removing its garbage.
  * - Bounds: the numbers of running and of waiting calls are limited; more calls reject with `busy`. A hung volume
  *   blocks only its own callers, and every call rejects immediately when it is aborted.
  */
@@ -68,8 +69,11 @@ export type VolumeContents = {
    * Computes an earlier fingerprint again, by reading the whole index. Call this before the first write. The result
    * differs if blocks were lost, and also if compaction has removed a block that was deleted later.
    */
-  fingerprintAt(sequence: number): number;
+  fingerprintAt(sequence: number, options?: CallOptions): Promise<number>;
 };
+
+/** With less than this fraction of a volume free, garbage is removed sooner. See docs/decisions/large-volumes.md. */
+export const lowSpaceShare = 0.2;
 
 export type VolumeUsage = {
   readonly blocks: number;
@@ -77,8 +81,10 @@ export type VolumeUsage = {
   readonly liveBytes: number;
   /** Space that the volume occupies, including garbage. */
   readonly usedBytes: number;
-  /** Free space, without the reserve for deletes. */
+  /** What puts can still store: the free space without the reserve for deletes, and `reclaimableBytes`. */
   readonly freeBytes: number;
+  /** Garbage that the volume removes by itself before it refuses a put. It counts as both used and free. */
+  readonly reclaimableBytes?: number | undefined;
   /** The memory that the volume's index takes in the process that has the volume open. */
   readonly indexBytes?: number | undefined;
   /** Identifies the file system on this machine, if there is one. Volumes on one file system share its free space. */
@@ -88,6 +94,11 @@ export type VolumeUsage = {
   /** The size of that file system. */
   readonly totalBytes?: number | undefined;
 };
+
+/** The space that the volume occupies or could occupy. */
+export function capacityOf(usage: Pick<VolumeUsage, 'usedBytes' | 'freeBytes' | 'reclaimableBytes'>): number {
+  return usage.usedBytes + usage.freeBytes - (usage.reclaimableBytes ?? 0);
+}
 
 /** Selects up to `limit` addresses that sort after `after`, optionally from a single partition. */
 export type ListQuery = {

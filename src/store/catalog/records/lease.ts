@@ -72,6 +72,8 @@ const heartbeatFields = {
   wallMs: optional(30, uintField),
   /** Whether the node has found its clock far from those of the others. */
   hasWrongClock: optional(31, flagField),
+  /** Whether one of the node's volumes is so full that garbage should be collected more often. */
+  isLowOnSpace: optional(36, flagField),
 };
 
 export type Heartbeat = RecordOf<typeof heartbeatFields>;

@@ -12,6 +12,7 @@ import { codeObstacle } from './code-fit.ts';
 export type VolumeSpace = {
   readonly liveBytes: number;
   readonly usedBytes: number;
+  readonly reclaimableBytes?: number | undefined;
   readonly freeBytes: number;
   /** Volumes with the same value share their free space. */
   readonly disk: string;
@@ -80,7 +81,7 @@ function findOverfull(
   const movedBytes = space.get(id)?.liveBytes ?? 0;
   for (const sharing of Map.groupBy(space, ([, { disk }]) => disk).values()) {
     const addedBytes = sharing.reduce((sum, [other]) => sum + movedBytes * (received.get(other) ?? 0), 0);
-    const usedBytes = sharing.reduce((sum, [, usage]) => sum + usage.usedBytes, 0);
+    const usedBytes = sharing.reduce((sum, [, usage]) => sum + usage.usedBytes - (usage.reclaimableBytes ?? 0), 0);
     const freeBytes = Math.min(...sharing.map(([, usage]) => usage.freeBytes));
     if (addedBytes > 0 && usedBytes + addedBytes > maxFill * (usedBytes + freeBytes))
       return sharing.find(([other]) => other !== id)?.[0];

@@ -52,6 +52,7 @@ export async function openDirectory(options: DirectoryOptions, call: CallOptions
   await directory.findMoved(configuredPaths);
   try {
     await openAll(directory, options.clock, call);
+    await directory.waitForDisks(directory.local, call);
     return directory;
   } catch (error) {
     await directory.close();

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, open as openFile, rename, rm, stat, writeFile } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { addSparseBlocks } from '../../../../test/support/sparse-volume.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
@@ -266,4 +267,24 @@ describe('the root key', () => {
     const options = { home: openOsDisk(path), volumes: [], random, log: silentLog };
     await expect(loadRootKey(options)).rejects.toMatchObject({ code: 'format.damaged' });
   });
+});
+
+it('a start waits beyond its timeout for a disk that is reading its index', async () => {
+  const first = await open(1);
+  const [known] = first.known as [KnownVolume];
+  await first.close();
+  await addSparseBlocks(known.path, { blocks: 60_000, blocksPerSegment: 2_000, classId: 3 });
+  const timeouts = new Set<() => void>();
+  const timer = (_: number, act: () => void) => {
+    timeouts.add(act);
+    return () => timeouts.delete(act);
+  };
+  // All timeouts expire when the log says that the volume is being opened.
+  const info = () => {
+    for (const expire of timeouts) expire();
+  };
+  const shared = { clock: { ...systemClock, timer }, random: systemRandom, log: { ...silentLog, info } };
+  const directory = await openDirectory({ home: openOsDisk(path), path, initialVolumes: 1, ...shared });
+  expect(directory.volume(known.id)?.blocks).toBe(60_000);
+  await directory.close();
 });

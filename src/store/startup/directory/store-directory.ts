@@ -25,6 +25,9 @@ const openTimeoutMs = 10_000;
 const closeTimeoutMs = 10_000;
 /** Within this time, all nodes have checked a volume that was opened, even in a slow storage engine. */
 const firstCheckMs = 15_000;
+/** A volume that has read nothing of its index for this long hangs. A scan of one segment must fit into this time. */
+const stalledAfterMs = 30_000;
+const loadingPollMs = 100;
 
 export class StoreDirectory {
   readonly #home: Disk;
@@ -35,6 +38,10 @@ export class StoreDirectory {
   readonly #idsAtStart: ReadonlySet<VolumeId>;
   /** The volumes being opened. Each has at most one attempt, so that a hanging path blocks only one thread. */
   readonly #opening = new Set<VolumeId>();
+  /** When each volume last made progress with its index. */
+  readonly #progressAtMs = new Map<VolumeId, number>();
+  /** The volumes whose index could not be read to its end. Further attempts must not postpone their loss forever. */
+  readonly #unloadable = new Set<VolumeId>();
   /** The volumes being closed. A hanging volume stays locked until its pending calls return. */
   readonly #closing = new Map<VolumeId, Promise<void>>();
   readonly #identityReads = new Map<string, Promise<IdentifiedVolume | undefined>>();
@@ -241,6 +248,26 @@ export class StoreDirectory {
     return this.#opening.has(id) || this.#closing.has(id);
   }
 
+  /** Whether the volume is making progress with its index, or has just finished it. */
+  isLoading(id: VolumeId): boolean {
+    const sinceMs = this.#shared.clock.monotonicMs() - (this.#progressAtMs.get(id) ?? Number.NEGATIVE_INFINITY);
+    return sinceMs < stalledAfterMs && !this.#unloadable.has(id);
+  }
+
+  /**
+   * Waits for the disks among `volumes` that are loading, so that a server does not begin to serve without them. Once
+   * most are open, the rest get as much time again, because one slow disk must not hold up the start.
+   */
+  async waitForDisks(volumes: readonly KnownVolume[], call: CallOptions = {}): Promise<void> {
+    const { clock } = this.#shared;
+    const disks = volumes.filter(({ path }) => !isUrl(path));
+    const loading = () => disks.filter(({ id }) => this.#opening.has(id) && this.isLoading(id)).length;
+    const beganMs = clock.monotonicMs();
+    while (loading() > 0 && loading() >= disks.length / 2) await clock.sleep(loadingPollMs, call);
+    const untilMs = clock.monotonicMs() + Math.max(openTimeoutMs, clock.monotonicMs() - beganMs);
+    while (loading() > 0 && clock.monotonicMs() < untilMs) await clock.sleep(loadingPollMs, call);
+  }
+
   /** Opens a known volume. Returns undefined if that fails or takes too long; a slow volume may still open later. */
   async open(known: KnownVolume, { signal }: CallOptions = {}): Promise<Volume | undefined> {
     const { id, path } = known;
@@ -251,7 +278,8 @@ export class StoreDirectory {
       return await this.#within(openTimeoutMs, `opening ${path}`, raceAbort(opening, signal));
     } catch (error) {
       if (!isCopysetError(error, 'timeout')) throw error;
-      this.#shared.log.warn('Volume takes too long to open. Continuing without it.', { volume: id, path });
+      if (!this.isLoading(id))
+        this.#shared.log.warn('Volume takes too long to open. Continuing without it.', { volume: id, path });
       return undefined;
     }
   }
@@ -264,6 +292,7 @@ export class StoreDirectory {
     const volume = this.#volumes.get(id);
     this.#volumes.delete(id);
     if (volume === undefined) return;
+    this.#progressAtMs.delete(id);
     const closing = volume.close().finally(() => this.#closing.delete(id));
     this.#closing.set(id, closing);
     await this.#within(closeTimeoutMs, `closing volume ${id}`, closing);
@@ -282,8 +311,13 @@ export class StoreDirectory {
     // Wait until the volume has closed. If closing fails, the caller of `release` gets the error.
     await Promise.allSettled([this.#closing.get(known.id)]);
     if (!(await this.reserve(known.id))) return undefined;
-    const volume = await openVolume(known, this.storeId, this.#shared);
+    const volume = await openVolume(known, this.storeId, this.#shared, () => {
+      if (this.#isClosed) throw new CopysetError('closed', 'the server is stopping');
+      this.#progressAtMs.set(known.id, this.#shared.clock.monotonicMs());
+    });
+    if (volume === undefined && this.#progressAtMs.has(known.id)) this.#unloadable.add(known.id);
     if (volume !== undefined) {
+      this.#unloadable.delete(known.id);
       this.#volumes.set(known.id, volume);
       this.#opened.set(known.id, this.#shared.clock.monotonicMs());
     }

@@ -26,6 +26,7 @@ import { claimFileName, type MarkFile, markFileName } from '../../volume/mark-fi
 import { createS3Volume, openS3Volume, readS3Identity } from '../../volume/s3/open-s3-volume.ts';
 import { s3DirectReader } from '../../volume/s3/s3-direct-reader.ts';
 import { s3Mark } from '../../volume/s3/s3-mark.ts';
+import type { OnOpening } from '../../volume/segment/ledger.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
 import type { Located, Place } from './engine-location.ts';
@@ -52,6 +53,7 @@ export type ExistingVolume = NewVolume & {
   readonly run?: RunId | undefined;
   /** Decides whether the volume may be taken. */
   readonly claims?: VolumeClaims | undefined;
+  readonly onOpening?: OnOpening | undefined;
   readonly onDamage: (address: BlockAddress) => void;
   /** Called when background work fails. */
   readonly onProblem: (error: CopysetError) => void;

@@ -50,6 +50,9 @@ const identifyEngineTimeoutMs = 30_000;
  * that holds the catalog's lease tries to open volumes. The owner chooses a longer lease at a slow S3 endpoint.
  */
 const sharedLeaseMs = 2_000;
+/** A volume with fewer records opens at once unless it hangs, so it gets no extra time. */
+const minLoadingRecords = 1_000;
+const openingLog = { fromRecords: 50_000, periodMs: 10_000 };
 
 /** The folder of a journal inside a volume. */
 export const journalFolder = 'journal';
@@ -95,16 +98,37 @@ export function placesAbove(path: string): string[] {
   return found;
 }
 
-/** Logs the error and returns undefined if the volume cannot be opened now. */
+/**
+ * Logs the error and returns undefined if the volume cannot be opened now. `onProgress` is called while the volume
+ * reads its index, and may throw `closed` to end that.
+ */
 export async function openVolume(
   known: KnownVolume,
   storeId: StoreId,
   { isShared = false, meter = (volume) => volume, ...context }: VolumeContext,
+  onProgress?: () => void,
 ): Promise<Volume | undefined> {
   const { clock, random, log, memory, run, claims, onDamage, drivers } = context;
   const volume = known.id;
   const damage = new KnownDamage();
   let metered: Volume | undefined;
+  let loggedAtMs: number | undefined;
+  const onOpening = (records: number) => {
+    if (records >= minLoadingRecords) onProgress?.();
+    const isDue =
+      loggedAtMs === undefined
+        ? records >= openingLog.fromRecords
+        : clock.monotonicMs() - loggedAtMs >= openingLog.periodMs;
+    if (!isDue) return;
+    // A start that takes noticeably long explains itself at the default level too.
+    const level = loggedAtMs === undefined ? 'info' : 'warn';
+    loggedAtMs = clock.monotonicMs();
+    log[level]('Volume is being opened. It is large, so reading its index takes a while.', {
+      volume,
+      path: known.path,
+      records,
+    });
+  };
   try {
     const opened = await driverOf(known.path, drivers).open(known.path, {
       storeId,
@@ -112,6 +136,7 @@ export async function openVolume(
       clock,
       random,
       run,
+      onOpening,
       // A single server opens its disks before its catalog, whose journals are on them.
       claims: isShared || isUrl(known.path) ? claims : undefined,
       ...(memory && { memory }),
@@ -123,13 +148,15 @@ export async function openVolume(
       },
       onProblem: (error) => log.warn('Background work of a volume failed.', { volume, error }),
     });
+    if (loggedAtMs !== undefined) log.info('Volume is open.', { volume, path: known.path, blocks: opened.blocks });
     metered = meter(damage.watch(opened));
     return metered;
   } catch (error) {
     if (isCopysetError(error, 'format.unknown_version', 'bug')) throw error;
     if (isCopysetError(error, 'volume.locked') && !isShared) throw error;
     // A withheld volume is tried every second, but logged only once.
-    if (!isWithheld(error)) log.error('Volume cannot be opened.', { volume, path: known.path, error });
+    if (!isWithheld(error) && !isCopysetError(error, 'closed'))
+      log.error('Volume cannot be opened.', { volume, path: known.path, error });
     return undefined;
   }
 }

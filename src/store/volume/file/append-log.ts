@@ -89,6 +89,8 @@ const plentyBytes = 16 * 1024 ** 3;
 const spaceMaxAgeMs = 1000;
 /** A sidecar up to this size is cheap enough to be written every few seconds. */
 const smallSidecarBytes = 2 ** 20;
+/** A segment of tiny frames is sealed early, because its sidecar is checksummed and searched in one piece. */
+const maxSidecarBytes = 2 ** 23;
 
 export class AppendLog {
   readonly #parts: AppendLogParts;
@@ -362,7 +364,8 @@ export class AppendLog {
 
   /** Returns the active segment if the group fits into it. An empty segment accepts a group of any size. */
   #segmentFor(bytes: number): ActiveSegment | undefined {
-    const end = this.#active?.end ?? 0;
+    if (this.#active === undefined || this.#active.records.bytes.byteLength >= maxSidecarBytes) return undefined;
+    const { end } = this.#active;
     return end + bytes <= this.#parts.limits.segmentBytes || end === this.#firstEnd ? this.#active : undefined;
   }
 
@@ -424,8 +427,8 @@ export class AppendLog {
     await Promise.allSettled([this.#sidecarWrite, active?.file.close()]);
     if (ledger.segment(segment) === undefined) return;
     ledger.segmentSealed(segment);
-    if (keptBytes === undefined) ledger.segmentLost(segment);
-    else ledger.segmentCut(segment, keptBytes);
+    if (keptBytes === undefined) await ledger.segmentLost(segment);
+    else await ledger.segmentCut(segment, keptBytes);
   }
 }
 

@@ -4,7 +4,8 @@
  * start uses one of the two.
  *
  * A busy volume tolerates much garbage, because waiting makes compaction cheaper. An idle one gives most of it back to
- * the file system, so that a large delete or a conversion shows there.
+ * the file system, so that a large delete or a conversion shows there. As the disk fills, segments with ever less
+ * garbage are compacted, ever faster, and in the end puts wait. See docs/decisions/large-volumes.md.
  *
  * A block that fails verification is reported, and copied as it is, with its old checksums: its intact chunks may be
  * needed to restore it. If a frame is unreadable, its segment stays until repair has replaced the block.
@@ -26,10 +27,18 @@ import {
   recordsIn,
   sequenceAt,
 } from '../segment/format.ts';
-import { garbageBytesOf, type Ledger, type SegmentAccount } from '../segment/ledger.ts';
+import {
+  garbageBytesOf,
+  type Ledger,
+  minReclaimedShare,
+  reclaimableBytesOf,
+  type SegmentAccount,
+} from '../segment/ledger.ts';
 import { reportOnce } from '../segment/report-once.ts';
+import { WaitingPuts } from '../segment/waiting-puts.ts';
 import { findDamage } from '../stored-form.ts';
 import type { AppendLog } from './append-log.ts';
+import type { ReserveLimits } from './group.ts';
 import type { GroupWriter } from './group-writer.ts';
 import type { VolumeGuard } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
@@ -41,11 +50,15 @@ import type { SpareLimits, SpareSegments } from './segment-files.ts';
 export type CompactionLimits = CompactionBounds & {
   /** How many bytes are copied between two pauses. */
   readonly batchBytes: number;
-  /** If less than this is left for puts, segments with little garbage are compacted too. */
+  /** More tombstones than this, and than half the blocks, start a compaction, because they take memory. */
+  readonly minTombstones: number;
+  /** The further the space for puts falls below this, the more eager and the faster compaction becomes. */
+  readonly lowBytes: number;
+  /** If less than this is left for puts, all garbage that is worth it is reclaimed, without pauses. */
   readonly tightBytes: number;
   /** The extra space that a compaction needs for the sidecars of the segments that are sealed while it runs. */
   readonly spareBytes: number;
-  /** Maximum copy rate. */
+  /** The maximum copy rate while space is not low. */
   readonly bytesPerSecond: number;
 };
 
@@ -60,13 +73,18 @@ export type CompactorParts = {
   readonly log: AppendLog;
   readonly positionFile: PositionFile;
   readonly writer: GroupWriter;
-  readonly limits: CompactionLimits & SpareLimits;
+  readonly limits: CompactionLimits & SpareLimits & ReserveLimits;
   readonly onDamage: (address: BlockAddress) => void;
   readonly onProblem: (error: CopysetError) => void;
 };
 
 /** The maximum number of frames in a batch. It matters for tombstones, which are too small to reach `batchBytes`. */
 const maxBatchFrames = 2048;
+
+/** A batch shares its sync with the puts, so only larger batches give compaction a larger part of a busy disk. */
+const maxBatchGrowth = 8;
+/** A search for a victim visits all segments. On average, a group of writes pays for visiting only this many. */
+const segmentsPerGroup = 256;
 
 /** A volume is idle if no block has been put or deleted for this long. */
 export const idleAfterMs = 15_000;
@@ -80,11 +98,17 @@ export class Compactor {
   readonly #closing = new AbortController();
   /** The segments whose compaction failed, with their live bytes at the time of the failure. */
   readonly #failed = new Map<number, number>();
-  #isTight = false;
+  readonly #waiting = new WaitingPuts();
+  /** The space that was left for puts after the last group. */
+  #roomBytes = Number.POSITIVE_INFINITY;
+  #groupsSinceSearch = Number.POSITIVE_INFINITY;
+  /** The free space at which the last search found no segment whose copies would fit. */
+  #stuckAtBytes = 0;
   /** Whether a damaged block was copied since the position was last saved. */
   #hasCopiedDamage = false;
   /** The size of all blocks, and since when it has been the same. A compaction does not change it. */
   #content = { bytes: -1, sinceMs: 0, isIdle: false };
+  #removals = 0;
   #running: Promise<void> | undefined;
   #failure: CopysetError | undefined;
   #retryAtMs: number | undefined;
@@ -97,15 +121,46 @@ export class Compactor {
   /** Why the last compaction has failed, as long as the volume has too much garbage. */
   get failure(): CopysetError | undefined {
     const { guard, ledger, limits } = this.#parts;
-    return guard.retired === undefined && needsCompaction(ledger, limits) ? this.#failure : undefined;
+    return guard.retired === undefined && (this.#isLow || needsCompaction(ledger, limits)) ? this.#failure : undefined;
+  }
+
+  /** The garbage that compaction can remove if the disk has this much free space for its copies. */
+  reclaimableBytes(freeBytes: number): number {
+    const { guard, limits } = this.#parts;
+    const lacksRoom = freeBytes < limits.spareBytes || (this.#running === undefined && freeBytes <= this.#stuckAtBytes);
+    return lacksRoom || guard.retired !== undefined ? 0 : this.#workLeftBytes;
+  }
+
+  get #workLeftBytes(): number {
+    const { ledger } = this.#parts;
+    if (this.#closing.signal.aborted) return 0;
+    const failedBytes = this.#failed
+      .keys()
+      .reduce((sum, segment) => sum + reclaimableBytesOf(ledger.segment(segment)), 0);
+    return ledger.reclaimableBytes - failedBytes;
+  }
+
+  /** The number of segments that were removed since the volume was opened. */
+  get removals(): number {
+    return this.#removals;
+  }
+
+  /** Resolves with true when there have been more removals than `seen`, and with false if none is possible. */
+  async makeRoom(seen: number, options: CallOptions): Promise<boolean> {
+    if (this.#removals > seen) return true;
+    if (this.#workLeftBytes === 0) return false;
+    const waiting = this.#waiting.wait(options);
+    this.#start();
+    return await waiting;
   }
 
   /**
    * Starts a background compaction if needed, and returns quickly. `roomBytes` is the space left for puts, if known.
    */
   wake(roomBytes?: number): void {
-    if (roomBytes !== undefined) this.#isTight = roomBytes < this.#parts.limits.tightBytes;
-    if (this.#isNeeded()) this.#start();
+    this.#roomBytes = roomBytes ?? this.#roomBytes;
+    const isSearchDue = ++this.#groupsSinceSearch * segmentsPerGroup >= this.#parts.ledger.segmentCount;
+    if (isSearchDue && this.#isNeeded()) this.#start();
   }
 
   /** Call this regularly. It starts a compaction once the volume has become idle. */
@@ -133,16 +188,34 @@ export class Compactor {
     return this.#content.isIdle && this.#content.bytes === this.#parts.ledger.storedBytes;
   }
 
+  get #isTight(): boolean {
+    return this.#roomBytes < this.#parts.limits.tightBytes || !this.#waiting.isEmpty;
+  }
+
+  get #isLow(): boolean {
+    const { ledger, limits } = this.#parts;
+    return this.#roomBytes < limits.lowBytes && ledger.reclaimableBytes > limits.minGarbageBytes;
+  }
+
+  /** This falls from 1, where space becomes low, to 0, where it is tight. */
+  get #slack(): number {
+    if (this.#isTight) return 0;
+    return this.#isLow ? Math.max(0, this.#roomBytes / this.#parts.limits.lowBytes) : 1;
+  }
+
   #start(): void {
     if (this.#running !== undefined || this.#closing.signal.aborted) return;
     this.#running = this.#run().finally(() => {
       this.#running = undefined;
+      // These puts have arrived after the last search.
+      if (this.#closing.signal.aborted) this.#waiting.release(false);
+      else if (!this.#waiting.isEmpty) this.#start();
     });
   }
 
   /** Resolves when no compaction is necessary. */
   async settle(options: CallOptions = {}): Promise<void> {
-    this.wake();
+    if (this.#isNeeded()) this.#start();
     await raceAbort(this.#running ?? Promise.resolve(), options.signal);
   }
 
@@ -153,9 +226,18 @@ export class Compactor {
   }
 
   #isNeeded(): boolean {
+    return this.#minShare() < 1;
+  }
+
+  /** A segment is compacted now if more than this fraction of it is garbage. */
+  #minShare(): number {
     const { guard, ledger, limits } = this.#parts;
+    if (guard.retired !== undefined) return 1;
+    if (needsCompaction(ledger, limits) || ledger.tombstones > Math.max(limits.minTombstones, ledger.blocks / 2))
+      return 0;
     const hasIdleWork = this.#isIdle && ledger.garbageBytes > limits.minGarbageBytes / 4;
-    return guard.retired === undefined && (this.#isTight || hasIdleWork || needsCompaction(ledger, limits));
+    const forSpace = this.#slack < 1 ? Math.max(minReclaimedShare, this.#slack * minShareWhenLow) : 1;
+    return Math.min(forSpace, hasIdleWork ? minShareWhenIdle : 1);
   }
 
   /** Compacts segments until none is worth compacting. A bug stops the compactor for good, because it would recur. */
@@ -164,10 +246,12 @@ export class Compactor {
       for (let victim = await this.#victim(); victim !== undefined; victim = await this.#victim()) {
         await this.#tryRewrite(victim.segment);
       }
+      this.#waiting.release(false);
       if (this.#isIdle) await this.#releaseSpares();
       if (this.#failed.size === 0) this.#failure = undefined;
     } catch (cause) {
       const error = toCopysetError(cause);
+      this.#waiting.release(false);
       if (error.kind === 'bug') this.#closing.abort(error);
       if (error.kind === 'bug' || !this.#mustStop(error)) this.#noteFailure(error);
     }
@@ -185,6 +269,7 @@ export class Compactor {
   async #tryRewrite(segment: number): Promise<void> {
     try {
       await this.#rewrite(segment);
+      this.#failed.delete(segment);
       this.#failure = undefined;
     } catch (cause) {
       const error = toCopysetError(cause);
@@ -215,11 +300,12 @@ export class Compactor {
     const { freeBytes } = await disk.space();
     const avoided = ({ segment, liveBytes }: SegmentAccount) =>
       this.#failed.get(segment) === liveBytes || (liveBytes > 0 && liveBytes + limits.spareBytes > freeBytes);
-    const optionalShare = this.#isTight ? minShareWhenTight : minShareWhenIdle;
-    const minShare = needsCompaction(ledger, limits) ? 0 : optionalShare;
     const groupBytes = Math.min(limits.batchBytes, maxBatchFrames * alignBytes);
     const paddingOf = paddingOfRewrite({ groupBytes, maxPaddingBytes: writer.alignBytes - alignBytes });
-    return pickVictim(ledger.segments, { minShare, avoided, paddingOf });
+    const victim = pickVictim(ledger.segments, { minShare: this.#minShare(), avoided, paddingOf });
+    this.#groupsSinceSearch = 0;
+    this.#stuckAtBytes = victim === undefined && freeBytes < limits.headroomBytes ? freeBytes : 0;
+    return victim;
   }
 
   async #rewrite(segment: number): Promise<void> {
@@ -227,15 +313,17 @@ export class Compactor {
     await log.seal(segment);
     const segmentBytes = ledger.segment(segment)?.bytes ?? 0;
     const { records } = await readSealed(disk, identity, { segment, segmentBytes });
-    if (ledger.segment(segment)?.liveBytes !== 0) await this.#copyNeeded(segment, recordsIn(records));
-    const unlisted = ledger.segment(segment)?.liveBytes === 0 ? [] : ledger.neededIn(segment);
+    if (ledger.segment(segment)?.liveBytes !== 0) await this.#copyNeeded(segment, await ledger.neededAmong(records));
+    const unlisted = await ledger.neededIn(segment);
     if (unlisted.length > 0) await this.#copyNeeded(segment, unlisted);
     if (ledger.segment(segment) === undefined) return; // The segment was lost in the meantime.
     assert(ledger.segment(segment)?.liveBytes === 0, `segment ${segment} is not needed`);
     if (this.#hasCopiedDamage || holdsSequence(records, log.position)) await this.#savePosition();
     if (await this.#mayHaveUnknownFrames(segment)) return await this.#leaveForNextStart(segment);
     await this.#remove(segment);
-    ledger.segmentRemoved(segment, recordsIn(records));
+    this.#removals += 1;
+    this.#waiting.release(true);
+    await ledger.segmentRemoved(segment, recordsIn(records));
   }
 
   /** A truncated file that was put back has blocks that the ledger lacks, and they may be the only copies. */
@@ -283,7 +371,8 @@ export class Compactor {
       if (!this.#parts.ledger.isNeeded(frame)) continue;
       batch.push(frame);
       bytes += frameBytesOf(frame);
-      if (batch.length < maxBatchFrames && bytes < this.#parts.limits.batchBytes) continue;
+      const growth = Math.min(maxBatchGrowth, 1 / this.#slack ** 2);
+      if (batch.length < maxBatchFrames && bytes < this.#parts.limits.batchBytes * growth) continue;
       yield batch;
       batch = [];
       bytes = 0;
@@ -345,7 +434,7 @@ export class Compactor {
   }
 
   async #pause(bytes: number): Promise<void> {
-    const ms = (bytes / this.#parts.limits.bytesPerSecond) * 1000;
+    const ms = (bytes / this.#parts.limits.bytesPerSecond) * 1000 * this.#slack ** 2;
     if (ms > 0) await this.#parts.clock.sleep(ms, { signal: this.#closing.signal });
   }
 }
@@ -384,8 +473,8 @@ export function paddingOfRewrite(group: { readonly groupBytes: number; readonly 
     liveBytes === 0 ? 0 : group.maxPaddingBytes * (3 + Math.ceil(liveBytes / group.groupBytes));
 }
 
-/** When space is low, a segment is compacted if at least this fraction of it is garbage. */
-const minShareWhenTight = 1 / 16;
+/** When space has just become low, a volume copies at most one byte to free one. */
+const minShareWhenLow = 1 / 2;
 /** An idle volume copies at most three bytes to free one. */
 const minShareWhenIdle = 1 / 4;
 /** An idle volume keeps this part of the spare files that its live data allows. A large one still keeps them all. */

@@ -332,7 +332,8 @@ describe('a full disk', { timeout: 30_000 }, () => {
     const { trial, volume, stored } = await filled();
     await Promise.all(stored.slice(0, 200).map(({ address }) => deleteBlock(volume, address)));
     await moments(50_000);
-    expect((await volume.usage()).freeBytes).toBeGreaterThan(150_000);
+    const { freeBytes, reclaimableBytes = 0 } = await volume.usage();
+    expect(freeBytes - reclaimableBytes).toBeGreaterThan(150_000);
     expect(trial.problems).toEqual([]);
   });
 });

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
+import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -15,7 +15,7 @@ import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import type { BlockPlace, OpenFileRange, PageCache } from '../page-cache.ts';
 import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
-import type { Ledger } from '../segment/ledger.ts';
+import { type Ledger, statOf } from '../segment/ledger.ts';
 import type { SealedBlock, StoredRange } from '../stored-form.ts';
 import type {
   BlockStat,
@@ -89,6 +89,18 @@ export class FileVolume implements Volume, PageCache {
   }
 
   async put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
+    const { compactor } = this.#parts;
+    for (;;) {
+      const { removals } = compactor;
+      try {
+        return await this.#put(block, options);
+      } catch (error) {
+        if (!isCopysetError(error, 'disk.full') || !(await compactor.makeRoom(removals, options))) throw error;
+      }
+    }
+  }
+
+  async #put(block: SealedBlock, options: PutOptions): Promise<'stored' | 'present'> {
     this.#admit(options);
     const { ledger, log, guard, disk } = this.#parts;
     const { address } = block;
@@ -199,28 +211,24 @@ export class FileVolume implements Volume, PageCache {
   async list(query: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
     this.#admit(options);
     await this.#parts.guard.check(this.#parts.disk, options);
-    const found: BlockStat[] = [];
-    const after = query.after === undefined ? undefined : encodeAddress(query.after);
-    for (const record of this.#parts.ledger.ascending({ after, partition: query.partition })) {
-      if (found.length >= query.limit) break;
-      found.push(statOf(record));
-    }
-    return found;
+    return await this.#parts.ledger.list(query, options);
   }
 
   async usage(options: CallOptions = {}): Promise<VolumeUsage> {
     this.#admit(options);
-    const { guard, disk, ledger, log, spares, reserveBytes } = this.#parts;
+    const { guard, disk, ledger, log, spares, compactor, reserveBytes } = this.#parts;
     await guard.check(disk.urgent, options);
     const { freeBytes, totalBytes, device, disks } = await this.#space(options);
     // This space is already allocated, and puts use it before they take free space.
     const preparedBytes = spares.bytes + log.preparedBytes;
+    const reclaimableBytes = compactor.reclaimableBytes(freeBytes);
     return {
       blocks: ledger.blocks,
       liveBytes: ledger.storedBytes,
       usedBytes: ledger.usedBytes,
       indexBytes: ledger.indexBytes,
-      freeBytes: Math.max(0, freeBytes + preparedBytes - reserveBytes),
+      freeBytes: Math.max(0, freeBytes + preparedBytes + reclaimableBytes - reserveBytes),
+      reclaimableBytes,
       device,
       disks,
       totalBytes,
@@ -346,8 +354,4 @@ async function readSpan(file: DiskFile, frame: Frame, { range, memory, signal }:
   const bytes = memory.take(to - from);
   const read = await file.read(bytes, frame.position + frameHeaderBytes + from, { signal });
   return new Uint8Array(bytes.buffer, 0, read);
-}
-
-function statOf({ address, storedBytes, writtenAtMs }: Frame): BlockStat {
-  return { address: decodeAddress(address), storedBytes, writtenAtMs };
 }

@@ -19,7 +19,8 @@ import {
   newIdentity,
   type VolumeIdentity,
 } from '../identity.ts';
-import { Ledger } from '../segment/ledger.ts';
+import { LedgerLoader, type OnOpening } from '../segment/ledger.ts';
+import { lowSpaceShare } from '../volume.ts';
 import { type AppendLimits, AppendLog } from './append-log.ts';
 import { type CompactionLimits, Compactor } from './compactor.ts';
 import { FileVolume } from './file-volume.ts';
@@ -106,6 +107,7 @@ export type OpenFileVolume = {
    * Rejects if the volume must not be taken. It runs before the lock is taken, and again before anything is written.
    */
   readonly admit?: () => Promise<void>;
+  readonly onOpening?: OnOpening | undefined;
   /** Called when a scan or a compaction finds a damaged block. The volume keeps it. */
   readonly onDamage?: (address: BlockAddress) => void;
   /** Called for errors in the background. The volume stays in service. */
@@ -115,7 +117,11 @@ export type OpenFileVolume = {
 /** Rejects with `volume.gone`, `volume.foreign`, `volume.locked`, `format.damaged` or `format.unknown_version`. */
 export async function openFileVolume(options: OpenFileVolume, { signal }: CallOptions = {}): Promise<FileVolume> {
   throwIfAborted(signal);
-  const opening = openVolume(options);
+  const onOpening: OnOpening = (records) => {
+    throwIfAborted(signal);
+    options.onOpening?.(records);
+  };
+  const opening = openVolume({ ...options, onOpening });
   try {
     return await raceAbort(opening, signal);
   } catch (error) {
@@ -147,8 +153,15 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   const guard = await VolumeGuard.open(logDisk, clock);
   const writer = await newGroupWriter(logDisk, identityPath, limits);
   const positionFile = await PositionFile.open(compactionDisk, guard);
-  const started = await loadSegments({ disk: logDisk, identity, guard, writer, positionFile });
-  const ledger = new Ledger(started.segments);
+  const loader = new LedgerLoader(clock, options.onOpening);
+  const { ledger, damaged, ...started } = await loadSegments({
+    disk: logDisk,
+    identity,
+    guard,
+    writer,
+    positionFile,
+    loader,
+  });
   const segments = new OpenSegments(disk, limits.maxOpenSegments, segmentPath);
   const spares = new SpareSegments({ disk: logDisk, isDirect: writer.direct, limits, found: started.spareFiles });
   const shared = { clock, identity, ledger, guard, writer, limits, spares, positionFile };
@@ -160,9 +173,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     onGroup: (roomBytes) => compactor.wake(roomBytes),
   });
   const { onDamage = () => undefined, onProblem = () => undefined } = options;
-  const replaced = positionFile.replacedIn(started.segments);
-  for (const frame of [...started.segments.flatMap(({ damaged }) => damaged), ...replaced])
-    if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
+  for (const { address } of damaged) onDamage(decodeAddress(address));
   const compactor = new Compactor({ ...shared, disk: compactionDisk, segments, log, onDamage, onProblem });
   compactor.wake();
   const watch = new SegmentWatch({ ...shared, disk: compactionDisk, segments, log });
@@ -199,6 +210,8 @@ function defaultLimits({ totalBytes }: DiskSpace, given: Partial<FileVolumeLimit
     maxGarbageShare: 0.5,
     minGarbageBytes: Math.floor(segmentBytes / 8),
     batchBytes: MiB,
+    minTombstones: 2 ** 17,
+    lowBytes: totalBytes * lowSpaceShare,
     tightBytes: 8 * segmentBytes,
     spareBytes: segmentBytes,
     bytesPerSecond: 64 * MiB,

@@ -28,6 +28,7 @@ export class PositionFile {
   readonly #disk: Disk;
   readonly #guard: VolumeGuard;
   readonly #replaced: number[];
+  readonly #replacedAtStart: ReadonlySet<number>;
   #saved: SavedPosition;
   #lastSave: Promise<unknown> = Promise.resolve();
 
@@ -36,6 +37,7 @@ export class PositionFile {
     this.#guard = guard;
     this.#saved = saved;
     this.#replaced = [...saved.replaced];
+    this.#replacedAtStart = new Set(saved.replaced);
   }
 
   static async open(disk: Disk, guard: VolumeGuard): Promise<PositionFile> {
@@ -51,13 +53,11 @@ export class PositionFile {
     if (this.#replaced.push(sequence) > maxReplaced) this.#replaced.shift();
   }
 
-  *replacedIn(segments: readonly { readonly records: Buffer }[]): Iterable<Frame> {
-    const replaced = new Set(this.#replaced);
-    if (replaced.size === 0) return;
-    for (const { records } of segments) {
-      for (let at = 0; at < records.byteLength; at += recordBytes)
-        if (replaced.has(sequenceAt(records, at))) yield readRecord(records, at);
-    }
+  /** Yields the frames among these records that were replaced before the volume was opened. */
+  *replacedIn(records: Buffer): Iterable<Frame> {
+    if (this.#replacedAtStart.size === 0) return;
+    for (let at = 0; at < records.byteLength; at += recordBytes)
+      if (this.#replacedAtStart.has(sequenceAt(records, at))) yield readRecord(records, at);
   }
 
   /** Replaces the file atomically and durably, unless nothing has changed. */

@@ -64,9 +64,9 @@ describe('an unused segment', () => {
     const { trial, volume } = await withSpares();
     const before = await trial.files();
     expect(sparesAmong(before)).toEqual(['00000001.spare', '00000002.spare']);
-    const { usedBytes, freeBytes } = await volume.usage();
+    const { usedBytes, freeBytes, reclaimableBytes = 0 } = await volume.usage();
     expect(usedBytes + 2 * segmentBytes).toBe(Object.values(before).reduce((sum, bytes) => sum + bytes, 0));
-    expect(freeBytes).toBe((await trial.memory.space()).freeBytes + 2 * segmentBytes);
+    expect(freeBytes).toBe((await trial.memory.space()).freeBytes + 2 * segmentBytes + reclaimableBytes);
     const blocks = newBlocks(25);
     await putInOrder(volume, blocks);
     expect(sparesAmong(await trial.files())).toEqual([]);

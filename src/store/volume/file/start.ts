@@ -3,19 +3,14 @@
  * incomplete write at the end of that segment is truncated, and data that a killed process did not sync is synced
  * before it is used. Nothing is written to a retired volume, so its newest segment is treated as sealed.
  */
+import { mapBounded } from '../../../base/async/promises.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Disk } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
-import {
-  type Frame,
-  frameHeaderBytes,
-  recordBytes,
-  segmentHeaderBytes,
-  segmentSeed,
-  sequenceAt,
-} from '../segment/format.ts';
-import type { SegmentAccount } from '../segment/ledger.ts';
+import { type Frame, frameHeaderBytes, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
+import { visiting } from '../segment/index-steps.ts';
+import type { Ledger, LedgerLoader, LoadedSegment } from '../segment/ledger.ts';
 import type { ActiveSegment } from './append-log.ts';
 import type { GroupWriter } from './group-writer.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
@@ -37,48 +32,69 @@ export type StartParts = {
   readonly guard: VolumeGuard;
   readonly writer: GroupWriter;
   readonly positionFile: PositionFile;
+  readonly loader: LedgerLoader;
 };
 
-export type LoadedSegment = {
-  readonly account: Omit<SegmentAccount, 'liveBytes'>;
-  readonly records: Buffer;
-  readonly damaged: readonly Frame[];
-};
+type FoundSegment = LoadedSegment & { readonly damaged: readonly Frame[] };
 
 export type Started = {
-  readonly segments: readonly LoadedSegment[];
+  readonly ledger: Ledger;
+  /** The live frames that are damaged, or whose replacement was lost. */
+  readonly damaged: readonly Frame[];
   readonly active: ActiveSegment | undefined;
   readonly spareFiles: readonly Spare[];
   readonly nextSegment: number;
   readonly nextSequence: number;
 };
 
+/** A large volume reads several sidecars at once, so that a hard disk can order its seeks. */
+const readers = { max: 4, segmentsEach: 64 };
+
 export async function loadSegments(parts: StartParts): Promise<Started> {
-  const names = await listSegmentFiles(parts);
-  const numbers = names.filter(({ kind }) => kind === 'segment').map(({ segment }) => segment);
-  const last = numbers.pop();
-  const { saved } = parts.positionFile;
-  const segments: LoadedSegment[] = [];
-  for (const segment of numbers) segments.push(await loadSealed(parts, await findSegment(parts, segment)));
-  const active = last === undefined ? undefined : await loadLast(parts, last, segments);
-  return {
-    segments,
-    active,
-    spareFiles: await findSpares(parts.disk, names),
-    nextSegment: 1 + Math.max(names.at(-1)?.segment ?? 0, saved.segment),
-    nextSequence: 1 + Math.max(highestSequence(segments), saved.sequence),
+  const { loader, positionFile } = parts;
+  const { saved } = positionFile;
+  const numbers = await listSegmentFiles(parts);
+  const [sealed, last] = [numbers.segment.slice(0, -1), numbers.segment.at(-1)];
+  const suspects: Frame[] = [];
+  const add = (found: FoundSegment) => {
+    for (const frame of [...found.damaged, ...positionFile.replacedIn(found.records)]) suspects.push(frame);
+    return loader.add(found);
   };
+  const atOnce = Math.min(readers.max, Math.ceil(sealed.length / readers.segmentsEach));
+  await mapBounded(sealed, atOnce, async (segment) => add(await loadSealed(parts, await findSegment(parts, segment))));
+  const newest = last === undefined ? undefined : await loadLast(parts, last);
+  try {
+    if (newest !== undefined) await add(newest);
+    const ledger = await loader.finish();
+    return {
+      ledger,
+      damaged: suspects.filter((frame) => ledger.isNeeded(frame)),
+      active: newest?.active,
+      spareFiles: await findSpares(parts.disk, numbers.spare),
+      nextSegment: 1 + Math.max(saved.segment, ...Object.values(numbers).map((ofKind) => ofKind.at(-1) ?? 0)),
+      nextSequence: 1 + Math.max(ledger.contents.summary().sequence, saved.sequence),
+    };
+  } catch (error) {
+    await newest?.active?.file.close();
+    throw error;
+  }
 }
 
 /**
- * Lists the files by ascending segment number. Deletes sidecars without a segment, which a compaction can leave behind.
+ * Returns the ascending numbers of each kind of file. Deletes sidecars without a segment, which a compaction can leave
+ * behind.
  */
-async function listSegmentFiles({ disk, guard }: StartParts): Promise<SegmentFileName[]> {
-  const names = (await listNames(disk)).map(parseSegmentFileName).filter((name) => name !== undefined);
-  const segments = new Set(names.filter(({ kind }) => kind === 'segment').map(({ segment }) => segment));
-  const orphans = names.filter(({ kind, segment }) => kind === 'sidecar' && !segments.has(segment));
-  if (guard.retired === undefined) for (const { segment } of orphans) await disk.remove(sidecarPath(segment));
-  return names;
+async function listSegmentFiles({ disk, guard, loader }: StartParts) {
+  const numbers: Record<SegmentFileName['kind'], number[]> = { segment: [], sidecar: [], spare: [] };
+  const parsing = visiting(await listNames(disk), (text) => {
+    const name = parseSegmentFileName(text);
+    if (name !== undefined) numbers[name.kind].push(name.segment);
+  });
+  await loader.run(parsing);
+  const segments = new Set(numbers.segment);
+  const orphans = numbers.sidecar.filter((segment) => !segments.has(segment));
+  if (guard.retired === undefined) for (const segment of orphans) await disk.remove(sidecarPath(segment));
+  return numbers;
 }
 
 async function listNames(disk: Disk): Promise<string[]> {
@@ -89,8 +105,8 @@ async function listNames(disk: Disk): Promise<string[]> {
   }
 }
 
-async function findSpares(disk: Disk, names: readonly SegmentFileName[]): Promise<Spare[]> {
-  const paths = names.filter(({ kind }) => kind === 'spare').map(({ segment }) => sparePath(segment));
+async function findSpares(disk: Disk, numbers: readonly number[]): Promise<Spare[]> {
+  const paths = numbers.map(sparePath);
   return Promise.all(paths.map(async (path) => ({ path, bytes: (await disk.stat(path))?.bytes ?? 0 })));
 }
 
@@ -101,18 +117,17 @@ async function findSegment({ disk, guard }: StartParts, segment: number): Promis
   return { segment, segmentBytes: entry.bytes };
 }
 
-async function loadSealed({ disk, identity, guard }: StartParts, file: SegmentFile): Promise<LoadedSegment> {
+async function loadSealed({ disk, identity, guard }: StartParts, file: SegmentFile): Promise<FoundSegment> {
   const readOnly = guard.retired !== undefined;
   const { records, sidecarBytes, damaged } = await readSealed(disk, identity, file, { readOnly });
   return { account: { segment: file.segment, bytes: file.segmentBytes, sidecarBytes, sealed: true }, records, damaged };
 }
 
-/** Adds the newest segment to `segments`, and returns it if more frames can be appended to it. */
+/** Loads the newest segment. It is `active` if more frames can be appended to it. */
 async function loadLast(
   parts: StartParts,
   segment: number,
-  segments: LoadedSegment[],
-): Promise<ActiveSegment | undefined> {
+): Promise<(FoundSegment & Pick<Started, 'active'>) | undefined> {
   const file = await findSegment(parts, segment);
   const { saved } = parts.positionFile;
   const syncedBytes = saved.segment === segment ? saved.syncedBytes : 0;
@@ -127,8 +142,7 @@ async function loadLast(
   // The next writes to a file that was truncated can be torn like any others.
   if (bytes < syncedBytes) await parts.positionFile.save({ syncedBytes: bytes }).catch(throwIfBug);
   const account = { segment, bytes, sidecarBytes: frames.sidecarBytes, sealed: active === undefined };
-  segments.push({ account, records: frames.records.bytes, damaged: frames.damaged });
-  return active;
+  return { account, records: frames.records.bytes, damaged: frames.damaged, active };
 }
 
 /**
@@ -169,12 +183,4 @@ async function eraseHeader(disk: Disk, { segment, position }: Frame): Promise<vo
   } finally {
     await file.close();
   }
-}
-
-function highestSequence(segments: readonly LoadedSegment[]): number {
-  let highest = 0;
-  for (const { records } of segments) {
-    for (let at = 0; at < records.byteLength; at += recordBytes) highest = Math.max(highest, sequenceAt(records, at));
-  }
-  return highest;
 }

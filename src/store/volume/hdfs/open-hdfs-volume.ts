@@ -20,6 +20,7 @@ import {
 } from '../identity.ts';
 import { openPackedVolume, type PackedVolume } from '../packs/packed-volume.ts';
 import { volumeError } from '../remote-calls.ts';
+import type { OnOpening } from '../segment/ledger.ts';
 import { HdfsPackFiles } from './hdfs-pack-files.ts';
 import { Owner } from './owner.ts';
 import { dataPath, type HdfsPlace, identityPath, placeText, uploadsPath } from './place.ts';
@@ -73,6 +74,7 @@ export type OpenHdfsVolume = {
   readonly clock: Clock;
   /** The pool of read buffers. */
   readonly memory?: ReadBufferPool | undefined;
+  readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: (address: BlockAddress) => void;
   readonly onProblem?: (error: CopysetError) => void;
   readonly limits?: Partial<HdfsVolumeLimits>;

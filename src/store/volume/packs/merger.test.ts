@@ -1,15 +1,19 @@
 import { expect, test } from 'vitest';
+import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
+import type { BlockAddress } from '../../../base/block-address.ts';
+import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 import { Capacity } from '../capacity.ts';
-import { blocksOf } from '../file/trial.conformance.ts';
+import { blockOf, blocksOf } from '../file/trial.conformance.ts';
 import { newIdentity } from '../identity.ts';
 import type { SegmentAccount } from '../segment/ledger.ts';
 import { choosePacks } from './merger.ts';
-import { openPackedVolume } from './packed-volume.ts';
+import type { PackFiles } from './pack-files.ts';
+import { type OpenPackedVolume, openPackedVolume } from './packed-volume.ts';
 
 function packs(count: number, bytes: number, liveShare = 1): SegmentAccount[] {
   const liveBytes = bytes * liveShare;
@@ -39,42 +43,66 @@ test('while clients use the volume, small packs are merged when there are many m
   expect(choosePacks(packs(500, 5000), { isQuiet: false })).toHaveLength(500);
 });
 
+test('a merge has a limited number of frames, and its result is not merged again', () => {
+  const withFrames = (count: number) => packs(1000, 5 * MiB).map((pack) => ({ ...pack, sidecarBytes: 64 * count }));
+  expect(choosePacks(withFrames(2 ** 14), { isQuiet: true })).toHaveLength(8);
+  expect(choosePacks(withFrames(2 ** 17), { isQuiet: true })).toHaveLength(0);
+});
+
+function inMemory(stored: Map<string, Buffer>, clock: Clock): OpenPackedVolume {
+  const random = seededRandom(1);
+  return {
+    files: {
+      list: async () => [],
+      write: async (name, body) => void stored.set(name, Buffer.concat(await Array.fromAsync(body.open()))),
+      read: async (name, { from, to }) => (stored.get(name) as Buffer).subarray(from, to),
+      pathOf: (name) => name,
+      remove: async (name) => void stored.delete(name),
+    },
+    identity: newIdentity({ storeId: newId(random), volumeId: newId(random), clock, random }),
+    where: 'engine',
+    owner: { lost: undefined },
+    capacity: new Capacity({ where: 'engine', limitBytes: 100 * MiB, clock }),
+    assertThere: async () => undefined,
+    assertOwner: async () => undefined,
+    release: async () => undefined,
+    maxCalls: 10,
+    clock,
+  };
+}
+
+test('garbage counts as free, and a put waits for the merge that removes it', async () => {
+  const volume = await openPackedVolume(inMemory(new Map(), systemClock));
+  const blocks = blocksOf(10, 10_000);
+  await Promise.all(blocks.map((block) => volume.put(block)));
+  for (const { address } of blocks.slice(0, 3)) await deleteBlock(volume, address);
+  volume.setCapacity((await volume.usage()).usedBytes);
+  expect((await volume.usage()).freeBytes).toBeGreaterThan(30_000);
+  expect(await volume.put(blockOf(10, 25_000))).toBe('stored');
+  await expect(volume.put(blockOf(11, 25_000))).rejects.toMatchObject({ code: 'disk.full' });
+  await volume.close();
+});
+
 test.each([
   { code: 'disk.io', reports: 0 },
   { code: 'block.damaged', reports: 1 },
 ])('a merge that fails with $code is retried, and reports no block twice', async ({ code, reports }) => {
   const time = new SimTime();
   const clock = time.clock();
-  const random = seededRandom(1);
   const stored = new Map<string, Buffer>();
   const damaged: string[] = [];
   let isBroken = true;
   const history = async () => {
-    const volume = await openPackedVolume({
-      files: {
-        list: async () => [],
-        write: async (name, body) => void stored.set(name, Buffer.concat(await Array.fromAsync(body.open()))),
-        read: async (name, { from, to }) => {
-          const file = stored.get(name) as Buffer;
-          // Only the index at the end of a pack stays readable.
-          if (!isBroken || to >= file.byteLength) return file.subarray(from, to);
-          if (code === 'disk.io') throw new CopysetError(code, 'no readable copy');
-          return Buffer.alloc(to - from);
-        },
-        pathOf: (name) => name,
-        remove: async (name) => void stored.delete(name),
-      },
-      identity: newIdentity({ storeId: newId(random), volumeId: newId(random), clock, random }),
-      where: 'engine',
-      owner: { lost: undefined },
-      capacity: new Capacity({ where: 'engine', limitBytes: 100 * MiB, clock }),
-      assertThere: async () => undefined,
-      assertOwner: async () => undefined,
-      release: async () => undefined,
-      onDamage: ({ name }) => damaged.push(name),
-      maxCalls: 10,
-      clock,
-    });
+    const read: PackFiles['read'] = async (name, { from, to }) => {
+      const file = stored.get(name) as Buffer;
+      // Only the index at the end of a pack stays readable.
+      if (!isBroken || to >= file.byteLength) return file.subarray(from, to);
+      if (code === 'disk.io') throw new CopysetError(code, 'no readable copy');
+      return Buffer.alloc(to - from);
+    };
+    const parts = inMemory(stored, clock);
+    const onDamage = ({ name }: BlockAddress) => damaged.push(name);
+    const volume = await openPackedVolume({ ...parts, files: { ...parts.files, read }, onDamage });
     for (const block of blocksOf(50)) {
       const put = volume.put(block);
       time.standStillFor(put);

@@ -19,9 +19,16 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import { MiB } from '../../../base/units.ts';
 import type { Capacity } from '../capacity.ts';
 import type { VolumeIdentity } from '../identity.ts';
-import { type Frame, frameBytesOf, frameHeaderBytes, recordsIn } from '../segment/format.ts';
-import { garbageBytesOf, type Ledger, type SegmentAccount } from '../segment/ledger.ts';
+import { type Frame, frameBytesOf, frameHeaderBytes, recordBytes, recordsIn } from '../segment/format.ts';
+import {
+  garbageBytesOf,
+  type Ledger,
+  minReclaimedShare,
+  reclaimableBytesOf,
+  type SegmentAccount,
+} from '../segment/ledger.ts';
 import { reportOnce } from '../segment/report-once.ts';
+import { WaitingPuts } from '../segment/waiting-puts.ts';
 import { findDamage } from '../stored-form.ts';
 import { recordPack } from './pack-writer.ts';
 import type { Packs } from './packs.ts';
@@ -43,6 +50,10 @@ type Source = { readonly pack: SegmentAccount; readonly records: Buffer; readonl
 const readsAtOnce = 8;
 /** The maximum size of one read, unless a single block is larger. */
 const maxReadBytes = 8 * 2 ** 20;
+/** The frames of one read are verified in one step. */
+const maxReadFrames = 2048;
+/** A search visits all packs. With more than this, it follows a pause, so that many writes share it. */
+const manyPacks = 1024;
 const pauseAfterFailureMs = 10_000;
 const avoidUnreadableMs = 10 * 60_000;
 /** The volume counts as idle if no client call has begun for this long. */
@@ -54,8 +65,11 @@ export class Merger {
   readonly #closing = new AbortController();
   /** The packs that could not be copied, with their live bytes at the time of the failure. */
   readonly #unreadable = new Map<number, number>();
+  readonly #waiting = new WaitingPuts();
   #running: Promise<void> | undefined;
   #failure: CopysetError | undefined;
+  /** Whether merging pauses after a failure that no single pack has caused. */
+  #isPausing = false;
   #lastCallMs = 0;
 
   constructor(parts: MergerParts) {
@@ -71,6 +85,23 @@ export class Merger {
     return due.length > 0 ? this.#failure : undefined;
   }
 
+  /** The garbage that merges can remove. */
+  get reclaimableBytes(): number {
+    const { ledger } = this.#parts;
+    if (this.#closing.signal.aborted || this.#isPausing) return 0;
+    const stuckBytes = this.#unreadable.keys().reduce((sum, pack) => sum + reclaimableBytesOf(ledger.segment(pack)), 0);
+    return ledger.reclaimableBytes - stuckBytes;
+  }
+
+  /** Resolves with true when a merge has ended, and with false if none is possible. */
+  async makeRoom(): Promise<boolean> {
+    if (this.reclaimableBytes === 0) return false;
+    const waiting = this.#waiting.wait();
+    this.wake();
+    if (this.#running === undefined) this.#waiting.release(false);
+    return await waiting;
+  }
+
   /** Call this whenever a client reads or writes, so that merges can wait until the volume is idle. */
   recordCall(): void {
     this.#lastCallMs = this.#parts.clock.monotonicMs();
@@ -78,10 +109,11 @@ export class Merger {
 
   /** Starts merging if there is anything to merge. The merge may first wait until the volume is idle. */
   wake(): void {
-    if (this.#running !== undefined || this.#closing.signal.aborted || this.#choose({ isQuiet: true }).length === 0)
-      return;
+    if (this.#running !== undefined || this.#closing.signal.aborted) return;
+    if (this.#parts.ledger.segmentCount <= manyPacks && this.#choose({ isQuiet: true }).length === 0) return;
     this.#running = this.#run().finally(() => {
       this.#running = undefined;
+      this.#waiting.release(false);
     });
   }
 
@@ -95,11 +127,13 @@ export class Merger {
   ): readonly SegmentAccount[] {
     const { ledger } = this.#parts;
     const readable = ledger.segments.filter(({ segment, liveBytes }) => this.#unreadable.get(segment) !== liveBytes);
-    return choosePacks(readable, { ...moment, isShort: this.#parts.capacity.isShort });
+    return choosePacks(readable, { ...moment, isShort: this.#parts.capacity.isShort || !this.#waiting.isEmpty });
   }
 
   async #run(): Promise<void> {
     const { signal } = this.#closing;
+    if (this.#parts.ledger.segmentCount > manyPacks)
+      await this.#parts.clock.sleep(quietMs, { signal }).catch(throwIfBug);
     while (!signal.aborted && this.#choose({ isQuiet: true }).length > 0) {
       const chosen = this.#choose();
       const step = chosen.length > 0 ? this.#merge(chosen, { signal }) : this.#parts.clock.sleep(quietMs, { signal });
@@ -112,8 +146,11 @@ export class Merger {
     if (error.kind === 'bug') this.#closing.abort(error);
     this.#failure = error;
     this.#parts.onProblem(error);
+    this.#isPausing = this.#unreadable.size === 0;
+    this.#waiting.release(false);
     // The sleep rejects only if the volume is closed in the meantime.
     await this.#parts.clock.sleep(pauseAfterFailureMs, { signal }).catch(() => undefined);
+    this.#isPausing = false;
   }
 
   async #merge(chosen: readonly SegmentAccount[], options: CallOptions): Promise<void> {
@@ -125,8 +162,9 @@ export class Merger {
       if (ledger.segment(pack.segment) === undefined) continue; // The pack was lost in the meantime.
       assert(ledger.segment(pack.segment)?.liveBytes === 0, `pack ${pack.segment} is not needed`);
       await packs.remove(pack.segment, options);
-      ledger.segmentRemoved(pack.segment, recordsIn(records));
+      await ledger.segmentRemoved(pack.segment, recordsIn(records));
     }
+    this.#waiting.release(true);
     this.#failure = undefined;
   }
 
@@ -134,8 +172,8 @@ export class Merger {
     const { packs, ledger, packMissing } = this.#parts;
     try {
       const records = await packs.records(pack, options).catch(unlessUnreadable);
-      if (records === undefined) return { pack, records: Buffer.alloc(0), needed: ledger.neededIn(pack.segment) };
-      return { pack, records, needed: [...recordsIn(records)].filter((frame) => ledger.isNeeded(frame)) };
+      if (records === undefined) return { pack, records: Buffer.alloc(0), needed: await ledger.neededIn(pack.segment) };
+      return { pack, records, needed: await ledger.neededAmong(records) };
     } catch (error) {
       if (!isCopysetError(error, 'not_found')) throw error;
       await packMissing(pack.segment, options);
@@ -148,7 +186,10 @@ export class Merger {
     const needed = sources.flatMap((source) => source.needed);
     if (needed.length === 0) return;
     const copies = await packs.write(needed, () => this.#read(sources, options), options);
-    recordPack(ledger, copies, (copy, at) => ledger.moved(needed[at] as Frame, copy));
+    recordPack(ledger, copies);
+    await ledger.allMoved(needed, copies);
+    const merged = ledger.segment((copies[0] as Frame).segment);
+    if (merged === undefined || merged.wasCut) throw new CopysetError('disk.io', 'a merged pack has disappeared');
   }
 
   async *#read(sources: readonly Source[], options: CallOptions): AsyncGenerator<readonly Uint8Array[]> {
@@ -198,7 +239,8 @@ function* batchesOf(frames: readonly Frame[]): Iterable<readonly Frame[]> {
   let batch: Frame[] = [];
   for (const frame of frames) {
     const from = batch[0]?.position ?? frame.position;
-    if (batch.length > 0 && frame.position + frameBytesOf(frame) - from > maxReadBytes) {
+    const isFull = batch.length >= maxReadFrames || frame.position + frameBytesOf(frame) - from > maxReadBytes;
+    if (batch.length > 0 && isFull) {
       yield batch;
       batch = [];
     }
@@ -225,9 +267,10 @@ const rules: readonly Rule[] = [
  * A pack is rewritten when more than this fraction is garbage. Small packs are exempt, because they are merged soon.
  */
 const maxGarbageShare = 0.5;
-const maxGarbageShareIfShort = 0.1;
 /** The maximum size of a merged pack, unless a single source pack is larger. */
 const maxMergedBytes = 256 * MiB;
+/** A merge has its frames in memory, so their number is limited too. A pack with half as many is not small. */
+const maxMergedSidecarBytes = 2 ** 17 * recordBytes;
 
 /**
  * Returns the packs to merge next, if any. Packs without live data come first, because they only need to be deleted.
@@ -237,15 +280,15 @@ export function choosePacks(
   { isQuiet, isShort = false }: { readonly isQuiet: boolean; readonly isShort?: boolean },
 ): readonly SegmentAccount[] {
   const empty = packs.filter(({ liveBytes }) => liveBytes === 0);
-  if (empty.length > 0) return empty;
+  if (empty.length > 0) return takeSmallest(empty);
   const wasteful = packs.filter(
     (pack) =>
       (isShort || pack.bytes >= smallBytes) &&
-      garbageBytesOf(pack) > pack.bytes * (isShort ? maxGarbageShareIfShort : maxGarbageShare),
+      garbageBytesOf(pack) > pack.bytes * (isShort ? minReclaimedShare : maxGarbageShare),
   );
   if (wasteful.length > 0) return takeSmallest(wasteful);
   for (const { packs: count, packsWhileBusy, bytes: limit } of rules) {
-    const small = packs.filter(({ bytes }) => bytes < limit);
+    const small = packs.filter(({ bytes, sidecarBytes }) => bytes < limit && sidecarBytes <= maxMergedSidecarBytes / 2);
     if (small.length >= (isQuiet ? count : packsWhileBusy)) return takeSmallest(small);
   }
   return [];
@@ -254,10 +297,11 @@ export function choosePacks(
 /** Takes as many packs as fit into one merge, smallest first, so that many files are removed with little copying. */
 function takeSmallest(packs: readonly SegmentAccount[]): readonly SegmentAccount[] {
   const sorted = packs.toSorted((left, right) => left.liveBytes - right.liveBytes);
-  let [count, bytes] = [0, 0];
-  for (const { liveBytes } of sorted) {
-    bytes += liveBytes;
-    if (count > 0 && bytes > maxMergedBytes) break;
+  let [count, bytes, sidecarBytes] = [0, 0, 0];
+  for (const pack of sorted) {
+    bytes += pack.liveBytes;
+    sidecarBytes += pack.sidecarBytes;
+    if (count > 0 && (bytes > maxMergedBytes || sidecarBytes > maxMergedSidecarBytes)) break;
     count += 1;
   }
   return sorted.slice(0, count);

@@ -86,7 +86,8 @@ export class PackWriter {
         entries.map(({ frame }) => frame),
         () => stored,
       );
-      recordPack(this.#ledger, frames, (frame) => this.#ledger.appended(frame));
+      recordPack(this.#ledger, frames);
+      for (const frame of frames) this.#ledger.appended(frame);
       for (const { done } of entries) done.resolve();
       this.#onWritten();
     } catch (error) {
@@ -99,11 +100,10 @@ export class PackWriter {
   }
 }
 
-/** Adds a written pack to the ledger, calling `record` to add each of its frames. */
-export function recordPack(ledger: Ledger, frames: readonly Frame[], record: (frame: Frame, at: number) => void): void {
+/** Adds a written pack to the ledger. The caller then adds its frames. */
+export function recordPack(ledger: Ledger, frames: readonly Frame[]): void {
   const segment = frames[0]?.segment ?? 0;
   ledger.segmentOpened(segment);
-  for (const [at, frame] of frames.entries()) record(frame, at);
   ledger.segmentSealed(segment);
   ledger.sidecarWritten(segment, sidecarBytesIn({ segment, frames: frames.length }));
 }

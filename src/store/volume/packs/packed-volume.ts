@@ -3,12 +3,13 @@
  * block. Implements volume.ts.
  */
 import { assert } from '../../../base/assert.ts';
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { addressKey, type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
@@ -17,7 +18,7 @@ import type { EngineLocation } from '../direct-reader.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { EngineCalls } from '../remote-calls.ts';
 import { frameHeaderBytes, type IndexRecord } from '../segment/format.ts';
-import { Ledger } from '../segment/ledger.ts';
+import { type Ledger, LedgerLoader, type OnOpening, statOf } from '../segment/ledger.ts';
 import type { StoredRange } from '../stored-form.ts';
 import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';
 import type {
@@ -56,6 +57,7 @@ export type OpenPackedVolume = {
   readonly clock: Clock;
   /** The pool of read buffers. */
   readonly memory?: ReadBufferPool | undefined;
+  readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: ((address: BlockAddress) => void) | undefined;
   readonly onProblem?: ((error: CopysetError) => void) | undefined;
 };
@@ -77,14 +79,18 @@ type UnnumberedFrame = Pick<IndexRecord, 'kind' | 'storedBytes'> & { readonly ad
 export async function openPackedVolume(open: OpenPackedVolume, options: CallOptions = {}): Promise<PackedVolume> {
   const { onDamage = () => undefined, onProblem = () => undefined } = open;
   const packs = new Packs(open);
-  const loaded = await packs.load(options);
-  const ledger = new Ledger(loaded);
-  for (const frame of loaded.flatMap(({ damaged }) => damaged))
-    if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
+  const loader = new LedgerLoader(open.clock, (records) => {
+    throwIfAborted(options.signal);
+    open.onOpening?.(records);
+  });
+  const damagedFrames = await packs.load(loader, options);
+  const ledger = await loader.finish();
+  for (const frame of damagedFrames) if (ledger.isNeeded(frame)) onDamage(decodeAddress(frame.address));
+  const losing = new Map<number, Promise<void>>();
   /** Handles a pack whose file is gone. Its blocks count as missing from then on, so that repair restores them. */
   const packMissing = async (segment: number, call: CallOptions) => {
     await open.assertThere(call);
-    if (ledger.segment(segment) !== undefined) ledger.segmentLost(segment);
+    await getOrCreate(losing, segment, () => ledger.segmentLost(segment).finally(() => losing.delete(segment)));
   };
   const merger = new Merger({ ...open, packs, ledger, packMissing, onDamage, onProblem });
   const writer = new PackWriter(packs, ledger, () => merger.wake());
@@ -113,6 +119,7 @@ export class PackedVolume implements Volume {
     this.#calls = new EngineCalls(parts);
     this.#nextSequence = parts.nextSequence;
     parts.capacity.include(() => parts.ledger.usedBytes);
+    parts.capacity.reclaimWith(parts.merger);
   }
 
   get id(): VolumeId {
@@ -192,22 +199,20 @@ export class PackedVolume implements Volume {
     );
   }
 
-  list({ after, partition, limit }: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
-    return this.#calls.run(options, async () => {
-      const query = { after: after && encodeAddress(after), partition };
-      return Iterator.from(this.#parts.ledger.ascending(query)).take(Math.max(0, limit)).map(statOf).toArray();
-    });
+  list(query: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
+    return this.#calls.run(options, () => this.#parts.ledger.list(query, options));
   }
 
   usage(options: CallOptions = {}): Promise<VolumeUsage> {
     return this.#calls.run(options, async () => {
-      const { ledger, capacity } = this.#parts;
+      const { ledger, capacity, merger } = this.#parts;
       return {
         blocks: ledger.blocks,
         liveBytes: ledger.storedBytes,
         usedBytes: ledger.usedBytes,
         indexBytes: ledger.indexBytes,
         freeBytes: await capacity.measure(options),
+        reclaimableBytes: merger.reclaimableBytes,
       };
     });
   }
@@ -299,8 +304,4 @@ function rangeInPack({ position, storedBytes }: IndexRecord, range: StoredRange 
 
 function placeOf({ segment, position }: IndexRecord): string {
   return `${segment}:${position}`;
-}
-
-function statOf({ address, storedBytes, writtenAtMs }: IndexRecord): BlockStat {
-  return { address: decodeAddress(address), storedBytes, writtenAtMs };
 }

@@ -23,7 +23,8 @@ import {
   segmentSeed,
   sidecarHeaderBytes,
 } from '../segment/format.ts';
-import type { SegmentAccount } from '../segment/ledger.ts';
+import { visiting } from '../segment/index-steps.ts';
+import type { LedgerLoader, LoadedSegment, SegmentAccount } from '../segment/ledger.ts';
 import { scanSegment } from '../segment/scan.ts';
 import type { PackFiles } from './pack-files.ts';
 
@@ -35,11 +36,7 @@ export type NewFrame = Omit<Frame, 'segment' | 'position'>;
  */
 export type StoredForms = () => Iterable<readonly Uint8Array[]> | AsyncIterable<readonly Uint8Array[]>;
 
-type LoadedPack = {
-  readonly account: Omit<SegmentAccount, 'liveBytes'>;
-  readonly records: Buffer;
-  readonly damaged: readonly Frame[];
-};
+type LoadedPack = LoadedSegment & { readonly damaged: readonly Frame[] };
 
 export type PacksParts = {
   readonly files: PackFiles;
@@ -61,23 +58,29 @@ export class Packs {
     this.#parts = parts;
   }
 
-  /** Finds the packs and reads their sidecars. */
-  async load(options: CallOptions = {}): Promise<LoadedPack[]> {
-    const files = await this.#parts.files.list(options);
-    const packs = files.flatMap(({ name: text, bytes }) => {
+  /** Finds the packs and adds them to `loader`. Returns the damaged frames that it has come across. */
+  async load(loader: LedgerLoader, options: CallOptions = {}): Promise<Frame[]> {
+    const packs: { readonly name: PackName; readonly bytes: number }[] = [];
+    const parsing = visiting(await this.#parts.files.list(options), ({ name: text, bytes }) => {
       const name = parsePackName(text);
-      return name === undefined ? [] : { name, bytes };
+      if (name === undefined) return;
+      packs.push({ name, bytes });
+      this.#frames.set(name.segment, name.frames);
+      this.#nextSegment = Math.max(this.#nextSegment, name.segment + 1);
     });
-    for (const { name } of packs) this.#frames.set(name.segment, name.frames);
-    this.#nextSegment = 1 + packs.reduce((max, { name }) => Math.max(max, name.segment), 0);
+    await loader.run(parsing);
     const load = async ({ name: { segment, frames }, bytes }: (typeof packs)[number]) => {
       const sidecarBytes = sidecarBytesIn({ segment, frames });
       const account = { segment, bytes: bytes - sidecarBytes, sidecarBytes, sealed: true };
       const records = await this.records(account, options);
       return records === undefined ? this.#scan(segment, bytes, options) : { account, records, damaged: [] };
     };
-    const loaded = await mapBounded(packs, readsAtOnce, (pack) => load(pack).catch(unlessRemoved));
-    return loaded.filter((pack) => pack !== undefined);
+    const damaged = await mapBounded(packs, readsAtOnce, async (pack) => {
+      const loaded = await load(pack).catch(unlessRemoved);
+      if (loaded !== undefined) await loader.add(loaded);
+      return loaded?.damaged ?? [];
+    });
+    return damaged.flat();
   }
 
   /** Finds the frames of a pack whose index is damaged. A file without any frame is neither used nor deleted. */

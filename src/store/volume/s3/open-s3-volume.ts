@@ -25,6 +25,7 @@ import {
 } from '../identity.ts';
 import { openPackedVolume } from '../packs/packed-volume.ts';
 import { volumeError } from '../remote-calls.ts';
+import type { OnOpening } from '../segment/ledger.ts';
 import { KnownBlocks } from './known-blocks.ts';
 import { LateDeletes } from './late-deletes.ts';
 import type { BlockCount, FirstCount } from './object-volume.ts';
@@ -103,6 +104,7 @@ export type OpenS3Volume = {
   readonly memory?: ReadBufferPool | undefined;
   readonly clock: Clock;
   readonly random: Random;
+  readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: (address: BlockAddress) => void;
   readonly onProblem?: (error: CopysetError) => void;
   readonly limits?: Partial<S3VolumeLimits>;
@@ -183,6 +185,7 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
         // The ObjectVolume is closed after the packs, and it releases the lease.
         release: async () => undefined,
         maxCalls: limits.maxCalls,
+        onOpening: open.onOpening,
         onDamage,
         onProblem,
       },

@@ -142,7 +142,7 @@ describe('after damage at the endpoint', () => {
     else await place.client.put(path, (await place.client.getBytes(path, { maxBytes: 10_000 })).subarray(0, end));
     const again = await open();
     await expectAll(again, blocks.slice(0, left));
-    expect((again as Volume).contents?.fingerprintAt(sequence) === fingerprint).toBe(left === 3);
+    expect((await (again as Volume).contents?.fingerprintAt(sequence)) === fingerprint).toBe(left === 3);
   });
 });
 

@@ -113,6 +113,7 @@ export class SplitVolume implements Volume {
       liveBytes: small.liveBytes + large.liveBytes,
       usedBytes: small.usedBytes + large.usedBytes,
       indexBytes: small.indexBytes,
+      reclaimableBytes: small.reclaimableBytes,
       freeBytes: small.freeBytes, // Both parts report the same free space.
     };
   }

@@ -5,46 +5,42 @@
  */
 import { blockAddressBytes } from '../../../base/block-address.ts';
 import { partitionCount } from '../../../base/block-name.ts';
-import {
-  type IndexRecord,
-  isPutAt,
-  maxStale,
-  readRecord,
-  recordBytes,
-  segmentAt,
-  sequenceAt,
-  writeRecord,
-  writeStale,
-} from './format.ts';
+import { type IndexRecord, readRecord, recordBytes, writeRecord } from './format.ts';
 
 /** The records are in `bytes`, up to the offset `end`. */
-type Leaf = { bytes: Buffer; end: number };
+export type Leaf = { bytes: Buffer; end: number };
 
 /** The leaves of a partition, in address order. There is at least one, and only a single leaf can be empty. */
 type Partition = Leaf[];
 
 /** What the records said about the past when the index was built. All numbers are sequence numbers. */
-type History = {
+export type History = {
   lastSequence: number;
-  readonly stalePuts: number[];
-  /** For each of `stalePuts`, the next frame of its address. */
-  readonly supersededBy: number[];
+  /** Each list has pairs: a put that is no longer live, and the next frame of its address. */
+  readonly stalePuts: Float64Array[];
 };
 
+/** See index-builder.ts. */
+type Built = { readonly partitions: readonly (Leaf[] | undefined)[]; readonly history: History };
+
+export type IndexQuery = { readonly after?: Uint8Array | undefined; readonly partition?: number | undefined };
+
+export const defaultRecordsPerLeaf = 1024;
 const smallestCapacity = 16;
 const noRecords = Buffer.alloc(0);
 
 export class BlockIndex {
-  readonly history: History = { lastSequence: 0, stalePuts: [], supersededBy: [] };
+  readonly history: History;
   readonly #partitions: readonly Partition[];
   readonly #leafBytes: number;
 
-  /** Builds the index from the records of all segments, which may come in any order. */
-  constructor(lists: readonly Buffer[] = [], recordsPerLeaf = 1024) {
+  constructor(recordsPerLeaf = defaultRecordsPerLeaf, built?: Built) {
+    this.history = built?.history ?? { lastSequence: 0, stalePuts: [] };
     this.#leafBytes = recordsPerLeaf * recordBytes;
-    this.#partitions = groupByPartition(lists).map((records) =>
-      cutIntoLeaves(foldRecords(records, this.history), this.#leafBytes),
-    );
+    this.#partitions = Array.from({ length: partitionCount }, (_, partition) => {
+      const leaves = built?.partitions[partition] ?? [];
+      return leaves.length > 0 ? leaves : [{ bytes: noRecords, end: 0 }];
+    });
   }
 
   get(address: Uint8Array): IndexRecord | undefined {
@@ -76,37 +72,35 @@ export class BlockIndex {
     leaf.bytes.copyWithin(at, at + recordBytes, leaf.end);
     leaf.end -= recordBytes;
     if (leaf.end === 0 && leaves.length > 1) leaves.splice(number, 1);
+    else shrink(leaf);
   }
 
   /**
-   * Yields the records of one or all partitions in ascending order, starting after `after`. The index must not change
-   * during the iteration.
+   * Yields the records of one or all partitions in ascending order, starting after `after`, one leaf at a time. The
+   * index may change between two of these *runs*, but a run is valid only until it does.
    */
-  *ascending(query: { readonly after?: Uint8Array | undefined; readonly partition?: number | undefined } = {}) {
-    const { after } = query;
+  *runs(query: IndexQuery = {}): Iterable<Buffer> {
+    let { after } = query;
     const first = query.partition ?? (after === undefined ? 0 : partitionAt(after));
     const last = query.partition ?? partitionCount - 1;
     for (let partition = first; partition <= last; partition++) {
       const leaves = this.#partitions[partition] as Partition;
-      // A disk of a large site has only a few partitions.
-      if (leaves.length === 1 && leaves[0]?.end === 0) continue;
-      for (let number = after === undefined ? 0 : findLeaf(leaves, after); number < leaves.length; number++)
-        yield* recordsAfter(leaves[number] as Leaf, after);
-    }
-  }
-
-  /** Calls `visit` with the position of every record. Faster than `ascending`. */
-  forEach(visit: (bytes: Buffer, at: number) => void): void {
-    for (const leaves of this.#partitions) {
-      for (const { bytes, end } of leaves) for (let at = 0; at < end; at += recordBytes) visit(bytes, at);
+      for (let run = runAfter(leaves, after); run !== undefined; run = runAfter(leaves, after)) {
+        after = readRecord(run, run.byteLength - recordBytes).address;
+        yield run;
+      }
     }
   }
 }
 
-function* recordsAfter(leaf: Leaf, after: Uint8Array | undefined): Iterable<IndexRecord> {
+function runAfter(leaves: Partition, after: Uint8Array | undefined): Buffer | undefined {
+  // A disk of a large site has only a few partitions.
+  if (leaves[0]?.end === 0) return undefined;
+  const number = after === undefined ? 0 : findLeaf(leaves, after);
+  const [leaf, next] = [leaves[number] as Leaf, leaves[number + 1]];
   const found = after === undefined ? ~0 : search(leaf, after);
-  for (let at = found < 0 ? ~found : found + recordBytes; at < leaf.end; at += recordBytes)
-    yield readRecord(leaf.bytes, at);
+  const from = found < 0 ? ~found : found + recordBytes;
+  return from < leaf.end ? leaf.bytes.subarray(from, leaf.end) : next?.bytes.subarray(0, next.end);
 }
 
 /** Returns the number of the last leaf that begins at or before the address, or 0 if there is none. */
@@ -145,21 +139,25 @@ function compareWithAddress(bytes: Buffer, at: number, address: Uint8Array): num
 }
 
 function makeRoom(leaf: Leaf, at: number): void {
-  if (leaf.end + recordBytes > leaf.bytes.byteLength) grow(leaf);
+  if (leaf.end + recordBytes > leaf.bytes.byteLength) resize(leaf);
   leaf.bytes.copyWithin(at + recordBytes, at, leaf.end);
   leaf.end += recordBytes;
 }
 
-function grow(leaf: Leaf): void {
+/** Gives back the memory of a leaf that is less than two thirds full. */
+export function shrink(leaf: Leaf): void {
+  if (leaf.bytes.byteLength > Math.max(smallestCapacity * recordBytes, 1.5 * leaf.end)) resize(leaf);
+}
+
+function resize(leaf: Leaf): void {
   const capacity = Math.max(smallestCapacity, Math.ceil((leaf.end / recordBytes) * 1.25));
-  const grown = Buffer.allocUnsafeSlow(capacity * recordBytes);
-  leaf.bytes.copy(grown, 0, 0, leaf.end);
-  leaf.bytes = grown;
+  const resized = Buffer.allocUnsafeSlow(capacity * recordBytes);
+  leaf.bytes.copy(resized, 0, 0, leaf.end);
+  leaf.bytes = resized;
 }
 
 /** Each leaf gets a copy of its records, because a view would keep the whole buffer in memory. */
 function cutIntoLeaves(sorted: Buffer, leafBytes: number): Leaf[] {
-  if (sorted.byteLength === 0) return [{ bytes: noRecords, end: 0 }];
   return Array.from({ length: Math.ceil(sorted.byteLength / leafBytes) }, (_, number) => {
     const from = number * leafBytes;
     const bytes = Buffer.allocUnsafeSlow(Math.min(leafBytes, sorted.byteLength - from));
@@ -170,105 +168,4 @@ function cutIntoLeaves(sorted: Buffer, leafBytes: number): Leaf[] {
 /** Returns the partition (0 to 1023) of the encoded address at offset `at`, which is the address's first ten bits. */
 export function partitionAt(bytes: Uint8Array, at = 0): number {
   return ((bytes[at] as number) << 2) | ((bytes[at + 1] as number) >> 6);
-}
-
-/** Groups the records into one buffer per partition. */
-function groupByPartition(lists: readonly Buffer[]): Buffer[] {
-  const counts = new Uint32Array(partitionCount);
-  forEachRecord(lists, (bytes, at) => {
-    counts[partitionAt(bytes, at)] = (counts[partitionAt(bytes, at)] as number) + 1;
-  });
-  const groups = Array.from(counts, (count) => Buffer.allocUnsafeSlow(count * recordBytes));
-  const filled = new Uint32Array(partitionCount);
-  forEachRecord(lists, (bytes, at) => {
-    const partition = partitionAt(bytes, at);
-    const to = filled[partition] as number;
-    bytes.copy(groups[partition] as Buffer, to, at, at + recordBytes);
-    filled[partition] = to + recordBytes;
-  });
-  return groups;
-}
-
-function forEachRecord(lists: readonly Buffer[], visit: (bytes: Buffer, at: number) => void): void {
-  for (const bytes of lists) for (let at = 0; at < bytes.byteLength; at += recordBytes) visit(bytes, at);
-}
-
-/**
- * Returns the newest record of each address in ascending order, each with the number of older puts of that address. All
- * `records` must belong to one partition. Tombstones without older puts are omitted.
- */
-function foldRecords(records: Buffer, history: History): Buffer {
-  if (records.byteLength === 0) return records;
-  const order = sortedOrder(records);
-  const folded = Buffer.allocUnsafeSlow(records.byteLength);
-  let end = 0;
-  let stale = 0;
-  order.forEach((index, position) => {
-    const at = index * recordBytes;
-    const isPut = isPutAt(records, at);
-    if (hasSuccessor(records, order, position)) {
-      if (!isPut) return;
-      stale += 1;
-      history.stalePuts.push(sequenceAt(records, at));
-      history.supersededBy.push(sequenceAt(records, (order[position + 1] as number) * recordBytes));
-      return;
-    }
-    history.lastSequence = Math.max(history.lastSequence, sequenceAt(records, at));
-    if (isPut || stale > 0) {
-      records.copy(folded, end, at, at + recordBytes);
-      writeStale(folded, end, Math.min(stale, maxStale));
-      end += recordBytes;
-    }
-    stale = 0;
-  });
-  return folded.subarray(0, end);
-}
-
-/** Whether a newer record of the same address exists; usually comparing four bytes is enough. */
-function hasSuccessor(records: Buffer, order: Uint32Array, position: number): boolean {
-  const next = order[position + 1];
-  if (next === undefined) return false;
-  const [at, nextAt] = [(order[position] as number) * recordBytes, next * recordBytes];
-  if (records.readUInt32BE(at + 1) !== records.readUInt32BE(nextAt + 1)) return false;
-  return compareAddressesAt(records, at, nextAt) === 0;
-}
-
-/**
- * Returns the indexes of the records, sorted by address and then from oldest to newest. Sorting numbers is many times
- * faster than sorting records, so the records are first sorted by up to 32 bits of their address. Only ties are then
- * compared in full.
- */
-function sortedOrder(records: Buffer): Uint32Array {
-  const count = records.byteLength / recordBytes;
-  // A key has 53 exact bits, which the address must share with the index.
-  const droppedBits = Math.max(0, Math.ceil(Math.log2(count)) + 32 - 53);
-  const keys = new Float64Array(count);
-  for (let index = 0; index < count; index++)
-    keys[index] = (records.readUInt32BE(index * recordBytes + 1) >>> droppedBits) * count + index;
-  keys.sort();
-  const order = Uint32Array.from(keys, (key) => key % count);
-  for (let from = 0, to = 0; from < count; from = to) {
-    const prefix = Math.floor((keys[from] as number) / count);
-    while (to < count && Math.floor((keys[to] as number) / count) === prefix) to++;
-    if (to - from > 1) order.subarray(from, to).sort((left, right) => compareRecords(records, left, right));
-  }
-  return order;
-}
-
-/**
- * Orders records by address and age. Records with equal sequence numbers are copies of one frame that an interrupted
- * compaction left behind. They are ordered by segment, so that the same copy always wins.
- */
-function compareRecords(records: Buffer, leftIndex: number, rightIndex: number): number {
-  const [left, right] = [leftIndex * recordBytes, rightIndex * recordBytes];
-  return (
-    compareAddressesAt(records, left, right) ||
-    sequenceAt(records, left) - sequenceAt(records, right) ||
-    Number(isPutAt(records, left)) - Number(isPutAt(records, right)) ||
-    segmentAt(records, left) - segmentAt(records, right)
-  );
-}
-
-function compareAddressesAt(records: Buffer, left: number, right: number): number {
-  return records.compare(records, right, right + blockAddressBytes, left, left + blockAddressBytes);
 }

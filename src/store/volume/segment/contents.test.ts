@@ -4,12 +4,14 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { newFileVolume } from '../../../../test/support/file-volumes.ts';
+import { systemClock } from '../../../base/clock.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { libc } from '../../../base/libc.ts';
 import { segmentPath } from '../file/paths.ts';
 import { blockOf, blocksOf, Trial } from '../file/trial.conformance.ts';
 import { BlockIndex } from './block-index.ts';
 import { Contents } from './contents.ts';
+import { IndexSteps } from './index-steps.ts';
 
 test('a compaction does not change the fingerprint', async () => {
   const trial = await Trial.create({ segmentBytes: 5000, minGarbageBytes: 1e6 });
@@ -21,11 +23,11 @@ test('a compaction does not change the fingerprint', async () => {
   await (await trial.open({ minGarbageBytes: 0 })).compact();
   expect(await trial.files()).not.toHaveProperty(['00000001.seg']);
   trial.kill();
-  expect((await trial.open()).contents.fingerprintAt(sequence)).toBe(fingerprint);
+  expect(await (await trial.open()).contents.fingerprintAt(sequence)).toBe(fingerprint);
 });
 
 test('the summary leaves out a write that has overtaken an earlier one', async () => {
-  const contents = new Contents(new BlockIndex());
+  const contents = new Contents(new BlockIndex(), new IndexSteps(systemClock));
   const put = (sequence: number) => () => contents.written(sequence, { isPut: true, superseded: undefined });
   const slow = Promise.withResolvers<void>();
   const first = contents.during(1, slow.promise.then(put(1)));

@@ -3,9 +3,11 @@
  * The *fingerprint* at a sequence number is a sum over the puts that were live after that write. Compaction does not
  * change it, because a frame keeps its sequence number when it is moved.
  */
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { ContentSummary, VolumeContents } from '../volume.ts';
 import type { BlockIndex } from './block-index.ts';
-import { isPutAt, sequenceAt } from './format.ts';
+import { isPutAt, recordBytes, sequenceAt } from './format.ts';
+import type { IndexSteps, Work } from './index-steps.ts';
 
 /** What a write has added to the fingerprint, or undefined while the write is running. */
 type Effect = number | undefined;
@@ -13,15 +15,21 @@ type Effect = number | undefined;
 export class Contents implements VolumeContents {
   losses = 0;
   readonly #index: BlockIndex;
+  readonly #steps: IndexSteps;
   /** The oldest running write and all later ones, by sequence number. Only packs can finish out of order. */
   readonly #unsettled = new Map<number, Effect>();
   #sequence: number;
-  #fingerprint: number;
+  #fingerprint = 0;
 
-  constructor(index: BlockIndex) {
+  constructor(index: BlockIndex, steps: IndexSteps) {
     this.#index = index;
     this.#sequence = index.history.lastSequence;
-    this.#fingerprint = this.fingerprintAt(this.#sequence);
+    this.#steps = steps;
+  }
+
+  /** Call this for each live put that the index had when it was built. */
+  found(sequence: number): void {
+    this.#fingerprint = (this.#fingerprint + scramble(sequence)) >>> 0;
   }
 
   summary(): ContentSummary {
@@ -30,19 +38,25 @@ export class Contents implements VolumeContents {
     return { sequence: firstRunning - 1, fingerprint: fingerprint >>> 0 };
   }
 
-  fingerprintAt(sequence: number): number {
+  async fingerprintAt(sequence: number, { signal }: CallOptions = {}): Promise<number> {
+    if (sequence >= this.#sequence) return this.#fingerprint;
     let sum = 0;
     const add = (put: number) => {
       if (put <= sequence) sum = (sum + scramble(put)) >>> 0;
     };
-    this.#index.forEach((bytes, at) => {
-      if (isPutAt(bytes, at)) add(sequenceAt(bytes, at));
-    });
-    const { stalePuts, supersededBy } = this.#index.history;
-    stalePuts.forEach((put, at) => {
-      if ((supersededBy[at] as number) > sequence) add(put);
-    });
+    await this.#steps.run(this.#visitPutsLiveAfter(sequence, add), () => throwIfAborted(signal));
     return sum;
+  }
+
+  *#visitPutsLiveAfter(sequence: number, visit: (put: number) => void): Work {
+    for (const run of this.#index.runs()) {
+      for (let at = 0; at < run.byteLength; at += recordBytes) if (isPutAt(run, at)) visit(sequenceAt(run, at));
+      yield run.byteLength / recordBytes;
+    }
+    for (const pairs of this.#index.history.stalePuts) {
+      for (let at = 0; at < pairs.length; at += 2) if ((pairs[at + 1] as number) > sequence) visit(pairs[at] as number);
+      yield pairs.length / 2;
+    }
   }
 
   /** Keeps this write and all later ones out of the summary until it has ended. */

@@ -6,9 +6,13 @@
  * any segment has an older put of that address, because that put would otherwise reappear at the next start.
  */
 import { assert } from '../../../base/assert.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { decodeAddress, encodeAddress } from '../../../base/block-address.ts';
+import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { indexBytesPerBlock } from '../../../base/memory-needs.ts';
-import { BlockIndex } from './block-index.ts';
+import type { BlockStat, ListQuery } from '../volume.ts';
+import type { BlockIndex, IndexQuery } from './block-index.ts';
 import { Contents } from './contents.ts';
 import {
   type Frame,
@@ -17,10 +21,15 @@ import {
   isPutAt,
   maxStale,
   readRecord,
+  recordBytes,
+  recordsIn,
   segmentAt,
   segmentHeaderBytes,
+  sequenceAt,
   storedBytesAt,
 } from './format.ts';
+import { IndexBuilder } from './index-builder.ts';
+import { IndexSteps, recordsPerCheck, visiting, type Work } from './index-steps.ts';
 
 export type SegmentAccount = {
   readonly segment: number;
@@ -36,7 +45,50 @@ export type SegmentAccount = {
 
 type Account = { -readonly [Key in keyof SegmentAccount]: SegmentAccount[Key] };
 
+export type LoadedSegment = { readonly account: Omit<SegmentAccount, 'liveBytes'>; readonly records: Buffer };
+
+/** It is called often while a volume opens, with the number of records read so far. It may throw to end the opening. */
+export type OnOpening = (records: number) => void;
+
+/** A segment with less garbage than this fraction is not worth copying, even on a full volume. */
+export const minReclaimedShare = 1 / 16;
+
+/** Builds a ledger from segments that come in any order. It keeps none of their buffers. */
+export class LedgerLoader {
+  readonly #builder = new IndexBuilder();
+  readonly #accounts: LoadedSegment['account'][] = [];
+  readonly #steps: IndexSteps;
+  readonly #onOpening: OnOpening | undefined;
+  #records = 0;
+
+  constructor(clock: Clock, onOpening?: OnOpening) {
+    this.#steps = new IndexSteps(clock);
+    this.#onOpening = onOpening;
+  }
+
+  async add({ account, records }: LoadedSegment): Promise<void> {
+    this.#accounts.push(account);
+    this.#records += records.byteLength / recordBytes;
+    await this.run(this.#builder.add(records));
+  }
+
+  async finish(): Promise<Ledger> {
+    await this.run(this.#builder.sort());
+    const ledger = new Ledger(this.#builder.index(), this.#steps);
+    await this.run(ledger.load(this.#accounts.sort((left, right) => left.segment - right.segment)));
+    return ledger;
+  }
+
+  /** Runs a part of the opening in steps. */
+  async run(work: Work): Promise<void> {
+    const report = () => this.#onOpening?.(this.#records);
+    report();
+    await this.#steps.run(work, report);
+  }
+}
+
 export class Ledger {
+  readonly #steps: IndexSteps;
   readonly contents: Contents;
   readonly #index: BlockIndex;
   readonly #accounts = new Map<number, Account>();
@@ -46,16 +98,32 @@ export class Ledger {
   #segmentBytes = 0;
   #sidecarBytes = 0;
   #neededBytes = 0;
+  #reclaimableBytes = 0;
 
-  /** Builds the ledger from all segments and their records, which may come in any order. */
-  constructor(segments: readonly { readonly account: Omit<SegmentAccount, 'liveBytes'>; readonly records: Buffer }[]) {
-    for (const { account } of segments) this.#open({ ...account, liveBytes: 0 });
-    this.#index = new BlockIndex(segments.map(({ records }) => records));
-    this.contents = new Contents(this.#index);
-    this.#index.forEach((bytes, at) => {
-      const kind = isPutAt(bytes, at) ? 'put' : 'tombstone';
-      this.#count({ kind, segment: segmentAt(bytes, at), storedBytes: storedBytesAt(bytes, at) }, 1);
-    });
+  constructor(index: BlockIndex, steps: IndexSteps) {
+    this.#index = index;
+    this.#steps = steps;
+    this.contents = new Contents(index, steps);
+  }
+
+  /** Counts what the index had when it was built. Only `LedgerLoader` calls this. */
+  *load(accounts: readonly LoadedSegment['account'][]): Work {
+    yield* visiting(accounts, ({ segment, bytes, sidecarBytes, sealed }) =>
+      this.#open({ segment, bytes, sidecarBytes, sealed, liveBytes: 0 }),
+    );
+    for (const run of this.#index.runs()) {
+      for (let at = 0; at < run.byteLength; at += recordBytes) {
+        const kind = isPutAt(run, at) ? 'put' : 'tombstone';
+        this.#count({ kind, segment: segmentAt(run, at), storedBytes: storedBytesAt(run, at) }, 1);
+        if (kind === 'put') this.contents.found(sequenceAt(run, at));
+      }
+      yield run.byteLength / recordBytes;
+    }
+  }
+
+  /** The number of deleted blocks that the index must remember, because their frames still exist. */
+  get tombstones(): number {
+    return this.#liveFrames - this.#blocks;
   }
 
   get blocks(): number {
@@ -86,6 +154,15 @@ export class Ledger {
     return this.#segmentBytes - this.#accounts.size * segmentHeaderBytes - this.#neededBytes;
   }
 
+  /** The garbage of the segments that are worth copying. */
+  get reclaimableBytes(): number {
+    return this.#reclaimableBytes;
+  }
+
+  get segmentCount(): number {
+    return this.#accounts.size;
+  }
+
   /** All segments, sorted by number, so the newest segment comes last. */
   get segments(): readonly SegmentAccount[] {
     return [...this.#accounts.values()];
@@ -107,9 +184,23 @@ export class Ledger {
     return record !== undefined && isAt(record, frame);
   }
 
-  /** Yields the current puts in ascending address order. The ledger must not change during the iteration. */
-  *ascending(query: Parameters<BlockIndex['ascending']>[0]): Iterable<IndexRecord> {
-    for (const record of this.#index.ascending(query)) if (record.kind === 'put') yield record;
+  /** Implements `Volume.list`. */
+  async list({ after, partition, limit }: ListQuery, { signal }: CallOptions = {}): Promise<BlockStat[]> {
+    const found: BlockStat[] = [];
+    const work = this.#scan({ after: after && encodeAddress(after), partition }, (run, at) => {
+      if (found.length < limit && isPutAt(run, at)) found.push(statOf(readRecord(run, at)));
+      return found.length < limit;
+    });
+    await this.#steps.run(work, () => throwIfAborted(signal));
+    return found;
+  }
+
+  /** Visits the records in address order until `visit` returns false. */
+  *#scan(query: IndexQuery, visit: (run: Buffer, at: number) => boolean): Work {
+    for (const run of this.#index.runs(query)) {
+      for (let at = 0; at < run.byteLength; at += recordBytes) if (!visit(run, at)) return;
+      yield run.byteLength / recordBytes;
+    }
   }
 
   segmentOpened(segment: number): void {
@@ -121,7 +212,9 @@ export class Ledger {
   segmentPadded(segment: number, bytes: number): void {
     const account = this.#account(segment);
     this.#segmentBytes += bytes - account.bytes;
+    this.#reclaimableBytes -= reclaimableBytesOf(account);
     account.bytes = bytes;
+    this.#reclaimableBytes += reclaimableBytesOf(account);
   }
 
   segmentSealed(segment: number): void {
@@ -134,12 +227,25 @@ export class Ledger {
     account.sidecarBytes = bytes;
   }
 
-  /** Returns all live frames of a segment, sorted by position. This scans the whole index. */
-  neededIn(segment: number): readonly Frame[] {
+  /** Returns the frames among these records that are live. Some may be garbage by the time it returns. */
+  async neededAmong(records: Buffer): Promise<readonly Frame[]> {
     const needed: Frame[] = [];
-    this.#index.forEach((bytes, at) => {
-      if (segmentAt(bytes, at) === segment) needed.push(readRecord(bytes, at));
+    const keepIfNeeded = (frame: Frame) => {
+      if (this.isNeeded(frame)) needed.push(frame);
+    };
+    await this.#steps.run(visiting(recordsIn(records), keepIfNeeded));
+    return needed;
+  }
+
+  /** Works like `neededAmong` for a sealed segment whose records are lost. This scans the whole index. */
+  async neededIn(segment: number): Promise<readonly Frame[]> {
+    if (!this.segment(segment)?.liveBytes) return [];
+    const needed: Frame[] = [];
+    const work = this.#scan({}, (run, at) => {
+      if (segmentAt(run, at) === segment) needed.push(readRecord(run, at));
+      return true;
     });
+    await this.#steps.run(work);
     return needed.sort((left, right) => left.position - right.position);
   }
 
@@ -167,26 +273,48 @@ export class Ledger {
     else this.#index.set({ ...record, stale });
   }
 
+  /** Calls `moved` for each frame and its copy, unless the copy's segment is lost meanwhile. */
+  async allMoved(frames: readonly Frame[], copies: readonly Frame[]): Promise<void> {
+    const work = visiting(copies.entries(), ([at, copy]) => {
+      if (this.#accounts.has(copy.segment)) this.moved(frames[at] as Frame, copy);
+    });
+    await this.#steps.run(work);
+  }
+
   /** Call this when a segment without live frames was deleted durably. */
-  segmentRemoved(segment: number, frames: Iterable<Frame>): void {
-    assert(this.#account(segment).liveBytes === 0, `segment ${segment} is not needed`);
+  async segmentRemoved(segment: number, frames: Iterable<Frame>): Promise<void> {
+    assert(!this.segment(segment)?.liveBytes, `segment ${segment} is not needed`);
     this.#close(segment);
-    for (const frame of frames) if (frame.kind === 'put') this.#decrementStale(frame.address);
+    const work = visiting(frames, ({ kind, address }) => {
+      if (kind === 'put') this.#decrementStale(address);
+    });
+    await this.#steps.run(work);
   }
 
   /** Call this when a segment disappeared with its content. */
-  segmentLost(segment: number): void {
-    this.segmentCut(segment, 0);
+  async segmentLost(segment: number): Promise<void> {
+    // A merge may still be recording its copies in this segment.
+    while (this.segment(segment)?.liveBytes) await this.segmentCut(segment, 0);
     this.#close(segment);
   }
 
   /** Call this when a segment has lost everything after its first `bytes`. */
-  segmentCut(segment: number, bytes: number): void {
-    const lost = this.neededIn(segment).filter((frame) => frame.position + frameBytesOf(frame) > bytes);
-    for (const { address } of lost) this.dropped(address);
-    if (lost.some(({ kind }) => kind === 'put')) this.contents.losses += 1;
+  async segmentCut(segment: number, bytes: number): Promise<void> {
     this.#account(segment).wasCut = true;
-    this.segmentPadded(segment, Math.max(segmentHeaderBytes, bytes));
+    const needed = await this.neededIn(segment);
+    await this.#steps.run(this.#lose(needed.filter((frame) => frame.position + frameBytesOf(frame) > bytes)));
+    if (this.#accounts.has(segment)) this.segmentPadded(segment, Math.max(segmentHeaderBytes, bytes));
+  }
+
+  /** Each step counts as a loss, because a comparison that began after an earlier step misses its blocks. */
+  *#lose(frames: readonly Frame[]): Work {
+    for (let from = 0; from < frames.length; from += recordsPerCheck) {
+      const part = frames.slice(from, from + recordsPerCheck);
+      const lost = part.filter((frame) => this.isNeeded(frame));
+      for (const { address } of lost) this.dropped(address);
+      if (lost.some(({ kind }) => kind === 'put')) this.contents.losses += 1;
+      yield part.length;
+    }
   }
 
   /** Removes an address without a tombstone. */
@@ -213,7 +341,10 @@ export class Ledger {
 
   #count(frame: Pick<Frame, 'kind' | 'segment' | 'storedBytes'>, times: 1 | -1): void {
     const bytes = times * frameBytesOf(frame);
-    this.#account(frame.segment).liveBytes += bytes;
+    const account = this.#account(frame.segment);
+    this.#reclaimableBytes -= reclaimableBytesOf(account);
+    account.liveBytes += bytes;
+    this.#reclaimableBytes += reclaimableBytesOf(account);
     this.#neededBytes += bytes;
     this.#liveFrames += times;
     if (frame.kind !== 'put') return;
@@ -228,13 +359,16 @@ export class Ledger {
   #open(account: Account): void {
     this.#accounts.set(account.segment, account);
     this.#segmentBytes += account.bytes;
+    this.#reclaimableBytes += reclaimableBytesOf(account);
     this.#sidecarBytes += account.sidecarBytes;
   }
 
   #close(segment: number): void {
-    const { bytes, sidecarBytes } = this.#account(segment);
-    this.#segmentBytes -= bytes;
-    this.#sidecarBytes -= sidecarBytes;
+    const account = this.#accounts.get(segment);
+    if (account === undefined) return;
+    this.#segmentBytes -= account.bytes;
+    this.#sidecarBytes -= account.sidecarBytes;
+    this.#reclaimableBytes -= reclaimableBytesOf(account);
     this.#accounts.delete(segment);
   }
 
@@ -247,6 +381,16 @@ export class Ledger {
 
 function isAt(record: Frame, frame: Frame): boolean {
   return record.segment === frame.segment && record.position === frame.position;
+}
+
+export function statOf({ address, storedBytes, writtenAtMs }: Frame): BlockStat {
+  return { address: decodeAddress(address), storedBytes, writtenAtMs };
+}
+
+export function reclaimableBytesOf(account: SegmentAccount | undefined): number {
+  if (account === undefined) return 0;
+  const garbageBytes = garbageBytesOf(account);
+  return garbageBytes > account.bytes * minReclaimedShare ? garbageBytes : 0;
 }
 
 /** Garbage and padding in bytes. */

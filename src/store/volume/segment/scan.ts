@@ -16,6 +16,7 @@ import {
   frameMagic,
   RecordList,
 } from './format.ts';
+import { ownTurn, recordsPerCheck } from './index-steps.ts';
 
 type ScannedFile = Pick<DiskFile, 'read'>;
 
@@ -48,7 +49,9 @@ export async function scanSegment(file: ScannedFile, target: ScanTarget): Promis
   const { syncedBytes = target.segmentBytes } = target;
   const [damaged, torn]: [Frame[], Frame[]] = [[], []];
   let { end } = target.known;
+  let headers = 0;
   for (let position = end; position + frameHeaderBytes <= target.segmentBytes; ) {
+    if (++headers % recordsPerCheck === 0) await ownTurn();
     const header = window.loaded(position, frameHeaderBytes) ?? (await window.load(position, frameHeaderBytes));
     const frame = decodeFrameHeader(header, { ...target, position });
     if (frame === undefined) {
