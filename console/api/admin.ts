@@ -83,9 +83,14 @@ export function useAdmin<Name extends OperationName>(
         throw new ApiError(403, 'access.denied', `Your permissions do not include \`${action}\``);
       return callAdmin(name, input, AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]));
     },
-    refetchInterval: everyMs ?? false,
+    refetchInterval: ({ state }) => everyMs !== undefined && everyMs * pagesIn(state.data),
     enabled,
   });
+}
+
+/** A long list is loaded less often, so that an open page costs the server the same. */
+function pagesIn(result: unknown): number {
+  return Array.isArray(result) ? Math.max(1, result.length / 500) : 1;
 }
 
 /** The live status of the store. All callers share one request. */

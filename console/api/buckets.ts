@@ -7,14 +7,14 @@ import { ApiError } from './request.ts';
 import { isMissing, s3, useS3 } from './s3.ts';
 import { fromXml, parseXml, toXml } from './xml.ts';
 
-/** The server counts larger buckets in the background, so that asking often is cheap. */
-export function useBuckets(): UseQueryResult<readonly BucketStatus[]> {
-  return useAdmin('listBuckets', { countAtMost: 1000 }, { everyMs: 5000 });
+/** The first buckets with the prefix. The server counts large ones in the background, so asking often is cheap. */
+export function useBuckets(prefix: string, limit: number): UseQueryResult<readonly BucketStatus[]> {
+  return useAdmin('listBuckets', { countAtMost: 1000, ...(prefix && { prefix }), limit }, { everyMs: 5000 });
 }
 
 /** Undefined while it is loaded, and for a user who may not call `listBuckets`. */
 export function useBucket(name: string): BucketStatus | undefined {
-  return useBuckets().data?.find((bucket) => bucket.name === name);
+  return useBuckets(name, 1).data?.find((bucket) => bucket.name === name);
 }
 
 type LifecycleFilter = {

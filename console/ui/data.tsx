@@ -1,5 +1,5 @@
 /** Tables, lists of facts and times. */
-import { Table, VisuallyHidden } from '@mantine/core';
+import { Button, Table, VisuallyHidden } from '@mantine/core';
 import { useInterval } from '@mantine/hooks';
 import { Fragment, type ReactNode, useState } from 'react';
 import { printDuration } from '../../src/clients/terminal/print.ts';
@@ -20,7 +20,11 @@ type TableProps<Row> = {
   readonly keyOf: (row: Row) => string;
 };
 
+/** Thousands of rows would make the page slow. */
+const rowsPerStep = 1000;
+
 export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>) {
+  const [shown, setShown] = useState(rowsPerStep);
   return (
     <div style={{ overflowX: 'auto', position: 'relative' }}>
       <Table aria-label={label}>
@@ -34,7 +38,7 @@ export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>)
           </Table.Tr>
         </Table.Thead>
         <Table.Tbody>
-          {rows.map((row) => (
+          {rows.slice(0, shown).map((row) => (
             <Table.Tr key={keyOf(row)}>
               {columns.map(({ head, cell, right }) => (
                 <Table.Td key={head} ta={right ? 'right' : 'left'} style={right ? { whiteSpace: 'nowrap' } : {}}>
@@ -45,6 +49,11 @@ export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>)
           ))}
         </Table.Tbody>
       </Table>
+      {rows.length > shown && (
+        <Button variant="subtle" m="xs" onClick={() => setShown(shown + rowsPerStep)}>
+          Show more rows
+        </Button>
+      )}
     </div>
   );
 }

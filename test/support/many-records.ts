@@ -1,8 +1,12 @@
 /** Writes large numbers of records straight into a catalog, because as many requests would take too long. */
 import { present } from '../../src/base/assert.ts';
+import { mapBounded } from '../../src/base/async/promises.ts';
 import type { UploadId } from '../../src/base/ids.ts';
+import { findBucket } from '../../src/store/catalog/buckets.ts';
 import { partCodec, partKey } from '../../src/store/catalog/records/part.ts';
+import { type VersionRecord, versionCodec, versionKey } from '../../src/store/catalog/records/version.ts';
 import { listParts } from '../../src/store/catalog/uploads.ts';
+import { deleteMarker } from '../../src/store/catalog/versions.ts';
 import type { Kv, Put } from '../../src/store/kv/kv.ts';
 import { elementTexts, type TestS3Api } from './s3-api.ts';
 import type { HeaderList } from './s3-signer.ts';
@@ -10,6 +14,22 @@ import type { HeaderList } from './s3-signer.ts';
 export async function putRecords(kv: Kv, puts: readonly Put[]): Promise<void> {
   const size = kv.limits.maxOpsPerCommit;
   for (let at = 0; at < puts.length; at += size) await kv.commit({ put: puts.slice(at, at + size) });
+}
+
+/** Adds empty versions, oldest first. A name that begins with `-` stands for a delete marker of the rest. */
+export async function putVersions(kv: Kv, bucket: string, names: readonly string[], fields?: Partial<VersionRecord>) {
+  const { id, copies } = (await findBucket(kv, bucket)).record;
+  const common = { site: 0, modifiedAtMs: 1, isNull: false, classId: copies, ...fields };
+  const size = kv.limits.maxOpsPerCommit;
+  const starts = Array.from({ length: Math.ceil(names.length / size) }, (_, at) => at * size);
+  await mapBounded(starts, 16, (start) => {
+    const put = names.slice(start, start + size).map((name, at) => {
+      const own = { stamp: start + at + 1, isDeleteMarker: name.startsWith('-') };
+      const version = Object.assign(deleteMarker(name.replace(/^-/, '')), common, own);
+      return { key: versionKey(id, version), value: versionCodec.encode(version) };
+    });
+    return kv.commit({ put });
+  });
 }
 
 type Filling = { readonly count: number; readonly path?: string; readonly headers?: HeaderList };

@@ -145,6 +145,7 @@ export type TestS3ApiOptions = Pick<
   'limits' | 'domains' | 'accessOf' | 'corsOf' | 'httpServer' | 'signatureV2' | 'tls' | 'trustedProxies' | 'hubBuckets'
 > & {
   readonly port?: number;
+  readonly clock?: S3Options['clock'];
   readonly limitClock?: MemoryStorageOptions['limitClock'];
   readonly kv?: Kv;
   /** Whether `kv` is a copy of the catalog of a new `startMemoryStorage` with four volumes. */
@@ -162,7 +163,7 @@ export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;
 
 /** Starts an S3 API with an empty bucket named `bucket`. */
 export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<TestS3Api> {
-  const { port = 0, kv, isFormatted = false, memory = {}, limitClock, ...rest } = options;
+  const { port = 0, kv, isFormatted = false, memory = {}, limitClock, clock = systemClock, ...rest } = options;
   const storage = await startMemoryStorage({
     volumes: 4,
     isFormatted,
@@ -174,7 +175,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   const records: RequestRecord[] = [];
   const parts = {
     store: storage.store,
-    clock: systemClock,
+    clock,
     log: (record: RequestRecord) => void records.push(record),
     waiting: () => storage.context.memory.waiting,
   };
@@ -186,7 +187,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
 }
 
 type TestS3ApiParts = Pick<S3Options, 'store' | 'clock' | 'log'> & { readonly waiting: () => number };
-type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'kv' | 'isFormatted' | 'memory'>;
+type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'clock' | 'kv' | 'isFormatted' | 'memory'>;
 
 function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<S3Server> {
   return startS3({

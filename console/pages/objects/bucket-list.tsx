@@ -43,9 +43,11 @@ export function BucketList() {
 type Named = Pick<BucketStatus, 'name' | 'createdAtMs'>;
 
 function BucketTable<Row extends Named>(props: {
+  readonly prefix: string;
   readonly rows: readonly Row[];
   readonly details: readonly Column<Row>[];
 }) {
+  if (props.prefix !== '' && props.rows.length === 0) return <Text c="dimmed">No bucket has such a name.</Text>;
   const columns: readonly Column<Row>[] = [
     {
       head: 'Bucket',
@@ -103,31 +105,70 @@ const statusColumns: readonly Column<BucketStatus>[] = [
   },
 ];
 
-function BucketStatuses() {
+const pageSize = 100;
+
+type SearchProps = {
+  readonly prefix: string;
+  readonly found: number | undefined;
+  readonly onChange: (prefix: string) => void;
+};
+
+/** The field appears only if the buckets fill a page. */
+function BucketSearch({ prefix, found, onChange }: SearchProps) {
+  const [isUsed, setUsed] = useState(false);
+  if (!isUsed && found !== pageSize) return null;
   return (
-    <Loaded query={useBuckets()}>
-      {(buckets) => (
-        <>
-          <BucketTable rows={buckets} details={statusColumns} />
-          {buckets.length > 0 && (
-            <Text size="xs" c="dimmed">
-              Numbers and sizes include old versions, but not the copies.
-            </Text>
-          )}
-        </>
-      )}
-    </Loaded>
+    <TextInput
+      label="Name begins with"
+      description={`The list shows the first ${pageSize} buckets that match.`}
+      value={prefix}
+      onChange={({ target }) => {
+        setUsed(true);
+        onChange(target.value.trim());
+      }}
+      autoComplete="off"
+      w="22rem"
+    />
+  );
+}
+
+function BucketStatuses() {
+  const [prefix, setPrefix] = useState('');
+  const query = useBuckets(prefix, pageSize);
+  return (
+    <>
+      <BucketSearch prefix={prefix} found={query.data?.length} onChange={setPrefix} />
+      <Loaded query={query}>
+        {(buckets) => (
+          <>
+            <BucketTable prefix={prefix} rows={buckets} details={statusColumns} />
+            {buckets.length > 0 && (
+              <Text size="xs" c="dimmed">
+                Numbers and sizes include old versions, but not the copies.
+              </Text>
+            )}
+          </>
+        )}
+      </Loaded>
+    </>
   );
 }
 
 function BucketNames() {
-  const names = useS3({ action: 's3:ListAllMyBuckets' }, 'names', async (signal) =>
-    [...(await s3Xml('GET', { signal })).getElementsByTagName('Bucket')].map((bucket) => ({
+  const [prefix, setPrefix] = useState('');
+  const query = { prefix, 'max-buckets': String(pageSize) };
+  const names = useS3({ action: 's3:ListAllMyBuckets' }, query, async (signal) =>
+    [...(await s3Xml('GET', { query, signal })).getElementsByTagName('Bucket')].map((bucket) => ({
       name: textOf(bucket, 'Name'),
       createdAtMs: Date.parse(textOf(bucket, 'CreationDate')),
     })),
   );
-  return <Loaded query={names}>{(rows) => <BucketTable rows={rows} details={[]} />}</Loaded>;
+  return (
+    <>
+      <BucketSearch prefix={prefix} found={names.data?.length} onChange={setPrefix} />
+      <Loaded query={names}>{(rows) => <BucketTable prefix={prefix} rows={rows} details={[]} />}</Loaded>
+    </>
+  );
 }
 
 function Places() {

@@ -9,7 +9,7 @@ import { Snippets } from '../../ui/snippets.tsx';
 /** Shows how to store the first object, for as long as the store has no bucket. */
 export function FirstSteps() {
   const { s3Url } = useSession();
-  const buckets = useAdmin('listBuckets', { withoutCounting: true }, { everyMs: 5000 }).data;
+  const buckets = useAdmin('listBuckets', { withoutCounting: true, limit: 1 }, { everyMs: 5000 }).data;
   const canCreate = useCan('admin:createBucket');
   if (buckets?.length !== 0) return null;
   const snippets = {

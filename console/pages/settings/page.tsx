@@ -23,7 +23,7 @@ import './settings.css';
 
 export function SettingsPage() {
   const { bucket = '' } = useParams();
-  const [buckets, status, versioning] = [useBuckets(), useBucket(bucket), useDocument(bucket, 'versioning')];
+  const [buckets, status, versioning] = [useBuckets(bucket, 1), useBucket(bucket), useDocument(bucket, 'versioning')];
   const isAbsent = isMissing(versioning.error) || (buckets.isSuccess && !buckets.isFetching && status === undefined);
   return (
     <Page key={bucket} title="Bucket settings" above={<Breadcrumbs bucket={bucket} folder="" />}>

@@ -5,6 +5,7 @@ import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { BucketInput } from '../../ui/bucket-input.tsx';
 import { sh } from '../../ui/command.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
 
@@ -82,8 +83,15 @@ export function ReplicateDialog({ group, before, onClose }: Props) {
   );
 }
 
+/** With this many buckets, the user types the name. */
+const maxChoices = 100;
+
 function BucketChoice({ value, onChange }: { readonly value: string; readonly onChange: (bucket: string) => void }) {
-  const { data, error } = useAdmin('listBuckets', { withoutCounting: true });
+  const { data, error } = useAdmin('listBuckets', { withoutCounting: true, limit: maxChoices });
+  if (data?.length === maxChoices)
+    return (
+      <BucketInput label="Bucket" value={value} onChange={({ target }) => onChange(target.value)} data-autofocus />
+    );
   const names = (data ?? []).filter(({ sites }) => sites === undefined).map(({ name }) => name);
   const prompt = data !== undefined && names.length === 0 ? 'There is no other bucket' : 'Choose a bucket';
   return (

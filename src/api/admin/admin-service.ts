@@ -12,13 +12,10 @@ import { withSystemDisks } from '../../clients/admin/system-disk.ts';
 import { busiestTeams } from '../../clients/admin/teams.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';
-import { scanRecords } from '../../store/catalog/stored.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { currentRelabeling } from '../../store/cluster/topology.ts';
-import type { Kv } from '../../store/kv/kv.ts';
 import type { DatabaseMembers } from '../../store/kv/members.ts';
 import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
@@ -42,13 +39,14 @@ import { earlyWarnings } from './early-warnings.ts';
 import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
 import { jobIssues } from './failing-jobs.ts';
 import { joinReports } from './feature.ts';
-import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
+import { lifecycleHealth, lifecycleService, type PassSummary, summaryOfPasses } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
 import { memoryIssues, memoryOfServers } from './memory.ts';
 import { allSystemDiskIssues, gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
+import { RangeSummary } from './range-summary.ts';
 import { rootKeyProblems } from './replace-root-key.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
@@ -72,6 +70,7 @@ export function createAdminService(parts: ServiceParts) {
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
   const space = new StoredSpace(storage.repair);
+  const summaries = { passes: summaryOfPasses(storage.context), uploads: summaryOfParts(storage.context) };
   parts.cluster?.answerReports(async () => ({
     ...ownReport(parts),
     keys: await keyReport(parts),
@@ -79,7 +78,11 @@ export function createAdminService(parts: ServiceParts) {
   }));
   return {
     status: async (_, options = {}) => {
-      const reading = withOldCatalog(parts, () => storeStatus(parts, { losses, space }, options), options);
+      const reading = withOldCatalog(
+        parts,
+        () => storeStatus(parts, { losses, space, ...summaries }, options),
+        options,
+      );
       return withClocks(await withCatalogDamage(parts, reading, options), parts);
     },
     ...volumeService(parts),
@@ -126,11 +129,16 @@ export function createAdminService(parts: ServiceParts) {
 }
 
 /** These measurements are expensive, so they keep their results from one status to the next. */
-type Surveys = { readonly losses: LossSearch; readonly space: StoredSpace };
+type Surveys = {
+  readonly losses: LossSearch;
+  readonly space: StoredSpace;
+  readonly passes: PassSummary;
+  readonly uploads: PartSummary;
+};
 
 async function storeStatus(
   parts: ServiceParts,
-  { losses, space }: Surveys,
+  { losses, space, passes, uploads }: Surveys,
   options: CallOptions,
 ): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
@@ -143,7 +151,7 @@ async function storeStatus(
   const reports = [ownReport(parts), ...byNode.values()];
   const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
   const catalogStatus = withJournalSurvival(await catalog.status(), volumes);
-  const buckets = await listBuckets(storage.context.kv, options);
+  const buckets = await storage.context.buckets.all(options);
   const question = await currentQuestion(parts, byNode, options);
   const lost = await losses.current({ ...options, holdings: question.holdings });
   const site = await siteStatus(parts, { volumes, members, question, reports: byNode }, options);
@@ -163,7 +171,7 @@ async function storeStatus(
   });
   const observed = { volumes, own: parts, reports: byNode };
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
-  const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
+  const services = await serviceHealth(parts, { passes, reports: byNode }, options);
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
   const facts = { ...measured, underReplicatedBlocks, state, classes };
   const isOneDisk = sharesOneDisk(volumes, site);
@@ -186,7 +194,7 @@ async function storeStatus(
     ...services.fields,
     endpoint: parts.endpoint(),
     front: parts.front(),
-    ...(await uploadsAndLocks(storage, buckets, options)),
+    ...(await uploadsAndLocks(storage, uploads, options)),
     jobs: siteJobs(parts, reports),
     memory: memoryOfServers(reports, measured),
     teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
@@ -199,14 +207,14 @@ async function storeStatus(
 }
 
 type HealthSources = {
-  readonly buckets: readonly BucketRecord[];
+  readonly passes: PassSummary;
   /** The reports of the other nodes, by name. */
   readonly reports: ReadonlyMap<string, NodeReport>;
 };
 
 /** The part of `status` about lifecycle rules, encryption and cache tiers. */
-async function serviceHealth(parts: ServiceParts, { buckets, reports }: HealthSources, options: CallOptions) {
-  const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, buckets, options);
+async function serviceHealth(parts: ServiceParts, { passes, reports }: HealthSources, options: CallOptions) {
+  const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, passes, options);
   const encryption = await encryptionStatus(parts, options);
   const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
   return {
@@ -227,11 +235,14 @@ function tierWarnings(tier: CacheTierStatus): Issue[] {
   return trouble === undefined ? [] : [issue('cache.failed', {}, `Cache tier ${tier.tier}: ${trouble}`)];
 }
 
-async function uploadsAndLocks(storage: Storage, buckets: readonly BucketRecord[], options: CallOptions) {
+const hasObjectLock = ({ objectLock }: BucketRecord) => objectLock !== undefined;
+
+async function uploadsAndLocks(storage: Storage, uploads: PartSummary, options: CallOptions) {
+  const { sum, isAll } = await uploads.read(options);
   return {
-    openUploads: await openUploads(storage.repair.kv, options),
+    openUploads: { ...sum, isAll },
     heldLocks: await countLocks(storage.context.kv, options),
-    objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
+    objectLockBuckets: (await storage.context.buckets.where(hasObjectLock, options)).map(({ name }) => name),
   };
 }
 
@@ -328,16 +339,14 @@ async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubReques
   throw new CopysetError('block.unavailable', `${describeLoss(lost)}. ${advice}`);
 }
 
-/** The maximum number of upload parts that `status` counts. Counting more would take too long. */
-const maxParts = 100_000;
+type PartSummary = RangeSummary<Omit<OpenUploads, 'isAll'>>;
 
 /** Counts the parts and bytes of unfinished uploads, which do not appear in object listings. */
-async function openUploads(kv: Kv, options: CallOptions): Promise<OpenUploads> {
-  let [parts, bytes] = [0, 0];
-  for await (const { record } of scanRecords(kv, partCodec, allParts, options)) {
-    if (parts === maxParts) return { parts, bytes, isAll: false };
-    parts += 1;
-    bytes += record.bytes;
-  }
-  return { parts, bytes, isAll: true };
+function summaryOfParts(context: Storage['context']): PartSummary {
+  const decoder = partCodec.only('bytes');
+  return new RangeSummary(context, {
+    range: allParts,
+    empty: () => ({ parts: 0, bytes: 0 }),
+    add: ({ parts, bytes }, value) => ({ parts: parts + 1, bytes: bytes + decoder.decode(value).bytes }),
+  });
 }

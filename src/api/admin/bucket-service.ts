@@ -1,11 +1,13 @@
 /** Bucket settings that the S3 API does not have: copies, placement, write quorum, block size, ETags and quota. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { mapBounded } from '../../base/async/promises.ts';
+import { Steps } from '../../base/async/steps.ts';
 import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketService, BucketStatus } from '../../clients/admin/contract.ts';
 import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
-import { findBucket, listBuckets } from '../../store/catalog/buckets.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
@@ -15,6 +17,10 @@ import type { Storage } from '../../store/startup/storage.ts';
 import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
 import { BucketSizes } from './bucket-sizes.ts';
 import type { ServiceParts } from './service-parts.ts';
+
+/** A call without counting still finds out which buckets are empty, unless it lists more than this. */
+const maxProbedBuckets = 100;
+const bucketsAtOnce = 16;
 
 /**
  * Creates the bucket operations. A call counts at most `maxCountedVersions` object versions to determine sizes, which
@@ -27,7 +33,11 @@ export function bucketService(
   const { storage, store, mirroredBucket } = parts;
   const { kv, stamps } = storage.context;
   const sizes = new BucketSizes(storage);
-  const statusOf = async (bucket: BucketRecord, maxCounted: number, options?: CallOptions): Promise<BucketStatus> => {
+  const statusOf = async (
+    bucket: BucketRecord,
+    maxCounted: number | undefined,
+    options?: CallOptions,
+  ): Promise<BucketStatus> => {
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
     const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes };
     const placement = printPlacement(await storage.layouts.current(classOf(bucket), options));
@@ -47,10 +57,19 @@ export function bucketService(
       await store.createBucket(bucket, { ...options, lifecycle, classId, set: withoutUndefined(set) });
       return { ...(await read(bucket, options)), usableBytes };
     },
-    listBuckets: async ({ withoutCounting, countAtMost = maxCountedVersions }, options) => {
-      const buckets = await listBuckets(kv, options);
+    listBuckets: async (
+      { withoutCounting, countAtMost = maxCountedVersions, prefix = '', after = '', limit },
+      options,
+    ) => {
+      const all = await storage.context.buckets.all(options);
+      const buckets = all.filter(({ name }) => name > after && name.startsWith(prefix)).slice(0, limit);
       const maxCounted = withoutCounting ? 0 : Math.min(countAtMost, Math.ceil(maxCountedVersions / buckets.length));
-      return Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
+      const isProbed = !withoutCounting || buckets.length <= maxProbedBuckets;
+      const steps = new Steps(storage.context.clock);
+      return mapBounded(buckets, bucketsAtOnce, async (bucket) => {
+        if (steps.isPauseDue()) await steps.pause(options);
+        return statusOf(bucket, isProbed ? maxCounted : undefined, options);
+      });
     },
     setBucket: async ({ bucket, ...set }, options) => {
       const change = { options: withoutUndefined(set) };

@@ -10,7 +10,7 @@ import type { BucketStatus } from '../../clients/admin/contract.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
 import { quotaUsage } from '../../store/catalog/quotas.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { listedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
+import { countedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
@@ -34,25 +34,31 @@ export class BucketSizes {
   readonly #counts = new Map<BucketId, BackgroundCount>();
   /** The buckets that wait for a background count. The first one is being counted. */
   readonly #queue = new Set<BucketId>();
+  #droppedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(storage: Storage) {
     this.#storage = storage;
   }
 
-  /** Reads at most `maxCounted` versions. With 0, it returns only what is known, and starts no background count. */
-  async of(bucket: BucketRecord, maxCounted: number, options: CallOptions = {}): Promise<Size> {
+  /**
+   * Counts at most `maxCounted` versions. With 0, it only checks whether the bucket is empty, and with undefined it
+   * reads no version at all. Neither starts a background count.
+   */
+  async of(bucket: BucketRecord, maxCounted: number | undefined, options: CallOptions = {}): Promise<Size> {
     const { context, collector } = this.#storage;
     const tracked = await quotaUsage(context.kv, bucket, options);
     if (tracked !== undefined) return { usedBytes: tracked.bytes, objects: tracked.objects, sizeIs: 'exact' };
     const collected = collector.usageOf(bucket.id);
     const earlier = { usedBytes: collected?.bytes, objects: collected?.objects, sizeIs: 'earlier' } as const;
+    if (maxCounted === undefined) return earlier;
     if (maxCounted === 0)
       return (await isEmpty(context.kv, bucket, options)) ? { usedBytes: 0, objects: 0, sizeIs: 'exact' } : earlier;
 
     const nowMs = context.clock.monotonicMs();
-    for (const [id, { dueAtMs }] of this.#counts) if (nowMs > dueAtMs + maxOverdueMs) this.#counts.delete(id);
+    this.#dropOldCounts(nowMs);
     const known = this.#counts.get(bucket.id);
-    const limit = (known?.versions ?? 0) > maxCounted ? Math.min(maxCounted, probedVersions) : maxCounted;
+    const limit =
+      (known?.versions ?? collected?.objects ?? 0) > maxCounted ? Math.min(maxCounted, probedVersions) : maxCounted;
     const { versions, ...size } = await this.#count(bucket.id, { ...options, limit });
     if (versions <= limit) {
       this.#counts.delete(bucket.id);
@@ -64,11 +70,18 @@ export class BucketSizes {
     return (collected?.objects ?? 0) > size.objects ? earlier : { ...size, sizeIs: 'at least' };
   }
 
+  #dropOldCounts(nowMs: number): void {
+    if (nowMs < this.#droppedAtMs + minPauseMs) return;
+    this.#droppedAtMs = nowMs;
+    for (const [id, { dueAtMs }] of this.#counts) if (nowMs > dueAtMs + maxOverdueMs) this.#counts.delete(id);
+  }
+
   /** If the bucket has more than `limit` versions, `versions` is `limit` + 1. Without a limit, the count rests. */
   async #count(id: BucketId, { limit, ...options }: CallOptions & { readonly limit?: number }): Promise<Count> {
     const { kv, clock } = this.#storage.context;
     let [versions, objects, usedBytes] = [0, 0, 0];
-    for await (const { record } of scanRecords(kv, listedVersionDecoder, versionsIn(id), options)) {
+    const range = { ...versionsIn(id), pageSize: (limit ?? Number.POSITIVE_INFINITY) + 1 };
+    for await (const { record } of scanRecords(kv, countedVersionDecoder, range, options)) {
       if (versions++ === limit) break;
       objects += record.isDeleteMarker ? 0 : 1;
       usedBytes += record.bytes;

@@ -6,9 +6,8 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import { withCommit } from '../../store/kv/kv.ts';
-import { lifecycleHealth } from './lifecycle-service.ts';
+import { lifecycleHealth, summaryOfPasses } from './lifecycle-service.ts';
 
 test('rules are behind while the catalog refuses their deletes', async () => {
   let nowMs = systemClock.wallMs();
@@ -25,7 +24,7 @@ test('rules are behind while the catalog refuses their deletes', async () => {
     return kv.commit(commit);
   });
   await passesOf({ ...context, kv: refusing }).round();
-  const status = async () => lifecycleHealth(context, await listBuckets(kv), {});
+  const status = async () => lifecycleHealth(context, summaryOfPasses(context), {});
   const { message } = await remedyByHand('data.lifecycle_behind', status, () => passesOf(context).round());
   expect(message).toContain('the catalog is full');
 });

@@ -3,21 +3,32 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
 import { dayMs } from '../../base/units.ts';
 import { issue } from '../../clients/admin/issues.ts';
-import type { LifecycleEffect, LifecycleService, LifecycleStatus } from '../../clients/admin/lifecycle-service.ts';
+import {
+  type LifecycleEffect,
+  type LifecycleService,
+  type LifecycleStatus,
+  maxLifecycleStatuses,
+} from '../../clients/admin/lifecycle-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { keepsVersions } from '../../store/catalog/find-version.ts';
 import { isPermanent } from '../../store/catalog/lifecycle/expire.ts';
 import { type DueVersion, findDueUploads, scanVersions } from '../../store/catalog/lifecycle/find-due.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { allLifecyclePasses, type Lifecycle, lifecyclePassCodec } from '../../store/catalog/records/lifecycle.ts';
+import {
+  allLifecyclePasses,
+  type Lifecycle,
+  type LifecyclePass,
+  lifecyclePassCodec,
+} from '../../store/catalog/records/lifecycle.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';
-import { collectRecords } from '../../store/catalog/stored.ts';
 import { listParts, totalPartBytes } from '../../store/catalog/uploads.ts';
 import { hasActiveRules } from '../../store/maintenance/lifecycle.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { parseLifecycleRules } from '../s3/lifecycle.ts';
+import { RangeSummary } from './range-summary.ts';
 
 const versionsPerProgress = 10_000;
 
@@ -70,33 +81,54 @@ function effectOf(bucket: BucketRecord, due: DueVersion): LifecycleEffect {
 /** A pass begins after every midnight, so at least one has been missed after this time. */
 const overdueMs = 2 * dayMs;
 
-/** Returns the state of each bucket with enabled rules, and a warning for each of them that has a problem. */
-export async function lifecycleHealth(
-  { kv, clock }: ObjectContext,
-  buckets: readonly BucketRecord[],
-  options: CallOptions,
-) {
-  const ruled = buckets.filter(hasActiveRules);
-  const saved = ruled.length === 0 ? [] : await collectRecords(kv, lifecyclePassCodec, allLifecyclePasses, options);
-  const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
+const maxIssues = 10;
+
+export type PassSummary = RangeSummary<Map<BucketId, LifecyclePass>>;
+
+export function summaryOfPasses(context: ObjectContext): PassSummary {
+  return new RangeSummary(context, {
+    range: allLifecyclePasses,
+    empty: () => new Map<BucketId, LifecyclePass>(),
+    add: (passes, value) => {
+      const pass = lifecyclePassCodec.decode(value);
+      return passes.set(pass.bucketId, pass);
+    },
+  });
+}
+
+/** Returns the states of the buckets with enabled rules, and warnings for those that have a problem. */
+export async function lifecycleHealth({ buckets, clock }: ObjectContext, summary: PassSummary, options: CallOptions) {
+  const all = await buckets.where(hasActiveRules, options);
+  if (all.length === 0) return { statuses: [], issues: [] };
+  const { sum: passes, isAll } = await summary.read(options);
+  const nowMs = clock.wallMs();
+  const problemOf = ({ problem, upToDateAtMs }: LifecyclePass) =>
+    problem ?? (nowMs - upToDateAtMs > overdueMs ? 'no pass has ended for two days' : undefined);
+  const { behind = [], others = [] } = Object.groupBy(all, ({ id }) => {
+    const pass = passes.get(id);
+    if (pass === undefined) return isAll ? 'others' : 'unknown';
+    return problemOf(pass) === undefined ? 'others' : 'behind';
+  });
+  const ruled = [...behind, ...others].slice(0, maxLifecycleStatuses);
   const statuses = ruled.map(({ id, name: bucket }): LifecycleStatus => {
     const pass = passes.get(id);
     const { scannedVersions = 0, expiredVersions = 0, deletedBytes = 0, abortedUploads = 0 } = pass ?? {};
     const counts = { scannedVersions, expiredVersions, deletedBytes, abortedUploads };
     if (pass === undefined) return { bucket, state: 'waiting', ...counts, protectedVersions: 0 };
     const { upToDateAtMs, endedAtMs, protectedVersions } = pass;
-    const overdue = clock.wallMs() - upToDateAtMs > overdueMs ? 'no pass has ended for two days' : undefined;
     const state = endedAtMs === undefined ? 'running' : 'done';
-    return { bucket, state, upToDateAtMs, ...counts, protectedVersions, problem: pass.problem ?? overdue };
+    return { bucket, state, upToDateAtMs, ...counts, protectedVersions, problem: problemOf(pass) };
   });
-  const issues = statuses.flatMap(({ bucket, problem }) =>
-    problem === undefined
-      ? []
-      : issue(
-          'data.lifecycle_behind',
-          { buckets: [bucket] },
-          `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
-        ),
-  );
+  const issues = statuses
+    .slice(0, maxIssues)
+    .flatMap(({ bucket, problem }) =>
+      problem === undefined
+        ? []
+        : issue(
+            'data.lifecycle_behind',
+            { buckets: [bucket] },
+            `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
+          ),
+    );
   return { statuses, issues };
 }

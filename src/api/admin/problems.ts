@@ -12,6 +12,7 @@ import { bucketsOf } from '../../clients/admin/replication-status.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
+import { byOwnClass } from '../../store/catalog/used-classes.ts';
 import { printRule } from '../../store/layout/layout.ts';
 import { spaceProblem } from '../../store/startup/catalog/shared-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -61,7 +62,9 @@ export function storeProblems({
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
     ...codeProblems(storage, classes, catalog),
-    ...buckets.flatMap((bucket) => unmetRule(storage, bucket)),
+    ...[...byOwnClass(buckets).values()]
+      .flatMap((ofClass) => ofClass.slice(0, maxIssuesPerRule))
+      .flatMap((bucket) => unmetRule(storage, bucket)),
     ...volumes
       .filter((volume) => !explained.includes(volume))
       .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
@@ -166,7 +169,7 @@ function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogSt
  */
 function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): Issue[] {
   const { copies: usual } = storage.context.bucketDefaults;
-  const byClass = Map.groupBy(buckets, classOf);
+  const byClass = byOwnClass(buckets);
   return [...new Set([usual, ...byClass.keys()])].flatMap((classId) => {
     const layout = storage.layouts.known(classId);
     if (layout === undefined || layout.coded !== undefined) return [];
@@ -186,6 +189,9 @@ function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): Issue
     );
   });
 }
+
+/** All buckets with the same rule have the same remedy, so a few of them suffice. */
+const maxIssuesPerRule = 10;
 
 /**
  * Warns if there are too few volumes for a bucket's placement rule. Other volumes store those copies in the meantime.

@@ -4,7 +4,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { needsForce } from '../../base/errors.ts';
 import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
@@ -54,7 +53,7 @@ export async function currentQuestion(
 
 /** The placement classes and write quorums of all buckets, or the default ones if there are no buckets. */
 export async function usedClasses({ context }: Storage, call: CallOptions): Promise<UsedClass[]> {
-  const buckets = await listBuckets(context.kv, call);
+  const buckets = await context.buckets.all(call);
   const { copies, writeQuorum } = context.bucketDefaults;
   if (buckets.length === 0) return [{ classId: copies, writeQuorum }];
   return [...(await bucketsByClass(context.kv, buckets, call))].flatMap(([classId, users]): UsedClass[] => {

@@ -16,7 +16,6 @@ import type {
   VolumeSettings,
   VolumeStatus,
 } from '../../clients/admin/volume-service.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import { readPlacement } from '../../store/catalog/placement.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';
@@ -245,7 +244,7 @@ async function refuseIfTooFew(parts: ServiceParts, leaving: RegisteredVolume, op
       ? 'Replace it with `copyset volume replace`, or add another volume first.'
       : 'Replace the other lost volumes, or add one. Then run this command again.';
   if (domains < copies) throw new CopysetError('precondition_failed', `${without} for ${copies} copies. ${next}`);
-  const wide = (await listBuckets(storage.repair.kv, options)).find(
+  const wide = (await storage.context.buckets.all(options)).find(
     (bucket) => !isCodedClass(classOf(bucket)) && bucket.copies > domains,
   );
   if (wide === undefined) return;

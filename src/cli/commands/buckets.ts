@@ -140,7 +140,7 @@ const bucketPlacement = defineCommand({
       });
       return followProgress(withNotes(job, context.output), context);
     }
-    const found = (await service.listBuckets({})).filter((each) => each.name === bucket);
+    const found = (await service.listBuckets({ prefix: bucket, limit: 1 })).filter((each) => each.name === bucket);
     if (found.length === 0)
       throw new CopysetError('not_found', `bucket ${bucket} does not exist`, { details: { what: 'bucket', bucket } });
     printBuckets(context.output, found);

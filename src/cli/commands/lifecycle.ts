@@ -3,7 +3,11 @@ import { readFile } from 'node:fs/promises';
 import type { XmlFields } from '../../api/s3/xml.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { LifecycleEffect, LifecycleStatus } from '../../clients/admin/lifecycle-service.ts';
+import {
+  type LifecycleEffect,
+  type LifecycleStatus,
+  maxLifecycleStatuses,
+} from '../../clients/admin/lifecycle-service.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import {
   type Column,
@@ -104,7 +108,10 @@ export function describeLifecycle(buckets: readonly LifecycleStatus[], showsDeta
   const lines = buckets.map((status) => describePass(status, nowMs));
   const shown = lines.filter(({ isIdle }) => showsDetails || !isIdle).map(({ text }) => text);
   const idle = lines.length - shown.length;
-  return idle === 0 ? shown : [...shown, `${counted(idle, 'bucket')} with nothing due in the last pass`];
+  if (idle > 0) shown.push(`${counted(idle, 'bucket')} with nothing due in the last pass`);
+  if (lines.length === maxLifecycleStatuses)
+    shown.push(`At most ${lines.length} buckets are shown, beginning with those that are behind`);
+  return shown;
 }
 
 function describePass(status: LifecycleStatus, nowMs: number) {

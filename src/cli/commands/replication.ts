@@ -34,7 +34,9 @@ const bucketReplicate = defineCommand({
       output.value({ bucket, stopped: before.links }, () => describeStopped(before));
       return exitCodes.ok;
     }
-    const before = (await service.listBuckets({ withoutCounting: true })).find((each) => each.name === bucket);
+    const before = (await service.listBuckets({ withoutCounting: true, prefix: bucket, limit: 1 })).find(
+      (each) => each.name === bucket,
+    );
     const stored = await service.replicateBucket({ bucket, ...change, force });
     for (const site of before?.sites?.filter((each) => !stored.sites.includes(each)) ?? [])
       output.note(`Site ${site} is no longer in the list. It keeps a read-only copy of s3://${bucket}.`);

@@ -105,7 +105,8 @@ async function findBelow(client: S3Client, { bucket, key }: S3Path, marker: stri
  */
 async function mayExist(client: S3Client, { bucket, key }: S3Path): Promise<boolean> {
   try {
-    for await (const { objects } of client.list(bucket, { prefix: key, pageKeys: 1 })) return objects[0]?.key === key;
+    for await (const { objects } of client.list(bucket, { prefix: key, pageKeys: 1 }))
+      if (objects.length > 0) return objects[0]?.key === key;
     return false;
   } catch (error) {
     if (!isDenied(error)) throw error;

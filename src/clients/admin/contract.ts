@@ -171,7 +171,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly replication?: readonly BucketReplicationStatus[];
   /** One entry for each multi-primary bucket. */
   readonly conflicts?: readonly ConflictCount[];
-  /** The buckets that have enabled lifecycle rules. */
+  /** At most 100 buckets that have enabled lifecycle rules. Those with a problem come first. */
   readonly lifecycle?: readonly LifecycleStatus[];
   /** The buckets with checkpoint rules whose home is this site. */
   readonly checkpoints?: readonly CheckpointStatus[];
@@ -265,9 +265,16 @@ export type BucketService = HubService & {
   /**
    * `withoutCounting` returns only sizes that are known already. `countAtMost` limits the versions of each bucket that
    * the call reads, and leaves larger buckets to the background count. Both are for frequent callers.
+   * The result has the first `limit` buckets whose names have the prefix and follow `after`; by default all.
    */
   listBuckets(
-    input: { readonly withoutCounting?: boolean; readonly countAtMost?: number },
+    input: {
+      readonly withoutCounting?: boolean;
+      readonly countAtMost?: number;
+      readonly prefix?: string;
+      readonly after?: string;
+      readonly limit?: number;
+    },
     options?: CallOptions,
   ): Promise<readonly BucketStatus[]>;
   /** Changes the given settings for later writes. */

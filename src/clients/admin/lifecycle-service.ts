@@ -47,3 +47,6 @@ export type LifecycleService = {
     options?: CallOptions,
   ): AsyncIterable<LifecycleEffect | LifecycleProgress>;
 };
+
+/** `status` describes the lifecycle passes of at most this many buckets. */
+export const maxLifecycleStatuses = 100;

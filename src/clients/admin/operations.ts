@@ -193,7 +193,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   listBuckets: {
     ...read,
     summary: 'List the buckets with their settings and sizes',
-    input: { withoutCounting: flag, countAtMost: whole(1) },
+    input: { withoutCounting: flag, countAtMost: whole(1), prefix: maybeText, after: maybeText, limit: whole(1) },
   },
   setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
   placeBucket: {

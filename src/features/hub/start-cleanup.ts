@@ -17,10 +17,11 @@ export function startHubCleanup({ stack, storage, runner, jobs, metrics, log }: 
   const onSkipped = (error: Error) => log.warn('The cleanup of hubs has skipped a repository or a bucket.', { error });
   const confirmation = new RecentConfirmation(storage.context);
   const round: Round = async ({ signal }) => {
-    const { removeLeftovers } = await import('./changes/leftovers.ts');
+    const { cleanupPosition, removeLeftovers } = await import('./changes/leftovers.ts');
     const nowMs = storage.context.stamps.passedMs();
+    const position = cleanupPosition(storage.context);
     const work = (progress: JobControl) =>
-      removeLeftovers({ store, clock, random, signal, progress, nowMs, onSkipped, confirmation });
+      removeLeftovers({ store, clock, random, signal, progress, nowMs, onSkipped, confirmation, position });
     try {
       await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
       runs.with({ result: 'ok' }).add(1);

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest';
+import { bucket, status } from '../../../test/support/admin-data.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
 import type { Feature, Report } from '../../api/admin/feature.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -9,8 +11,8 @@ import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));
 
-/** Scrapes a node that does not report the site, and whose only feature says this about the node. */
-async function scrapeWith(report: Report): Promise<string[]> {
+/** The parts of a node that does not report the site, and whose only feature says this about the node. */
+async function partsWith(report: Report): Promise<ServiceParts> {
   const feature: Feature = { service: {}, report: aboutSite, ownReport: async () => report };
   const parts = {
     storage: await startMemoryStorage({ volumes: 3 }),
@@ -20,10 +22,15 @@ async function scrapeWith(report: Report): Promise<string[]> {
     date: {},
     history: { missing: [] },
     features: [feature],
+    serving: () => 'serving',
   };
+  return parts as unknown as ServiceParts;
+}
+
+async function scrapeWith(report: Report): Promise<string[]> {
   const metrics = new MetricRegistry();
   const service = { status: aboutSite, listBuckets: aboutSite };
-  await statusMetrics(metrics, systemClock).refresh(service, parts as unknown as ServiceParts);
+  await statusMetrics(metrics, systemClock).refresh(service, await partsWith(report));
   return metrics.print().split('\n');
 }
 
@@ -48,4 +55,26 @@ test('a node that has not read the state of the site does not claim that there a
   const lines = await scrapeWith({ fields: {} });
   expect(lines).toContain('copyset_encryption_key_problems 0');
   expect(lines).not.toContain('copyset_problems 0');
+});
+
+test('a slow status does not hide the other metrics, and reaches the next scrape', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const parts = {
+    ...(await partsWith({ fields: {} })),
+    cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }] },
+  } as unknown as ServiceParts;
+  const metrics = new MetricRegistry();
+  const gauges = statusMetrics(metrics, clock);
+  const service = { status: () => clock.sleep(20_000).then(() => status), listBuckets: async () => [bucket] };
+  const scrapeAfter = async (ms: number) => {
+    const scrape = clock.sleep(ms).then(() => gauges.refresh(service, parts));
+    await time.run(scrape, 3_600_000, 'a scrape');
+    const names = ['build_info', 'bucket_bytes', 'catalog_revision'];
+    return names.filter((name) => metrics.print().includes(`\ncopyset_${name}`));
+  };
+  expect(await scrapeAfter(0)).toEqual(['build_info', 'bucket_bytes']);
+  expect(await scrapeAfter(30_000)).toContain('catalog_revision');
+  expect(await scrapeAfter(600_000)).not.toContain('catalog_revision');
+  expect(metrics.print()).toContain('copyset_scrape_failures_total 3');
 });

@@ -1,6 +1,6 @@
 /**
- * Exports the information of `copyset status` as metrics. The status is read for each scrape. If that fails, the scrape
- * omits these metrics.
+ * Exports the information of `copyset status` as metrics. The status is read for each scrape. If that is slow, the
+ * scrape has the last result. If it fails, the scrape still has the metrics of this node and of the buckets.
  *
  * In a site, each node exports its own volumes. Only a few nodes read the whole status and export the rest, because
  * the work and the number of series would otherwise grow with the square of the site.
@@ -9,7 +9,7 @@
 import { type OwnStatus, ownPartOf, ownStatus } from '../../api/admin/own-status.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { isOutgrowingMemory, neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
@@ -30,13 +30,20 @@ import { capacityOf } from '../../store/volume/volume.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;
+const ownTimeoutMs = 2_000;
+/** A slow reading continues for this long after its scrape, and a result is exported for this long. */
+const maxLateMs = 120_000;
 
 type StatusMetrics = {
   /** Call this before each scrape. It never rejects. */
   refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, parts: ServiceParts): Promise<void>;
 };
 
-type Reading = { readonly site?: StoreStatus; readonly own?: OwnStatus; readonly buckets?: readonly BucketStatus[] };
+type Reading = {
+  readonly site?: StoreStatus | undefined;
+  readonly own?: OwnStatus | undefined;
+  readonly buckets?: readonly BucketStatus[] | undefined;
+};
 
 export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   let found: Reading = {};
@@ -76,28 +83,58 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineRoles(gauge, own);
   defineEdges(gauge);
   defineTargets(gauge, clock);
+  const read = statusReader(clock);
   return {
     refresh: async (service, parts) => {
-      const { cluster } = parts;
-      using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');
-      try {
-        const isReporter = cluster === undefined || reportsSite(cluster.nodes, cluster.name);
-        found = isReporter ? await readSite(service, limit) : { own: await ownStatus(parts, limit) };
-      } catch {
-        // A node that stops releases its lease first, and must not raise an alert for that.
-        if (parts.serving() !== 'draining') failures.add();
-        found = {};
-      }
+      const { isComplete, ...reading } = await read(service, parts);
+      // A node that stops releases its lease first, and must not raise an alert for that.
+      if (!isComplete && parts.serving() !== 'draining') failures.add();
+      found = reading;
     },
   };
 }
 
-async function readSite(service: Pick<AdminService, 'status' | 'listBuckets'>, call: CallOptions): Promise<Reading> {
-  const [site, buckets] = await Promise.all([
-    service.status({}, call),
-    service.listBuckets({ withoutCounting: true }, call),
-  ]);
-  return { site, own: ownPartOf(site), buckets };
+function statusReader(clock: Clock) {
+  const readSite = patientReader<StoreStatus>(clock);
+  const readBuckets = patientReader<readonly BucketStatus[]>(clock);
+  const readOwn = patientReader<OwnStatus>(clock);
+  return async (
+    service: Pick<AdminService, 'status' | 'listBuckets'>,
+    parts: ServiceParts,
+  ): Promise<Reading & { readonly isComplete: boolean }> => {
+    const { cluster } = parts;
+    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) {
+      const own = await readOwn((call) => ownStatus(parts, call), statusTimeoutMs);
+      return { own: own.value, isComplete: own.isInTime };
+    }
+    const [site, buckets] = await Promise.all([
+      readSite((call) => service.status({}, call), statusTimeoutMs),
+      readBuckets((call) => service.listBuckets({ withoutCounting: true, limit: maxBuckets }, call), statusTimeoutMs),
+    ]);
+    const own = site.value
+      ? ownPartOf(site.value)
+      : (await readOwn((call) => ownStatus(parts, call), ownTimeoutMs)).value;
+    return { site: site.value, own, buckets: buckets.value, isComplete: site.isInTime && buckets.isInTime };
+  };
+}
+
+/** Returns a function that runs one reading at a time, and resolves with the last result if that reading is late. */
+function patientReader<T>(clock: Clock) {
+  let last: { readonly value: T; readonly atMs: number } | undefined;
+  let running: Promise<boolean> | undefined;
+  const run = async (read: (call: CallOptions) => Promise<T>) => {
+    using limit = deadline(clock, maxLateMs, 'the status for later scrapes');
+    const value = await raceAbort(read(limit), limit.signal).catch(() => undefined);
+    last = value === undefined ? undefined : { value, atMs: clock.monotonicMs() };
+    running = undefined;
+    return last !== undefined;
+  };
+  return async (read: (call: CallOptions) => Promise<T>, timeoutMs: number) => {
+    using limit = deadline(clock, timeoutMs, 'the status for a scrape');
+    running ??= run(read);
+    const isInTime = await raceAbort(running, limit.signal).catch(() => false);
+    return { value: last && clock.monotonicMs() < last.atMs + maxLateMs ? last.value : undefined, isInTime };
+  };
 }
 
 /** The maximum number of buckets that get metrics. More time series would overload Prometheus. */
@@ -106,12 +143,10 @@ const maxBuckets = 1000;
 function defineBuckets(metrics: Metrics, buckets: () => readonly BucketStatus[]): void {
   const each = (name: string, help: string, read: (bucket: BucketStatus) => number | undefined) =>
     metrics.observed(`copyset_bucket_${name}`, help, () =>
-      buckets()
-        .slice(0, maxBuckets)
-        .flatMap((bucket) => {
-          const value = read(bucket);
-          return value === undefined ? [] : [{ value, labels: { bucket: bucket.name } }];
-        }),
+      buckets().flatMap((bucket) => {
+        const value = read(bucket);
+        return value === undefined ? [] : [{ value, labels: { bucket: bucket.name } }];
+      }),
     );
   each('objects', 'Objects, including old versions; updated by garbage collection.', ({ objects }) => objects);
   each('bytes', 'Logical bytes of all versions; updated by garbage collection.', ({ usedBytes }) => usedBytes);

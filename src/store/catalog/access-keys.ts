@@ -119,8 +119,8 @@ export async function removeAccessKey(
   options: CallOptions = {},
 ): Promise<readonly AccessKeyRecord[]> {
   const removed = [(await findAccessKey(kv, accessKeyId, options)).record];
-  const all = await listAccessKeys(kv, options);
-  for (const { accessKeyId: parent } of removed) removed.push(...all.filter((each) => each.parent === parent));
+  const children = Map.groupBy(await listAccessKeys(kv, options), ({ parent }) => parent);
+  for (const { accessKeyId: parent } of removed) for (const child of children.get(parent) ?? []) removed.push(child);
   const deletions = removed.map((record) => ({ delete: [accessKeyKey(record.accessKeyId)] }));
   await commitEach(kv, deletions, options);
   return removed;

@@ -82,6 +82,8 @@ export async function placeBucket(
   );
 }
 
+const maxRemovedUploads = 20;
+
 /** Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. */
 export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
   const { id, quotaBytes } = await transact(
@@ -108,8 +110,8 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
     },
     options,
   );
-  // The bucket is already gone. If this cleanup fails, garbage collection removes the remaining uploads.
-  await removeUploadsOf(kv, id, options).catch(throwIfBug);
+  // The bucket is already gone. Garbage collection removes the uploads that this cleanup leaves.
+  await removeUploadsOf(kv, id, { ...options, limit: maxRemovedUploads }).catch(throwIfBug);
   // The further pages of a quota do not fit into the commit. Nothing uses those that stay.
   if (quotaBytes !== undefined)
     await deleteRange(kv, quotaSharesOf(id), [absent(quotaShareKeys(id)[0] as Uint8Array)], options).catch(throwIfBug);

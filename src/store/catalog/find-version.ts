@@ -1,11 +1,12 @@
 /** Finds the current version of an object, or the version with a given id. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { successor } from '../../base/bytes.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
 import { decodeOnce } from './codec/record.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { type VersionRecord, versionCodec, versionKey, versionsOf, versionTailBytes } from './records/version.ts';
 import { parseVersionId } from './stamps.ts';
-import { emptyRange, firstRecord, type KeyRange, readRecord, type Scanned, scanRecords, unchanged } from './stored.ts';
+import { emptyRange, firstRecord, type KeyRange, readRecord, type Scanned, unchanged } from './stored.ts';
 
 /** The key range of all versions of an object, and its current version if there is one. */
 export type Found = { readonly versions: KeyRange; readonly current: Scanned<VersionRecord> | undefined };
@@ -78,26 +79,57 @@ async function findNullVersion(
   key: string,
   options: CallOptions,
 ): Promise<Scanned<VersionRecord> | undefined> {
-  for await (const version of scanRecords(kv, versionCodec, versionsOf(bucket.id, key), options)) {
-    if (version.record.isNull) return version;
-  }
+  for await (const version of scanNullVersions(kv, bucket, key, options)) return version;
   return undefined;
+}
+
+/** With several writers, a `null` version can arrive after newer versions, which did not know it. */
+function receivesNullsInOrder(bucket: BucketRecord): boolean {
+  return bucket.sites?.writers === undefined;
+}
+
+/** Returns the field `maxNullStamp` of a version that is written while `current` is the newest one. */
+export function maxNullStampAfter(bucket: BucketRecord, current: VersionRecord | undefined): number | undefined {
+  if (bucket.versioning !== 'enabled' || !receivesNullsInOrder(bucket)) return undefined;
+  if (current === undefined) return 0;
+  return current.isNull ? current.stamp : (current.maxNullStamp ?? current.stamp);
+}
+
+const nullPageSizes = { first: 4, max: 512 };
+
+async function* scanNullVersions(
+  kv: Kv,
+  bucket: BucketRecord,
+  key: string,
+  options: CallOptions,
+): AsyncGenerator<Scanned<VersionRecord>> {
+  let { from, to } = versionsOf(bucket.id, key);
+  for (let limit = nullPageSizes.first; ; limit = Math.min(2 * limit, nullPageSizes.max)) {
+    const { entries, more } = await kv.range({ from, to, limit }, options);
+    const versions = entries.map((entry) => ({ ...entry, record: versionCodec.decode(entry.value) }));
+    yield* versions.filter(({ record }) => record.isNull);
+    const last = versions.at(-1);
+    if (!more || last === undefined) return;
+    const { stamp, maxNullStamp = stamp } = last.record;
+    const maySkip = maxNullStamp < stamp && receivesNullsInOrder(bucket);
+    from = maySkip ? versionKey(bucket.id, { key, stamp: maxNullStamp, site: 0 }) : successor(last.key);
+  }
 }
 
 /** Returns the `null` versions of a key, newest first. */
 export async function findNullVersions(
   kv: Kv,
   bucket: BucketRecord,
-  { versions, current }: Found,
+  { current }: Found,
   options: CallOptions,
 ): Promise<Scanned<VersionRecord>[]> {
   if (current === undefined) return [];
   const hasAtMostOne = !mayHaveSeveralNulls(bucket);
   if (hasAtMostOne && current.record.isNull) return [current];
   const found: Scanned<VersionRecord>[] = [];
-  for await (const version of scanRecords(kv, versionCodec, versions, options)) {
-    if (version.record.isNull) found.push(version);
-    if (hasAtMostOne && found.length > 0) break;
+  for await (const version of scanNullVersions(kv, bucket, current.record.key, options)) {
+    found.push(version);
+    if (hasAtMostOne) break;
   }
   return found;
 }

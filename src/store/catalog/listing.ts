@@ -2,12 +2,13 @@
  * Listings of objects, versions and uploads: pages of records in the byte order of their keys. A common prefix is
  * skipped by a seek, so the cost of a page does not depend on the number of keys below the prefix. Objects are the
  * newest versions that are not delete markers. A page ends early, and may be empty, once it has passed over
- * `maxHiddenRecords` old versions and delete markers.
+ * `maxHiddenRecords` old versions and delete markers, or has read `maxReadBytes`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { prefixEnd, successor, utf8 } from '../../base/bytes.ts';
 import type { UploadId } from '../../base/ids.ts';
-import type { Kv } from '../kv/kv.ts';
+import { MiB } from '../../base/units.ts';
+import type { Kv, Revision } from '../kv/kv.ts';
 import { idKey, keyOf } from './codec/keys.ts';
 import type { RecordDecoder } from './codec/record.ts';
 import { findVersion, mayHaveSeveralNulls } from './find-version.ts';
@@ -32,7 +33,14 @@ export type KeyQuery = Grouping & {
   readonly limit: number;
 };
 
-export type KeyListing = {
+type Reading = {
+  /** The number of old versions and delete markers that the page has passed over. */
+  readonly hiddenRecords: number;
+  /** The revision of the page's first read. */
+  readonly revision: Revision;
+};
+
+export type KeyListing = Reading & {
   readonly versions: readonly ListedVersion[];
   readonly commonPrefixes: readonly string[];
   /** The last key or prefix that the page covers, even if it is deleted; undefined at the end of the listing. */
@@ -62,8 +70,8 @@ export async function listKeys(
     },
     options,
   );
-  const { records, commonPrefixes, next } = page;
-  return { versions: records, commonPrefixes, next: typeof next === 'object' ? next.key : next };
+  const { records, next, ...rest } = page;
+  return { ...rest, versions: records, next: typeof next === 'object' ? next.key : next };
 }
 
 export type VersionQuery = Grouping & {
@@ -77,18 +85,22 @@ export type VersionListing = {
   readonly next: VersionRecord | string | undefined;
 };
 
-/** Lists all versions, including delete markers. The versions of each key are sorted newest first. */
+/** A few stored bytes can stand for the sizes and numbers of 10,000 parts, which no listing shows. */
+const withoutParts = versionCodec.without('partBytes', 'partDigests', 'encryption');
+
+/** Lists all versions and delete markers, without their parts and encryption. Those of a key are newest first. */
 export async function listVersions(
   kv: Kv,
   bucket: BucketRecord,
   query: VersionQuery,
   options: CallOptions = {},
 ): Promise<VersionListing> {
-  const source = objectSource(bucket, versionCodec);
+  const source = objectSource(bucket, withoutParts);
   const { from, continuedKey } = await firstVersion(kv, bucket, query, options);
   let last = continuedKey;
   const { records, ...rest } = await walk(kv, source, { ...query, from, accept: () => 'show' }, options);
-  let hasListedNull = last !== undefined && (await hasNullBefore(kv, bucket, records[0], options));
+  const continuesWithNull = records.some(({ key, isNull }) => isNull && key === continuedKey);
+  let hasListedNull = continuesWithNull && (await hasNullBefore(kv, bucket, records[0], options));
   const versions = records.map((record) => {
     const isLatest = record.key !== last;
     last = record.key;
@@ -183,7 +195,7 @@ type Walk<R> = Grouping & {
   readonly accept: (record: R) => 'show' | 'skip' | 'skip-key';
 };
 
-type Page<R> = {
+type Page<R> = Reading & {
   readonly records: readonly R[];
   readonly commonPrefixes: readonly string[];
   readonly next: R | string | undefined;
@@ -204,6 +216,8 @@ const maxSkipped = 8;
  */
 const readsPerHidden = 16;
 export const maxHiddenRecords = 10_000;
+/** A record with the checksums of 10,000 parts is a thousand times as large as a usual one. */
+const maxReadBytes = 16 * MiB;
 
 async function walk<R extends { readonly key: string }>(
   kv: Kv,
@@ -219,26 +233,28 @@ async function walk<R extends { readonly key: string }>(
   let from = query.from && Buffer.compare(query.from, first) < 0 ? first : query.from;
   let lastKey: string | undefined;
   let next: R | string | undefined;
-  let skipped = 0;
-  let hidden = 0;
+  let [skipped, hidden, bytes, revision] = [0, 0, 0, Number.POSITIVE_INFINITY];
+  const endAt = (end: Page<R>['next']) => ({ records, commonPrefixes, next: end, hiddenRecords: hidden, revision });
   const pageSize = query.delimiter === '' ? pageSizes.flat : pageSizes.grouped;
   let size = pageSize;
   while (from !== undefined) {
     const left = query.limit - records.length - commonPrefixes.length;
     const limit = Math.min(size, left + 1 + readsPerHidden * hidden);
-    const { entries, more } = await kv.range({ from, to, limit }, options);
+    const { entries, more, revision: readAt } = await kv.range({ from, to, limit }, options);
+    revision = Math.min(revision, readAt);
     const last = entries.at(-1);
     let skipTo: Uint8Array | undefined;
     from = more && last !== undefined ? successor(last.key) : undefined;
     size = Math.min(pageSize, 4 * size);
     for (const entry of entries) {
+      bytes += entry.value.byteLength;
       if (skipTo !== undefined && Buffer.compare(entry.key, skipTo) < 0) {
         if (skipped >= maxSkipped) hidden += 1;
         continue;
       }
       const record = source.decoder.decode(entry.value);
-      if (hidden >= maxHiddenRecords && lastKey !== undefined && canResume(lastKey, record.key, query))
-        return { records, commonPrefixes, next: lastKey };
+      const isCostly = hidden >= maxHiddenRecords || (hidden > 0 && bytes > maxReadBytes);
+      if (isCostly && lastKey !== undefined && canResume(lastKey, record.key, query)) return endAt(lastKey);
       lastKey = record.key;
       const decision = query.accept(record);
       skipped = decision === 'skip-key' ? skipped + 1 : 0;
@@ -251,7 +267,7 @@ async function walk<R extends { readonly key: string }>(
         hidden += 1;
         continue;
       }
-      if (records.length + commonPrefixes.length >= query.limit) return { records, commonPrefixes, next };
+      if (records.length + commonPrefixes.length >= (bytes > maxReadBytes ? 1 : query.limit)) return endAt(next);
       const commonPrefix = commonPrefixOf(record.key, query);
       next = commonPrefix ?? record;
       if (commonPrefix === undefined) {
@@ -268,7 +284,7 @@ async function walk<R extends { readonly key: string }>(
       break;
     }
   }
-  return { records, commonPrefixes, next: undefined };
+  return endAt(undefined);
 }
 
 /** Whether a page that follows `name` would begin at `key`. It skips all keys below a name that ends a prefix. */

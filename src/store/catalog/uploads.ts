@@ -76,9 +76,15 @@ export function markCompleting(
   );
 }
 
-/** Ends all uploads of a bucket that was deleted. */
-export async function removeUploadsOf(kv: Kv, bucket: BucketId, options: CallOptions = {}): Promise<void> {
+/** Ends the uploads of a bucket that was deleted, by default all of them. */
+export async function removeUploadsOf(
+  kv: Kv,
+  bucket: BucketId,
+  { limit = Number.POSITIVE_INFINITY, ...options }: CallOptions & { readonly limit?: number } = {},
+): Promise<void> {
+  let removed = 0;
   for await (const { key, record } of scanRecords(kv, uploadCodec, uploadsIn(bucket), options)) {
+    if (removed++ === limit) return;
     await kv.commit({ delete: [key] }, options);
     await removeParts(kv, record.id, options);
   }

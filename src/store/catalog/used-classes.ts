@@ -2,11 +2,11 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { ClassId } from '../../base/block-address.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate, memoize } from '../../base/memoize.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
-import { moveKey } from './records/move.ts';
-import { uploadCodec, uploadsIn } from './records/upload.ts';
+import { allMoves, moveCodec, moveKey } from './records/move.ts';
+import { allUploads, uploadCodec, uploadsIn } from './records/upload.ts';
 
 /** A bucket with more open uploads is assumed to have some in each of its former classes. */
 const maxUploads = 500;
@@ -23,15 +23,39 @@ export async function classesOfBucket(kv: Kv, bucket: BucketRecord, options: Cal
   return [own, ...former.filter((classId) => ofUploads.has(classId))];
 }
 
+type Buckets = readonly BucketRecord[];
+
+export const byOwnClass = memoize((buckets: Buckets): ReadonlyMap<ClassId, Buckets> => Map.groupBy(buckets, classOf));
+const withFormerClasses = memoize((buckets: Buckets) => buckets.filter((each) => each.formerClasses !== undefined));
+
 /** Returns the buckets that may have data in each class. */
-export async function bucketsByClass(
-  kv: Kv,
-  buckets: readonly BucketRecord[],
-  options: CallOptions,
-): Promise<Map<ClassId, BucketRecord[]>> {
-  const byClass = new Map<ClassId, BucketRecord[]>();
-  for (const bucket of buckets)
-    for (const classId of await classesOfBucket(kv, bucket, options))
-      getOrCreate(byClass, classId, () => []).push(bucket);
+export async function bucketsByClass(kv: Kv, buckets: Buckets, options: CallOptions): Promise<Map<ClassId, Buckets>> {
+  const leaving = new Map<ClassId, BucketRecord[]>();
+  for (const bucket of await withUploadsOrMoves(kv, withFormerClasses(buckets), options)) {
+    const [, ...former] = await classesOfBucket(kv, bucket, options);
+    for (const classId of former) getOrCreate(leaving, classId, () => []).push(bucket);
+  }
+  const byClass = new Map(byOwnClass(buckets));
+  for (const [classId, more] of leaving) {
+    const all = [...(byClass.get(classId) ?? []), ...more];
+    byClass.set(
+      classId,
+      all.sort((one, other) => (one.name < other.name ? -1 : 1)),
+    );
+  }
   return byClass;
+}
+
+/** Saves two reads for each bucket whose conversion has ended. If it cannot tell cheaply, it returns all buckets. */
+async function withUploadsOrMoves(kv: Kv, buckets: Buckets, options: CallOptions): Promise<Buckets> {
+  if (buckets.length <= 1) return buckets;
+  // The order of the reads matters, as in `classesOfBucket`.
+  const uploads = await kv.range({ ...allUploads, limit: maxUploads }, options);
+  const moves = await kv.range({ ...allMoves, limit: buckets.length }, options);
+  if (uploads.more || moves.more) return buckets;
+  const ids = new Set([
+    ...uploads.entries.map(({ value }) => uploadCodec.decode(value).bucketId),
+    ...moves.entries.map(({ value }) => moveCodec.decode(value).bucketId),
+  ]);
+  return buckets.filter(({ id }) => ids.has(id));
 }

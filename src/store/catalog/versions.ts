@@ -14,7 +14,15 @@ import { findBucket } from './buckets.ts';
 import { earliestDateMs } from './checkpoints.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
-import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
+import {
+  type Found,
+  findCurrent,
+  findNullVersions,
+  findVersion,
+  keepsVersions,
+  maxNullStampAfter,
+  stillCurrent,
+} from './find-version.ts';
 import { changedLock, type LockCheck, lockOfNew, removesOnlyAtHome } from './object-lock.ts';
 import { adding, planRewrite, planVersions, removing, replacing, type VersionPlan } from './plan-versions.ts';
 import { endPause } from './quotas.ts';
@@ -177,6 +185,7 @@ async function planNewVersion(
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: stamps.origin,
     isNull: bucket.versioning !== 'enabled',
+    maxNullStamp: maxNullStampAfter(bucket, current?.record),
     ...(isReplicated(bucket) && {
       site: stamps.origin | bucket.sites.selfNumber,
       homeEpoch: bucket.sites.epoch,

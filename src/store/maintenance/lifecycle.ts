@@ -9,10 +9,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
+import { Steps } from '../../base/async/steps.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
+import { memoize } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
@@ -20,7 +22,7 @@ import { RecentConfirmation } from '../catalog/confirm-reads.ts';
 import { type Expiry, expireUpload, expireVersion, isPermanent, removalsAtOnce } from '../catalog/lifecycle/expire.ts';
 import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
 import { isActive } from '../catalog/lifecycle/rules.ts';
-import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from '../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import {
   allLifecyclePasses,
   type Lifecycle,
@@ -30,13 +32,13 @@ import {
   lifecyclePassKey,
 } from '../catalog/records/lifecycle.ts';
 import { isReplica, isReplicated } from '../catalog/replicated.ts';
-import { collectRecords, readRecord, type Stored, scanRecords } from '../catalog/stored.ts';
+import { collectRecords, readRecord, type Stored } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Storage } from '../startup/storage.ts';
 import type { StoreDate } from './store-date.ts';
 
 export type LifecycleOptions = {
-  readonly context: Pick<ObjectContext, 'kv' | 'clock' | 'stamps' | 'random'>;
+  readonly context: Pick<ObjectContext, 'kv' | 'buckets' | 'clock' | 'stamps' | 'random'>;
   readonly log: Log;
   readonly metrics?: Metrics | undefined;
   /** How long one bucket is worked on before the next one gets its turn. */
@@ -75,6 +77,11 @@ export function mayApplyRules(bucket: BucketRecord, uptimeMs: number): boolean {
   return !isReplicated(bucket) || uptimeMs >= settleMs;
 }
 
+/** A pass starts over when this digest changes. */
+const settingsOf = memoize((bucket: BucketRecord & { readonly lifecycle: Lifecycle }) =>
+  sha256(lifecycleCodec.encode(bucket.lifecycle), utf8(`${bucket.versioning} ${isReplica(bucket)}`)),
+);
+
 type Progress = { -readonly [Field in keyof LifecyclePass]: LifecyclePass[Field] };
 type Slice = Expiry & DueQuery & { readonly pass: Progress };
 
@@ -83,6 +90,8 @@ export class LifecyclePasses {
   readonly #startedMs: number;
   readonly #confirmation: RecentConfirmation;
   readonly #count: (kind: DueVersion['kind'] | 'upload') => void;
+  /** What the last round saw, if it found nothing to do. Rounds read no passes while that stays the same. */
+  #idle: { readonly ruled: readonly BucketRecord[]; readonly minute: number } | undefined;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
@@ -98,16 +107,24 @@ export class LifecyclePasses {
 
   /** Works on each bucket whose pass is due, for one slice. A failure is recorded in the bucket's pass. */
   async round(options: CallOptions = {}): Promise<void> {
-    const { kv } = this.#options.context;
+    const { kv, buckets, clock } = this.#options.context;
+    const ruled = await buckets.where(hasActiveRules, options);
+    const minute = Math.floor(this.#nowMs / 60_000);
+    if (this.#idle?.ruled === ruled && this.#idle.minute === minute) return;
+    let isIdle = clock.monotonicMs() - this.#startedMs >= settleMs;
+    const steps = new Steps(clock);
     const saved = await collectRecords(kv, lifecyclePassCodec, allLifecyclePasses, options);
     const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
-    for await (const { record } of scanRecords(kv, bucketCodec, bucketRange, options)) {
-      if (!hasActiveRules(record)) continue;
+    for (const record of ruled) {
+      if (steps.isPauseDue()) await steps.pause(options);
       const last = passes.get(record.id);
       passes.delete(record.id);
-      if (this.#isReady(record) && this.#nextPass(record, last) !== undefined) await this.#work(record, last, options);
+      if (!this.#isReady(record) || this.#nextPass(record, last) === undefined) continue;
+      isIdle = false;
+      await this.#work(record, last, options);
     }
     for (const id of passes.keys()) await kv.commit({ delete: [lifecyclePassKey(id)] }, options);
+    this.#idle = isIdle ? { ruled, minute } : undefined;
   }
 
   /** A system clock that jumps ahead must not expire anything, so the steady clock has to agree. */
@@ -123,7 +140,7 @@ export class LifecyclePasses {
   /** Returns the pass to continue or to begin, or undefined if none is due. */
   #nextPass(bucket: BucketRecord & { readonly lifecycle: Lifecycle }, last: LifecyclePass | undefined) {
     const nowMs = this.#nowMs;
-    const settings = sha256(lifecycleCodec.encode(bucket.lifecycle), utf8(`${bucket.versioning} ${isReplica(bucket)}`));
+    const settings = settingsOf(bucket);
     if (last !== undefined && equalBytes(last.settings, settings)) {
       const { startedAtMs, endedAtMs } = last;
       if (endedAtMs === undefined) return last;

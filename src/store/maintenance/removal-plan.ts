@@ -3,7 +3,6 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
-import { listBuckets } from '../catalog/buckets.ts';
 import { readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
@@ -63,7 +62,7 @@ export async function planRemoval(
 
 /** The placement classes in which buckets may have data, or the default class if there are no buckets. */
 export async function classesInUse({ repair, context }: Storage, call: CallOptions): Promise<ReadonlySet<number>> {
-  const buckets = await listBuckets(repair.kv, call);
+  const buckets = await context.buckets.all(call);
   return new Set(
     buckets.length === 0 ? [context.bucketDefaults.copies] : (await bucketsByClass(repair.kv, buckets, call)).keys(),
   );

@@ -9,7 +9,6 @@ import { settlesWithin } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
-import { listBuckets } from '../catalog/buckets.ts';
 import { classOf } from '../catalog/records/bucket.ts';
 import { mayBeGarbage, scanRepairQueue } from '../catalog/repair-queue.ts';
 import type { ClassLayout } from '../layout/layout.ts';
@@ -50,7 +49,7 @@ export async function countUnderReplicated(storage: Storage, signal: AbortSignal
  * In a large store, the number is estimated from a sample.
  */
 async function countGaps(storage: Storage, layouts: readonly ClassLayout[], signal: AbortSignal): Promise<number> {
-  const used = new Set((await listBuckets(storage.repair.kv, { signal })).map(classOf));
+  const used = new Set((await storage.context.buckets.all({ signal })).map(classOf));
   const short = layouts.filter((layout) => used.has(layout.classId) && isShort(layout)).map(({ classId }) => classId);
   let gaps = 0;
   for (const isUsed of [true, false]) {

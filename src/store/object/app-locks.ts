@@ -56,18 +56,21 @@ function infoOf({ name, token, ttlMs, acquiredAtMs, holder }: AppLockRecord): Lo
 }
 
 const locksPerCommit = 32;
+/** With more locks, rounds are left out, so that the job reads at most this many per round on average. */
+const locksPerRound = 2_000;
 
 /**
  * Ends the locks whose records have not changed for their TTL. Only this process's monotonic clock measures that time,
  * so clocks need not agree. A process that takes over this job starts all TTLs again.
  */
 export class LockExpiry {
-  /** The pause between rounds. A lock ends at most two pauses after its TTL. */
+  /** The pause between rounds. A lock ends at most two pauses after its TTL, unless rounds are left out. */
   static readonly pauseMs = 500;
   readonly #kv: Kv;
   readonly #clock: Clock;
   /** When each state of a lock was first seen. */
   #seenAtMs = new Map<string, number>();
+  #roundsSinceScan = 0;
 
   constructor(kv: Kv, clock: Clock) {
     this.#kv = kv;
@@ -75,6 +78,9 @@ export class LockExpiry {
   }
 
   async round(options: CallOptions = {}): Promise<void> {
+    this.#roundsSinceScan += 1;
+    if (this.#roundsSinceScan * locksPerRound < this.#seenAtMs.size) return;
+    this.#roundsSinceScan = 0;
     const seenAtMs = new Map<string, number>();
     const expired: Scanned<AppLockRecord>[] = [];
     for await (const lock of scanRecords(this.#kv, appLockCodec, allAppLocks, options)) {

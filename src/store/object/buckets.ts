@@ -15,7 +15,8 @@ import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, fi
 import { changedRules } from '../catalog/checkpoints.ts';
 import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
-import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
+import { listUploads, listVersions } from '../catalog/listing.ts';
+import type { ListingGaps } from '../catalog/listing-gaps.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
 import { refuseIfPaused } from '../catalog/quotas.ts';
 import { type BucketRecord, bucketKey, classOf } from '../catalog/records/bucket.ts';
@@ -191,15 +192,15 @@ function within(value: number, min: number, max: number): boolean {
 }
 
 export async function listObjects(
-  context: ObjectContext,
+  context: Pick<ObjectContext, 'kv'> & { readonly gaps: ListingGaps },
   bucketName: string,
   query: ListQuery,
   options: CallOptions,
 ): Promise<ListPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
   if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
-  const { versions, commonPrefixes, next } = await listKeys(context.kv, bucket, query, options);
-  return { objects: versions, commonPrefixes, next };
+  const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(bucket, query, options);
+  return { objects: versions, commonPrefixes, next, hiddenRecords };
 }
 
 export async function listObjectVersions(

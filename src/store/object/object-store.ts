@@ -4,6 +4,7 @@ import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, listBucketPage, listBuckets, removeBucket } from '../catalog/buckets.ts';
+import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
@@ -31,6 +32,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     requester === undefined
       ? context
       : { ...context, memory: context.memory.forRequester(requester), pace: context.teamLimiter.paceOf(requester) };
+  const listing = { kv: context.kv, gaps: new ListingGaps(context.kv) };
   const hashShares = new HashShares(context.clock);
   const chargingHashes = ({ requester }: Charged): ObjectContext => ({
     ...charging({ requester }),
@@ -58,7 +60,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     delete: (bucket, key, options = {}) => deleteObject(context, { bucket, key }, options),
     copy: (from, to, options = {}) => copyObject(chargingHashes(options), from, to, options),
     changeObject: (bucket, key, change, options = {}) => changeObject(context, { bucket, key }, change, options),
-    list: (bucket, query, options = {}) => listObjects(context, bucket, query, options),
+    list: (bucket, query, options = {}) => listObjects(listing, bucket, query, options),
     listVersions: (bucket, query, options = {}) => listObjectVersions(context, bucket, query, options),
     createUpload: (bucket, key, { signal, ...request }) => createUpload(context, { bucket, key }, request, { signal }),
     putPart: (upload, number, body, options = {}) =>

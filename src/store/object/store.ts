@@ -309,8 +309,11 @@ export type ListPage = {
   readonly commonPrefixes: readonly string[];
   /** The value of `after` for the next page, or undefined if this is the last page. Any page may be empty. */
   readonly next: string | undefined;
+  /** The number of records that were read but not listed, such as delete markers. */
+  readonly hiddenRecords?: number;
 };
 
+/** A listed version has no information about its parts or its encryption. */
 export type VersionInfo = ObjectInfo & { readonly isLatest: boolean; readonly isDeleteMarker: boolean };
 
 export type VersionQuery = Omit<ListQuery, 'after'> & {

@@ -33,23 +33,29 @@ export function groupingValues({ query }: Pick<Call, 'query'>): ConditionValues 
   return { 's3:prefix': query.get('prefix'), 's3:delimiter': query.get('delimiter') };
 }
 
-/** A client that asks for so few keys usually wants to know whether a folder exists. */
-const maxProbeKeys = 2;
-const maxEmptyPages = 100;
+/** A request gives up before the timeouts of most clients, or after five million hidden records. */
+const maxSkipMs = 20_000;
+const maxEmptyPages = 500;
 
 /**
- * Reads on behind delete markers, for clients that take an empty page for the end of the listing. s3cmd does so with
- * ListObjects, and its `sync` then deletes local files. PyArrow does so when it probes for a folder.
+ * Reads on behind delete markers, because some clients take an empty page for the end of the listing. s3cmd's `sync`
+ * then deletes local files. The store remembers how far a request has come, so a client's retry gets further.
  */
 async function skipEmptyPages(
-  { target, store, signal }: Pick<Call<BucketTarget>, 'target' | 'store' | 'signal'>,
+  { target, store, now, signal }: Pick<Call<BucketTarget>, 'target' | 'store' | 'now' | 'signal'>,
   listing: ListQuery,
 ): Promise<ListPage> {
+  const endMs = now() + maxSkipMs;
   let { after } = listing;
   for (let pages = 1; ; pages++) {
     const page = await store.list(target.bucket, { ...listing, after }, { signal });
-    const isEmpty = page.objects.length + page.commonPrefixes.length === 0;
-    if (!isEmpty || page.next === undefined || pages === maxEmptyPages) return page;
+    if (page.objects.length + page.commonPrefixes.length > 0 || page.next === undefined) return page;
+    if (pages === maxEmptyPages || now() >= endMs)
+      throw s3Error(
+        'SlowDown',
+        'The listing has found only deleted objects so far. Repeat the request to continue, or list a longer prefix. ' +
+          'A lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker removes them for good',
+      );
     after = page.next;
   }
 }
@@ -64,7 +70,7 @@ const listObjectsV2 = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, signal }) {
+  async handle({ target, query, store, now, signal }) {
     const token = query.get('continuation-token');
     const limit = countField(query, 'max-keys', maxKeys);
     const listing = {
@@ -73,9 +79,7 @@ const listObjectsV2 = {
       after: token === undefined ? (query.get('start-after') ?? '') : decodeToken(token),
       limit,
     };
-    const page = await (limit <= maxProbeKeys
-      ? skipEmptyPages({ target, store, signal }, listing)
-      : store.list(target.bucket, listing, { signal }));
+    const page = await skipEmptyPages({ target, store, now, signal }, listing);
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       ...requestElements(query),
@@ -133,14 +137,14 @@ const listObjects = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, signal }) {
+  async handle({ target, query, store, now, signal }) {
     const listing = {
       prefix: query.get('prefix') ?? '',
       delimiter: query.get('delimiter') ?? '',
       after: query.get('marker') ?? '',
       limit: countField(query, 'max-keys', maxKeys),
     };
-    const page = await skipEmptyPages({ target, store, signal }, listing);
+    const page = await skipEmptyPages({ target, store, now, signal }, listing);
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       MaxKeys: listing.limit,

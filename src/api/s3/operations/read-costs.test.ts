@@ -1,17 +1,16 @@
 /** How many records a request reads from the catalog. All requests come from a key other than root. */
 import { expect, onTestFinished, test } from 'vitest';
-import { fillParts, putRecords } from '../../../../test/support/many-records.ts';
+import { fillParts, putVersions } from '../../../../test/support/many-records.ts';
 import { elementTexts, startTestS3Api } from '../../../../test/support/s3-api.ts';
 import { withCanonicalQuery } from '../../../../test/support/s3-signer.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { findBucket } from '../../../store/catalog/buckets.ts';
 import { maxHiddenRecords } from '../../../store/catalog/listing.ts';
-import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
-import { deleteMarker } from '../../../store/catalog/versions.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 
-async function start() {
+/** The API's clock advances by `msPerRead` with each record. */
+async function start({ msPerRead = 0 } = {}) {
   const inner = new MemoryKv({ random: seededRandom(1) });
   let reads = 0;
   const range: Kv['range'] = async (query, options) => {
@@ -19,25 +18,17 @@ async function start() {
     reads += page.entries.length;
     return page;
   };
-  const s3 = await startTestS3Api({ kv: { ...withCommit(inner, inner.commit.bind(inner)), range } });
+  const clock = { ...systemClock, wallMs: () => systemClock.wallMs() + msPerRead * reads };
+  const s3 = await startTestS3Api({ clock, kv: { ...withCommit(inner, inner.commit.bind(inner)), range } });
   onTestFinished(() => s3[Symbol.asyncDispose]());
   const key = await s3.createKey('user', [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
-  const ask = async (method: string, target: string, body = '') => {
+  const ask = async (method: string, target: string, body = '', status = 200) => {
     reads = 0;
     const response = await s3.ask({ method, target: withCanonicalQuery(target), key, body });
-    expect(response.status, response.text).toBe(200);
+    expect(response.status, response.text).toBe(status);
     return { text: response.text, reads };
   };
-  /** Adds these versions, oldest first. A name that begins with `-` stands for a delete marker of the rest. */
-  const addVersions = async (names: readonly string[]) => {
-    const { id } = (await findBucket(inner, 'bucket')).record;
-    const puts = names.map((name, at) => {
-      const ids = { stamp: at + 1, site: 0, modifiedAtMs: 1, isNull: false };
-      const version = { ...deleteMarker(name.replace(/^-/, '')), ...ids, isDeleteMarker: name.startsWith('-') };
-      return { key: versionKey(id, version), value: versionCodec.encode(version) };
-    });
-    await putRecords(inner, puts);
-  };
+  const addVersions = (names: readonly string[]) => putVersions(inner, 'bucket', names);
   return { s3, ask, addVersions };
 }
 
@@ -75,14 +66,15 @@ test.each([
     query: 'list-type=2&delimiter=/',
     shown: ['k09999/', 'k10000/', 'k20000/', 'z'],
   },
-])('a page of $query ends early behind $hidden, and the next ones have the rest', async ({ names, query, shown }) => {
+])('no page of $query is empty behind $hidden', async ({ names, query, shown }) => {
   const { ask, addVersions } = await start();
   await addVersions([...names, 'z']);
   const listed: string[] = [];
   for (let next: string | undefined = ''; next !== undefined; ) {
-    const { text, reads } = await ask('GET', `/bucket?${query}${next}`);
-    expect(reads).toBeLessThan(1.2 * maxHiddenRecords);
-    listed.push(...elementTexts(text, 'Key'), ...elementTexts(text, 'Prefix').slice(1));
+    const { text } = await ask('GET', `/bucket?${query}${next}`);
+    const page = [...elementTexts(text, 'Key'), ...elementTexts(text, 'Prefix').slice(1)];
+    expect(page).not.toEqual([]);
+    listed.push(...page);
     const [[token], [marker]] = [elementTexts(text, 'NextContinuationToken'), elementTexts(text, 'NextMarker')];
     next = (token && `&continuation-token=${token}`) ?? (marker && `&marker=${marker}`);
     expect(elementTexts(text, 'IsTruncated')).toEqual([String(next !== undefined)]);
@@ -90,11 +82,27 @@ test.each([
   expect(listed.toSorted()).toEqual(shown);
 });
 
-test.each([
-  { client: 's3cmd', query: 'delimiter=/' },
-  { client: 'PyArrow', query: 'list-type=2&max-keys=1' },
-])('$client, which takes an empty page for the end, finds an object behind delete markers', async ({ query }) => {
-  const { ask, addVersions } = await start();
-  await addVersions([...markers, 'z']);
-  expect(elementTexts((await ask('GET', `/bucket?${query}`)).text, 'Key')).toEqual(['z']);
-});
+test.each(['delimiter=/', 'list-type=2'])(
+  '%s fails when its time is up, and each retry gets further',
+  async (query) => {
+    const { s3, ask, addVersions } = await start({ msPerRead: 3 });
+    await addVersions([...markers, 'z']);
+    const list = async (status: number) => {
+      const { text, reads } = await ask('GET', `/bucket?${query}`, '', status);
+      expect(reads).toBeLessThan(1.2 * maxHiddenRecords);
+      return elementTexts(text, status === 200 ? 'Key' : 'Message');
+    };
+    expect(await list(503)).toEqual([expect.stringContaining('ExpiredObjectDeleteMarker')]);
+    await addVersions(['y']);
+    await list(503);
+    expect(await list(200)).toEqual(['y', 'z']);
+
+    await addVersions(['k15000-new']);
+    await list(503);
+    expect(await list(200)).toEqual(['k15000-new']);
+
+    await addVersions(['k00005-new']);
+    await s3.storage.kv.trim((await s3.storage.kv.status()).revision);
+    expect(await list(200)).toEqual(['k00005-new']);
+  },
+);

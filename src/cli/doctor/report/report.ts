@@ -73,7 +73,9 @@ async function askServer(context: Context, isEdge: boolean): Promise<{ status?: 
       return { parts: { status: allowed.of('statusAtEdge', edge) } };
     }
     const status = await inTime(context, (call) => admin.status({}, call));
-    const buckets = await inTime(context, (call) => admin.listBuckets({ withoutCounting: true }, call)).then(
+    const buckets = await inTime(context, (call) =>
+      admin.listBuckets({ withoutCounting: true, limit: 1_000 }, call),
+    ).then(
       (list) => allowed.of('listBuckets', list),
       (error: unknown) => ({ failed: allowedError(error, program) }),
     );

@@ -5,13 +5,13 @@ import { counted } from '../../../base/counted.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../../clients/admin/backup-service.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
-import { listBuckets } from '../../../store/catalog/buckets.ts';
 import {
   type BackupRun,
   backupRunCodec,
   backupRunKey,
   type RunKind,
 } from '../../../store/catalog/records/backup-run.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import { argumentsOf } from '../restore-bucket.ts';
 import type { BackupParts } from './parts.ts';
@@ -123,7 +123,7 @@ function unfinishedRestore(url: string): Issue {
 
 /** `url` is the place of the store's own backups. A snapshot from another place is not found there. */
 async function unfinishedBuckets({ context }: Parts, url: string | undefined, options: CallOptions): Promise<Issue[]> {
-  return (await listBuckets(context.kv, options)).flatMap(({ name, restore }) => {
+  return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
     const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
     const command = `copyset backup restore ${argumentsOf(name, restore, url)}`;
@@ -168,4 +168,8 @@ function troubleOf(
     return `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${again}`;
   };
   return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
+}
+
+function isBeingRestored({ restore }: BucketRecord): boolean {
+  return restore !== undefined;
 }

@@ -15,7 +15,12 @@ import {
   type RepositoryPlace,
   repositoryPrefix,
 } from '../../../clients/hub/format/layout.ts';
+import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
+import { textField } from '../../../store/catalog/codec/fields.ts';
+import { defineRecord, required } from '../../../store/catalog/codec/record.ts';
 import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
+import { JobPosition } from '../../../store/catalog/job-positions.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
 import type { BucketInfo, ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { HubBucket } from '../hub-bucket.ts';
@@ -27,6 +32,13 @@ import { changeRepository } from './repository.ts';
 /** An upload must be committed within this time. It is long enough for terabytes on a slow link, and for a weekend. */
 export const graceMs = 3 * 24 * 60 * 60 * 1000;
 
+const codec = defineRecord('position of the cleanup of hubs', 1, { after: required(1, textField) });
+
+/** Keeps the name of the last bucket that was cleaned, so that a restart continues after it. */
+export function cleanupPosition(context: Pick<ObjectContext, 'kv' | 'clock'>) {
+  return new JobPosition(context, { job: 'hub-cleanup', codec });
+}
+
 type Parts = Omit<Cleaner, 'bucket'> & {
   readonly store: ObjectStore;
   readonly signal: AbortSignal;
@@ -35,6 +47,7 @@ type Parts = Omit<Cleaner, 'bucket'> & {
   readonly nowMs?: number;
   /** Receives the error of each repository or bucket that could not be cleaned. */
   readonly onSkipped: (error: CopysetError) => void;
+  readonly position?: ReturnType<typeof cleanupPosition>;
   /** Counts the buckets. */
   readonly progress?: { expect(left: number): void; advance(done: number): void };
 };
@@ -45,7 +58,7 @@ type Parts = Omit<Cleaner, 'bucket'> & {
  * that a bucket's users can cause, as with a damaged document or a locked object, are only passed to `onSkipped`.
  */
 export async function removeLeftovers(parts: Parts): Promise<void> {
-  const { store, clock, random, signal, progress, nowMs, onSkipped, confirmation } = parts;
+  const { store, clock, random, signal, progress, nowMs, onSkipped, confirmation, position } = parts;
   const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
   let failure: CopysetError | undefined;
   const skip = (path: string) => (cause: unknown) => {
@@ -60,17 +73,21 @@ export async function removeLeftovers(parts: Parts): Promise<void> {
     const bucket = new HubBucket({ store, name, documents: new DocumentCache() }, { signal });
     await abortOldUploads(bucket, beforeMs);
     if (replicaOf !== undefined) return;
-    for await (const place of placesIn(bucket))
-      await cleanRepository({ bucket, clock, random, confirmation }, place, beforeMs).catch(
-        skip(`${name}/${repositoryPrefix(place)}`),
-      );
+    const cleaner = { bucket, clock, random, confirmation, surveyed: new Set<string>() };
+    for await (const place of placesIn(bucket)) {
+      progress?.advance(0);
+      await cleanRepository(cleaner, place, beforeMs).catch(skip(`${name}/${repositoryPrefix(place)}`));
+    }
   };
-  const buckets = await store.listBuckets({ signal });
+  const { after = '' } = (await position?.read({ signal })) ?? {};
+  const buckets = (await store.listBuckets({ signal })).filter(({ name }) => name > after);
   progress?.expect(buckets.length);
   for (const bucket of buckets) {
     await cleanBucket(bucket).catch(skip(`${bucket.name}/`));
     progress?.advance(1);
+    await position?.advance({ after: bucket.name }, { signal });
   }
+  await position?.clear({ signal });
   if (failure !== undefined) throw failure;
 }
 
@@ -96,7 +113,7 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
 }
 
 async function cleanRepository(
-  cleaner: Cleaner & Pick<Parts, 'confirmation'>,
+  cleaner: Cleaner & Pick<Parts, 'confirmation'> & { readonly surveyed: Set<string> },
   place: RepositoryPlace,
   beforeMs: number,
 ): Promise<void> {
@@ -104,7 +121,11 @@ async function cleanRepository(
   const repository = await cleaner.bucket.readRepository(place);
   if (repository === undefined) return;
   const { unlisted = [], isDeleted, upstream, movedFrom } = repository.document;
-  if (upstream === undefined) await rememberNamespace(cleaner.bucket, place);
+  // A namespace that does not fit into the bucket's list would otherwise be surveyed for each of its repositories.
+  if (upstream === undefined && !cleaner.surveyed.has(namespaceOf(place))) {
+    await rememberNamespace(cleaner.bucket, place);
+    cleaner.surveyed.add(namespaceOf(place));
+  }
   if (upstream !== undefined) {
     for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
       if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);

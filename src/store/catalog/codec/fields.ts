@@ -79,6 +79,34 @@ export function listField<T>(item: FieldCodec<T>): FieldCodec<readonly T[]> {
   };
 }
 
+/** Part numbers have 16 bits. Without a limit, a few bytes from another site could fill the memory. */
+const maxNumbersInRuns = 2 ** 16;
+
+/** A list in which most numbers exceed the previous one by `step`. Each run is stored as its start and its length. */
+export function runsField(step: number): FieldCodec<readonly number[]> {
+  return {
+    write: (writer, values) => {
+      let start = 0;
+      for (const [at, value] of values.entries()) {
+        if (values[at + 1] === value + step) continue;
+        writer.varint(value - step * (at - start)).varint(at - start + 1);
+        start = at + 1;
+      }
+    },
+    decode: (bytes) => {
+      const reader = new ByteReader(bytes);
+      const values: number[] = [];
+      while (reader.at < reader.end) {
+        const [first, length] = [reader.varint(), reader.varint()];
+        if (values.length + length > maxNumbersInRuns)
+          throw new CopysetError('format.damaged', `a record lists more than ${maxNumbersInRuns} parts`);
+        for (let at = 0; at < length; at++) values.push(first + step * at);
+      }
+      return values;
+    },
+  };
+}
+
 /**
  * For a large field that is read again and again with the same bytes. It keeps the last `capacity` values that it has
  * decoded, and neither decodes nor encodes those again. Their readers share them, so `T` must be read-only.

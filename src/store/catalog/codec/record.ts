@@ -48,6 +48,8 @@ export type RecordCodec<R> = RecordDecoder<R> & { encode(record: R): Uint8Array 
 export type RecordDefinition<R> = RecordCodec<R> & {
   /** Decodes only these fields, for long scans. The result must not be written back. */
   only<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Pick<R, K>>;
+  /** Works like `only` for all other fields. */
+  without<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Omit<R, K>>;
 };
 
 /** A codec for records with these fields; `name` appears in error messages. */
@@ -59,14 +61,16 @@ export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>
   const table = fields as unknown as Fields;
   const known = Object.entries(table).map(([key, field]) => ({ key, ...field }) as KnownField);
   const all = definitionOf(name, version, known, { keepsUnknown: true });
+  const decoderOf = (isSelected: (key: string) => boolean) => {
+    const selected = known.filter(({ key }) => isSelected(key));
+    const selection = definitionOf(name, version, selected, { keepsUnknown: false });
+    return { decode: (bytes: Uint8Array) => decodeRecord(selection, bytes) as never };
+  };
   return {
     encode: (record) => encodeRecord(version, known, record as Readonly<Record<string, unknown>>),
     decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
-    only: (...names) => {
-      const selected = known.filter(({ key }) => (names as readonly string[]).includes(key));
-      const selection = definitionOf(name, version, selected, { keepsUnknown: false });
-      return { decode: (bytes) => decodeRecord(selection, bytes) as never };
-    },
+    only: (...names) => decoderOf((key) => names.some((each) => each === key)),
+    without: (...names) => decoderOf((key) => names.every((each) => each !== key)),
   };
 }
 

@@ -1,5 +1,14 @@
 /** How an object is encrypted, how a bucket encrypts new objects, and which master keys the store needs. */
-import { bytesField, enumField, flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import {
+  bytesField,
+  enumField,
+  flagField,
+  listField,
+  recordField,
+  runsField,
+  textField,
+  uintField,
+} from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -23,7 +32,7 @@ const objectFields = {
   masterKeyId: optional(6, textField),
   serviceKeyId: optional(7, textField),
   /** The parts were encrypted separately, and had these numbers. Without this field, the content is one stream. */
-  partNumbers: optional(8, listField(uintField)),
+  partNumbers: optional(9, runsField(1)),
 };
 
 export type EncryptionRecord = RecordOf<typeof objectFields>;

@@ -14,6 +14,7 @@ import {
   enumField,
   flagField,
   listField,
+  runsField,
   textField,
   textMapField,
   uintField,
@@ -58,7 +59,7 @@ const fields = {
   /** Levels of the manifest; 1 means a single leaf. */
   manifestDepth: optional(13, uintField),
   /** Size of each part of a multipart object, in order. */
-  partBytes: optional(14, listField(uintField)),
+  partBytes: optional(35, runsField(0)),
   metadata: required(16, textMapField),
   contentType: optional(17, textField),
   contentEncoding: optional(18, textField),
@@ -68,7 +69,7 @@ const fields = {
   expires: optional(22, textField),
   /** Digests of the whole object that may be added later. */
   digests: optional(23, listField(bytesField)),
-  /** Number of parts; missing if the object was not a multipart upload. Tags 15 and 24 are reserved. */
+  /** Number of parts; missing if the object was not a multipart upload. Tags 14, 15 and 24 are reserved. */
   parts: optional(25, uintField),
   tags: optional(26, textMapField),
   checksum: optional(27, checksumField),
@@ -82,6 +83,8 @@ const fields = {
   /** In a replicated bucket, the next two fields name the version that was current when this one was written. */
   parentStamp: optional(32, uintField),
   parentSite: optional(33, uintField),
+  /** No older `null` version of the key has a higher stamp, so a search skips the versions in between. */
+  maxNullStamp: optional(34, uintField),
   /** The retention and the legal hold. */
   lock: optional(45, versionLockField),
   /** If this is set, the blocks hold ciphertext, which is a little longer than `bytes`. */

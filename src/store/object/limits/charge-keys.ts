@@ -4,6 +4,8 @@ import type { Wrapper } from '../../../base/wrapper.ts';
 import type { ObjectStore } from '../store.ts';
 
 const keysPerRequest = 100;
+/** A delete marker or an old version that a listing passes over is read, but not sent. */
+const hiddenPerKey = 4;
 
 /** Returns the store for one request. The charge delays the team's next requests, and never this one. */
 export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<ObjectStore> {
@@ -18,7 +20,11 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
   };
   return {
     delete: (...query) => charge(store.delete(...query), () => 1),
-    list: (...query) => charge(store.list(...query), (page) => page.objects.length + page.commonPrefixes.length),
+    list: (...query) =>
+      charge(
+        store.list(...query),
+        (page) => page.objects.length + page.commonPrefixes.length + (page.hiddenRecords ?? 0) / hiddenPerKey,
+      ),
     listVersions: (...query) =>
       charge(store.listVersions(...query), (page) => page.versions.length + page.commonPrefixes.length),
     listCheckpoints: (...query) => charge(store.listCheckpoints(...query), (page) => page.checkpoints.length),

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
+import { putVersions } from '../../../../test/support/many-records.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { createObjectStore } from '../object-store.ts';
@@ -10,12 +11,13 @@ const requester = { team: 'user:a', key: 'a', address: '', limits: { requests: 1
 async function start() {
   const time = new SimTime();
   const limits = { requestDeadlineMs: 2000 };
-  const store = createObjectStore((await startMemoryStorage({ volumes: 3, clock: time.clock(), limits })).context);
+  const { kv, context } = await startMemoryStorage({ volumes: 3, clock: time.clock(), limits });
+  const store = createObjectStore(context);
   const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the call');
   await store.createBucket('bucket');
   const put = (key: string, bytes: number) =>
     run(store.put('bucket', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes)) }));
-  return { time, store, run, put };
+  return { kv, time, store, run, put };
 }
 
 test('a copy pays only if it rewrites data, and that wait does not count toward its deadline', async () => {
@@ -49,5 +51,13 @@ test('listed buckets, locks and parts count like keys', async () => {
     await own.listLocks('bucket', { prefix: '', after: '', limit: 1 });
     await own.listParts(upload, 0, { limit: 1 });
   }
+  expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
+});
+
+test('four delete markers that a listing passes over count like a key', async () => {
+  const { kv, store, run } = await start();
+  const markers = Array.from({ length: 1200 }, (_, at) => `-key-${at}`);
+  await putVersions(kv, 'bucket', markers);
+  await chargingKeys(store, requester).list('bucket', { prefix: '', delimiter: '', after: '', limit: 100 });
   expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
 });

@@ -1,0 +1,67 @@
+/**
+ * Sums up a range of the catalog for `status`. A call reads one page. If the range is longer, it is scanned in the
+ * background, and callers get the last result. Nothing is scanned while nobody asks.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { type KeyRange, scanPages } from '../../store/catalog/stored.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+
+type Context = Pick<ObjectContext, 'kv' | 'clock'>;
+
+type Summing<T> = {
+  readonly range: KeyRange;
+  readonly empty: () => T;
+  readonly add: (sum: T, value: Uint8Array) => T;
+};
+
+const pageSize = 500;
+const restPerPageMs = 5;
+/** The range is scanned again after this time, or after `pauseFactor` times the duration of the last scan. */
+const minPauseMs = 30_000;
+const pauseFactor = 20;
+/** A result that has been due for longer would mislead. */
+const maxOverdueMs = 600_000;
+
+export class RangeSummary<T> {
+  readonly #context: Context;
+  readonly #summing: Summing<T>;
+  #scanned: T | undefined;
+  /** The time of the next scan. It is infinite while one runs. */
+  #dueAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(context: Context, summing: Summing<T>) {
+    this.#context = context;
+    this.#summing = summing;
+  }
+
+  /** `isAll` is false if the sum covers only the first page, because no scan has ended yet. */
+  async read(options: CallOptions): Promise<{ readonly sum: T; readonly isAll: boolean }> {
+    const { range, empty, add } = this.#summing;
+    const { entries, more } = await this.#context.kv.range({ ...range, limit: pageSize }, options);
+    const overdueMs = this.#context.clock.monotonicMs() - this.#dueAtMs;
+    if (!more || overdueMs > maxOverdueMs) this.#scanned = undefined;
+    // A scan fails if the catalog is closed or unavailable, which the next caller learns from its own read.
+    if (more && overdueMs >= 0) this.#scan().catch(throwIfBug);
+    if (this.#scanned !== undefined) return { sum: this.#scanned, isAll: true };
+    return { sum: entries.reduce((sum, { value }) => add(sum, value), empty()), isAll: !more };
+  }
+
+  async #scan(): Promise<void> {
+    const { kv, clock } = this.#context;
+    const { range, empty, add } = this.#summing;
+    const startMs = clock.monotonicMs();
+    this.#dueAtMs = Number.POSITIVE_INFINITY;
+    try {
+      let sum = empty();
+      for await (const entries of scanPages(kv, range)) {
+        for (const { value } of entries) sum = add(sum, value);
+        await clock.sleep(restPerPageMs);
+      }
+      this.#scanned = sum;
+    } finally {
+      const endMs = clock.monotonicMs();
+      this.#dueAtMs = endMs + Math.max(minPauseMs, pauseFactor * (endMs - startMs));
+    }
+  }
+}
