@@ -28,7 +28,7 @@ const maxWaitMs = 7 * dayMs;
 const droppedWarningMs = dayMs;
 
 const pageSize = 1000;
-const deletesPerCommit = 100;
+const deletesPerCommit = 64;
 
 export type QueueRules = {
   readonly kv: Kv;
