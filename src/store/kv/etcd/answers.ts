@@ -15,11 +15,15 @@ export type Read = {
   readonly limit?: bigint;
   readonly revision?: bigint;
   readonly countOnly?: boolean;
+  readonly keysOnly?: boolean;
   readonly serializable?: boolean;
 };
 
+export type Range = { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
+
 export type EtcdRecord = { key: Uint8Array; value: Uint8Array; revision: Revision; created: Revision };
-export type Page = { records: EtcdRecord[]; more: boolean };
+/** `count` is the number of keys in the whole range. etcd has visited them all. */
+export type Page = { records: EtcdRecord[]; more: boolean; count: number };
 
 /** The ids are hexadecimal. A nested transaction has no header. */
 export type Header = { cluster: string; member: string; revision: Revision };
@@ -30,7 +34,7 @@ export type Answer = Header & { succeeded: boolean; pages: Page[]; nested: Answe
 const fields = {
   header: { cluster: 1, member: 2, revision: 3 },
   keyValue: { key: 1, createRevision: 2, modRevision: 3, value: 5 },
-  rangeResponse: { kvs: 2, more: 3 },
+  rangeResponse: { kvs: 2, more: 3, count: 4 },
   responseOp: { responseRange: 1, responseTxn: 4 },
   txnResponse: { header: 1, succeeded: 2, responses: 3 },
 } as const;
@@ -111,11 +115,12 @@ function readResponse(reader: BinaryReader, into: Answer): void {
 }
 
 function readPage(reader: BinaryReader): Page {
-  const page: Page = { records: [], more: false };
+  const page: Page = { records: [], more: false, count: 0 };
   for (const end = endOfMessage(reader); reader.pos < end; ) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.rangeResponse.kvs) page.records.push(readRecord(reader));
     else if (tag >>> 3 === fields.rangeResponse.more) page.more = reader.bool();
+    else if (tag >>> 3 === fields.rangeResponse.count) page.count = readNumber(reader);
     else reader.skip(tag & 7);
   }
   return page;
@@ -128,11 +133,20 @@ function readRecord(reader: BinaryReader): EtcdRecord {
     const tag = reader.uint32();
     if (tag === bytesTag(fields.keyValue.key)) record.key = reader.bytes();
     else if (tag === bytesTag(fields.keyValue.value)) record.value = reader.bytes();
-    else if (tag === numberTag(fields.keyValue.modRevision)) record.revision = Number(reader.int64());
-    else if (tag === numberTag(fields.keyValue.createRevision)) record.created = Number(reader.int64());
+    else if (tag === numberTag(fields.keyValue.modRevision)) record.revision = readNumber(reader);
+    else if (tag === numberTag(fields.keyValue.createRevision)) record.created = readNumber(reader);
     else reader.skip(tag & 7);
   }
   return record;
+}
+
+/** Reads an int64. One of up to four bytes needs no BigInt. */
+function readNumber(reader: BinaryReader): number {
+  const start = reader.pos;
+  const low = reader.uint32();
+  if (reader.pos - start <= 4) return low;
+  reader.pos = start;
+  return Number(reader.int64());
 }
 
 const numberTag = (field: number) => field << 3;

@@ -72,6 +72,11 @@ export class EtcdClient {
     return results;
   }
 
+  /** Reads something on which no result depends, and does not verify it. */
+  async readHint(read: Read): Promise<Page | undefined> {
+    return (await this.#transact(await this.#route.member({}), { success: [readOf(read)] }, {})).pages[0];
+  }
+
   /** Reads a page for a scan, which verifies the records one by one. */
   async readUnverified(read: Read, options: CallOptions): Promise<Answer> {
     const member = await this.#route.member(options);
@@ -199,8 +204,8 @@ export class EtcdClient {
 }
 
 function verifiedPage(read: Read, { pages, cluster, member, revision }: Answer, at: number): VerifiedPage {
-  const { records, more } = present(pages[at], 'the answer to a read');
-  return { records: verifiedRecords(read, records, revision), more, cluster, member, revision };
+  const { records, more, count } = present(pages[at], 'the answer to a read');
+  return { records: verifiedRecords(read, records, revision), more, count, cluster, member, revision };
 }
 
 function isDamage(result: unknown): result is CopysetError {

@@ -22,7 +22,8 @@ type Party = Member & Contents;
 /** `voters` is the number of all voters, including those that are down. */
 type ComparisonOptions = VerifyOptions & { readonly space: KeySpace; readonly clock: Clock; readonly voters: number };
 
-type Patience = { readonly timeoutMs?: number; readonly retries?: number };
+/** `pausesMs` has the pause before each further attempt. */
+type Patience = { readonly timeoutMs?: number; readonly pausesMs?: readonly number[] };
 
 /** A compaction spoils an attempt. */
 const maxAttempts = 5;
@@ -30,8 +31,7 @@ const hashTimeoutMs = 5 * 60_000;
 /** A member applies no commits while it hashes. This much takes about 0.3 s, which is far less than a lease. */
 const maxHashedBytes = 128 * MiB;
 /** A scan can take very long, so one late answer or an election must not spoil it. */
-const duringScan: Patience = { timeoutMs: pageTimeoutMs, retries: 2 };
-const retryPauseMs = 200;
+const duringScan: Patience = { timeoutMs: pageTimeoutMs, pausesMs: [200, 500, 1_000, 2_000, 4_000, 8_000] };
 
 export class Comparison {
   /** The revision at which the members were last compared. */
@@ -150,28 +150,29 @@ export class Comparison {
     return hashes;
   }
 
-  async #readEach(read: Read, { retries, ...limit }: Patience): Promise<Map<Party, Answer>> {
+  async #readEach(read: Read, { pausesMs, ...limit }: Patience): Promise<Map<Party, Answer>> {
     const answers = new Map<Party, Answer>();
     const readAt = async (party: Party) => {
       const answer = await transact(party, { success: [readOf(read)] }, { ...limit, signal: this.#options.signal });
       refuseOtherMember(party, answer.member);
       answers.set(party, answer);
     };
-    await Promise.all(Array.from(this.#parties, (party) => this.#ask(party, () => readAt(party), retries)));
+    await Promise.all(Array.from(this.#parties, (party) => this.#ask(party, () => readAt(party), pausesMs)));
     return answers;
   }
 
   /** Drops the member from the comparison if it does not answer. Rejects if it was the last one. */
-  async #ask(party: Party, call: () => Promise<void>, retries = 0): Promise<void> {
+  async #ask(party: Party, call: () => Promise<void>, [pauseMs, ...later]: readonly number[] = []): Promise<void> {
     const { clock, signal } = this.#options;
     try {
       await call();
     } catch (error) {
       throwIfAborted(signal);
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
-      if (retries > 0 && party.endpoint.connections === party.connection) {
-        await clock.sleep(retryPauseMs, { signal });
-        return this.#ask(party, call, retries - 1);
+      const { isConnected, connections } = party.endpoint;
+      if (pauseMs !== undefined && isConnected && connections === party.connection) {
+        await clock.sleep(pauseMs, { signal });
+        return this.#ask(party, call, later);
       }
       this.#parties.delete(party);
       if (this.#parties.size === 0) throw error;

@@ -46,7 +46,8 @@ export async function findDamagedRecords(client: EtcdClient, call: CallOptions):
     if (found.size > maxRecords) throw refusal(`More than ${maxRecords} records are damaged. Restore the catalog`);
   };
   const contents = { digest: '', damage: new Set<string>() };
-  await scan(client.options.space, async (read) => [[contents, await client.readUnverified(read, call)]], { onDamage });
+  const { space, clock } = client.options;
+  await scan(space, async (read) => [[contents, await client.readUnverified(read, call)]], { clock, onDamage });
   return Array.fromAsync(found.values(), (record) => examine(client, record, call));
 }
 

@@ -40,6 +40,7 @@ import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-r
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import type { Damage } from './exclusions.ts';
 import type { WatchResponse } from './generated/rpc_pb.js';
+import { readRange } from './read-range.ts';
 import { Reserve } from './reserve.ts';
 import { readSpace, type SpaceUsage } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
@@ -54,6 +55,7 @@ import {
   transactionWithSharedChecks,
   unchangedSince,
 } from './transaction.ts';
+import { Windows } from './windows.ts';
 
 export type EtcdKvOptions = {
   /** `host:port` of each member. */
@@ -66,6 +68,8 @@ export type EtcdKvOptions = {
   readonly user?: EtcdUser | undefined;
   readonly callTimeoutMs?: number;
   readonly clock?: Clock;
+  /** Tests use small windows. All clients of a store must use the same number. */
+  readonly keysPerWindow?: number;
 };
 
 /** First and newest revision of this store (0 before the first commit), and the revision to which it was trimmed. */
@@ -115,6 +119,7 @@ export class EtcdKv implements Kv {
   readonly limits = commonLimits;
   readonly #client: EtcdClient;
   readonly #space: KeySpace;
+  readonly #windows: Windows;
   readonly #reserve: Reserve;
   readonly #inFlight = new InFlight();
   readonly #reads = new GroupedReads(maxReadsPerCall, (reads: readonly Read[]) => this.#client.read(reads));
@@ -122,9 +127,9 @@ export class EtcdKv implements Kv {
   readonly #urgentCommits = this.#newQueue();
   #closing: Promise<void> | undefined;
 
-  constructor({ endpoints, managed, prefix, tls, user, ...timing }: EtcdKvOptions) {
+  constructor({ endpoints, managed, prefix, tls, user, keysPerWindow, ...timing }: EtcdKvOptions) {
     const { callTimeoutMs = defaultCallTimeoutMs, clock = systemClock } = timing;
-    this.#space = new KeySpace(prefix, { ownsCluster: managed !== undefined });
+    this.#space = new KeySpace(prefix, { ownsCluster: managed !== undefined, keysPerWindow });
     this.#reserve = new Reserve((call) => this.#readSpace(call), clock);
     this.#client = new EtcdClient({
       endpoints: [...new Set(endpoints)],
@@ -135,13 +140,14 @@ export class EtcdKv implements Kv {
       callTimeoutMs,
       clock,
     });
+    this.#windows = new Windows(this.#space, clock, (read) => this.#client.readHint(read));
   }
 
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
     return this.#admit(options, async () => {
       checkKey(key, this.limits);
-      const { entries } = await this.#readEntries({ key: this.#space.inside(key) }, options);
-      return entries[0];
+      const [record] = (await this.#read({ key: this.#space.inside(key) }, options)).records;
+      return record && this.#space.entryOf(record);
     });
   }
 
@@ -149,15 +155,13 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
-      return await this.#readEntries(
-        {
-          key: this.#space.inside(from),
-          rangeEnd: to === undefined ? this.#space.end : this.#space.inside(to),
-          limit: BigInt(limit),
-        },
-        options,
-        query.isUrgent === true || isLargeRead(query),
-      );
+      const rangeEnd = to === undefined ? this.#space.end : this.#space.inside(to);
+      const isAlone = query.isUrgent === true || isLargeRead(query);
+      const read = (window: Read) => this.#read(window, options, isAlone);
+      const source = { space: this.#space, windows: this.#windows, read };
+      const page = await readRange(source, { key: this.#space.inside(from), rangeEnd }, limit, options);
+      const { doubtedTo } = this.#client;
+      return doubtedTo > 0 ? { ...page, doubtedTo } : page;
     });
   }
 
@@ -165,7 +169,9 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkCommit(commit, this.limits);
       await this.#reserve.admit(commit, options);
-      return (commit.isUrgent === true ? this.#urgentCommits : this.#commits).submit(commit, options);
+      const result = await (commit.isUrgent === true ? this.#urgentCommits : this.#commits).submit(commit, options);
+      if (result.committed) this.#windows.noteCommit(commit);
+      return result;
     });
   }
 
@@ -279,16 +285,10 @@ export class EtcdKv implements Kv {
     return readSpace({ ...this.#client.options, endpoints: this.#client.endpoints }, options);
   }
 
-  async #readEntries(read: Read, options: CallOptions, isAlone = false): Promise<RangeResult> {
-    const [answer] = isAlone ? await this.#client.read([read], options) : [await this.#reads.read(read, options)];
-    const page = intact(present(answer, 'the answer to a read'));
-    const entries = page.records.map(({ key, value, revision }) => ({
-      key: this.#space.ofEntry(key),
-      value,
-      revision,
-    }));
-    const { doubtedTo } = this.#client;
-    return { entries, revision: page.revision, more: page.more, ...(doubtedTo > 0 && { doubtedTo }) };
+  /** A read at a past revision travels alone, because a compaction would make its whole group fail. */
+  async #read(read: Read, options: CallOptions, isAlone = false): Promise<VerifiedPage> {
+    if (!isAlone && read.revision === undefined) return intact(await this.#reads.read(read, options));
+    return intact(present((await this.#client.read([read], options))[0], 'the answer to a read'));
   }
 
   /** No write is sent twice, because the other members may have applied what a damaged one has refused. */

@@ -11,10 +11,11 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { present } from '../../../base/assert.ts';
 import { concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { crc32c } from '../../../base/hash.ts';
 import { withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
-import type { Commit, CommitResult, Expectation, Revision } from '../kv.ts';
-import { type Answer, orDamage, type Read, verifiedRecords, zeroKey } from './answers.ts';
+import type { Commit, CommitResult, Entry, Expectation, Revision } from '../kv.ts';
+import { type Answer, type EtcdRecord, orDamage, type Range, type Read, verifiedRecords, zeroKey } from './answers.ts';
 import {
   Compare_CompareResult,
   Compare_CompareTarget,
@@ -43,9 +44,17 @@ const ownOperations = 4;
 const maxGroupKeyBytes = 768 * 1024;
 /** This is more than the encoding adds to any write or expectation. */
 const framingBytes = 80;
+/** The largest commit has room for this many more operations. Only keys that were chosen for it need more. */
+const maxBoundariesPerCommit = 8;
+/** A CRC is linear, so regular keys have regular CRCs. Multiplying by this odd number scatters them. */
+const scatter = 0x9e3779b1;
+
+type BoundaryChange = { readonly key: Uint8Array; readonly isDeleted: boolean };
+type KeySpaceOptions = { readonly ownsCluster?: boolean; readonly keysPerWindow?: number | undefined };
 
 /**
  * The keys of a store in etcd, below its prefix. This layout is frozen:
+ * - `b` + key exists together with the entry, if the key's hash makes it a boundary (windows.ts);
  * - `c`, the head key, is written by every commit, so its mod_revision is the newest revision of this store;
  * - `c` + a number is a placeholder for writes that did not happen (key-sums.ts);
  * - `d` + key is an entry;
@@ -59,21 +68,26 @@ const framingBytes = 80;
  * whole key including the prefix.
  */
 export class KeySpace {
+  readonly boundaries: Range;
+  /** The average distance between boundaries. */
+  readonly keysPerWindow: number;
   readonly head: Uint8Array;
   readonly addresses: Uint8Array;
   readonly turn: Uint8Array;
   readonly trimmed: Uint8Array;
   readonly marks: Uint8Array;
   /** The range in which every record must verify. If the store owns the cluster, it covers damaged prefixes too. */
-  readonly all: Read;
+  readonly all: Range;
   /** End of the range of entries, exclusive. */
   readonly end: Uint8Array;
   readonly #entries: Uint8Array;
   readonly #prefix: Uint8Array;
 
-  constructor(prefix: Uint8Array, { ownsCluster = false } = {}) {
+  constructor(prefix: Uint8Array, { ownsCluster = false, keysPerWindow = 1_024 }: KeySpaceOptions = {}) {
     if (prefix.byteLength === 0) throw new CopysetError('request.invalid', 'a store in etcd needs a prefix of its own');
     this.head = concatBytes(prefix, utf8('c'));
+    this.boundaries = { key: concatBytes(prefix, utf8('b')), rangeEnd: this.head };
+    this.keysPerWindow = keysPerWindow;
     this.addresses = concatBytes(prefix, utf8('m'));
     this.trimmed = concatBytes(prefix, utf8('t'));
     this.turn = concatBytes(prefix, utf8('r'));
@@ -90,6 +104,15 @@ export class KeySpace {
     return concatBytes(this.#entries, key);
   }
 
+  /** Returns the boundaries among the entries that the commit writes. */
+  boundariesIn({ put = [], delete: deletes = [] }: Commit): BoundaryChange[] {
+    const isBoundary = (key: Uint8Array) => Math.imul(crc32c(key), scatter) >>> 0 < 2 ** 32 / this.keysPerWindow;
+    const changes: BoundaryChange[] = [];
+    for (const key of deletes) if (isBoundary(key)) changes.push({ key, isDeleted: true });
+    for (const { key } of put) if (isBoundary(key)) changes.push({ key, isDeleted: false });
+    return changes.slice(0, maxBoundariesPerCommit);
+  }
+
   compared(id: string): Uint8Array {
     return concatBytes(this.#prefix, utf8(`v${id}`));
   }
@@ -101,12 +124,24 @@ export class KeySpace {
   /** Whether the key is one that the driver keeps for itself. */
   isOwn(etcdKey: Uint8Array): boolean {
     const start = etcdKey.subarray(0, this.head.byteLength);
-    const own = [this.head, this.addresses, this.turn, this.trimmed, this.compared(''), this.marks];
+    const own = [
+      this.boundaries.key,
+      this.head,
+      this.addresses,
+      this.turn,
+      this.trimmed,
+      this.compared(''),
+      this.marks,
+    ];
     return own.some((key) => equalBytes(key, start));
   }
 
   isEntry(etcdKey: Uint8Array): boolean {
     return equalBytes(etcdKey.subarray(0, this.#entries.byteLength), this.#entries);
+  }
+
+  entryOf({ key, value, revision }: EtcdRecord): Entry {
+    return { key: this.ofEntry(key), value, revision };
   }
 
   /** Converts the etcd key of an entry to the entry's own key. */
@@ -126,7 +161,7 @@ export function newGroup(space: KeySpace): (commit: Commit) => boolean {
   const readRanges: Interval[] = [];
   let [count, largest, keyBytes] = [0, 0, 0];
   return (commit) => {
-    const { writes, reads } = touchedBy(commit);
+    const { writes, reads } = touchedBy(commit, space);
     const size = Math.max(largest, writes.length, reads.length);
     const isIndependent =
       !writes.some((key) => written.has(key) || readKeys.has(key) || readRanges.some((range) => covers(range, key))) &&
@@ -152,8 +187,11 @@ function encodedKeyBytes({ writes, reads }: AccessedKeys, space: KeySpace): numb
   return keys.reduce((sum, key) => sum + 2 * key.length + 3 * space.head.byteLength + framingBytes, 0);
 }
 
-function touchedBy({ expect = [], put = [], delete: deletes = [] }: Commit): AccessedKeys {
-  return { writes: [...put.map(({ key }) => key), ...deletes].map(mapKey), reads: expect.map(intervalOf) };
+/** A boundary is among the writes twice, because it takes two operations. */
+function touchedBy(commit: Commit, space: KeySpace): AccessedKeys {
+  const { expect = [], put = [], delete: deletes = [] } = commit;
+  const keys = [...put, ...space.boundariesIn(commit)].map(({ key }) => key);
+  return { writes: [...keys, ...deletes].map(mapKey), reads: expect.map(intervalOf) };
 }
 
 function intervalOf(expectation: Expectation): Interval {
@@ -310,7 +348,11 @@ function effects(commit: Commit, space: KeySpace, placeholder: Placeholder): Req
     const value = { compare: [exists], success: [deleteOf(inside)], failure: [placeholder({ delete: [key] })] };
     return { request: { case: 'requestTxn', value } };
   };
-  return [...put.map(({ key, value }) => putOf(space.inside(key), value)), ...deletes.map(removalOf)];
+  const boundaries = space.boundariesIn(commit).map(({ key, isDeleted }) => {
+    const listed = concatBytes(space.boundaries.key, key);
+    return isDeleted ? deleteOf(listed) : putOf(listed);
+  });
+  return [...put.map(({ key, value }) => putOf(space.inside(key), value)), ...deletes.map(removalOf), ...boundaries];
 }
 
 /** The number of keys that the commit writes. */

@@ -1,0 +1,161 @@
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { EtcdMeter } from '../../../../test/support/etcd-meter.ts';
+import { sized } from '../../../../test/support/size.ts';
+import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import { type Random, seededRandom } from '../../../base/random.ts';
+import { type Kv, maxPageBytes, type Revision } from '../kv.ts';
+import { openEtcdKv } from './etcd-kv.ts';
+
+const missing = whyNoEtcd();
+if (missing !== undefined) test.skip(`etcd: skipped: ${missing}`);
+
+const keyAt = (at: number) => `key/${String(at).padStart(6, '0')}`;
+const keysIn = (from: number, to: number) => Array.from({ length: to - from }, (_, at) => utf8(keyAt(from + at)));
+const everything = { from: utf8('') };
+
+async function fill(kv: Kv, count: number): Promise<void> {
+  for (let at = 0; at < count; at += 100)
+    await kv.commit({ put: keysIn(at, at + 100).map((key) => ({ key, value: key })) });
+}
+
+/** Changes a store at random, and remembers its content after each revision. */
+class Model {
+  static readonly keys = 150;
+  readonly history = [{ revision: 0, content: new Map<string, string>() }];
+
+  async change(kv: Kv, random: Random): Promise<Revision> {
+    const start = random.integer(Model.keys);
+    const keys = keysIn(start, start + 1 + random.integer(60));
+    const deletedShare = random.integer(3) / 2;
+    const deletes = keys.filter(() => random.float() < deletedShare);
+    const value = String(this.history.length);
+    const put = keys.filter((key) => !deletes.includes(key)).map((key) => ({ key, value: utf8(value) }));
+    const result = await kv.commit({ put, delete: deletes });
+    if (!result.committed) expect.fail('a commit without expectations failed');
+    const content = new Map(this.history.at(-1)?.content);
+    for (const key of deletes) content.delete(fromUtf8(key) as string);
+    for (const { key } of put) content.set(fromUtf8(key) as string, value);
+    this.history.push({ revision: result.revision, content });
+    return result.revision;
+  }
+
+  at(revision: Revision, from: string, to: string): string[] {
+    const content = this.history.findLast((state) => state.revision <= revision)?.content ?? [];
+    return [...content].flatMap(([key, value]) => (key >= from && key < to ? `${key}=${value}` : [])).sort();
+  }
+}
+
+describe.skipIf(missing !== undefined)('ranges in etcd', () => {
+  let etcd: RunningEtcd;
+  let stores = 0;
+  beforeAll(async () => {
+    etcd = await startEtcd('--unsafe-no-fsync');
+  });
+  afterAll(() => etcd.stop());
+
+  /** Only the reader's calls pass the meter. */
+  async function newStore(keysPerWindow: number) {
+    const stack = new AsyncDisposableStack();
+    onTestFinished(() => stack.disposeAsync());
+    const meter = stack.use(await EtcdMeter.start(etcd.endpoint));
+    const options = { prefix: utf8(`store ${++stores}/`), keysPerWindow, callTimeoutMs: 60_000 };
+    const open = async ({ endpoint }: { endpoint: string }) =>
+      stack.adopt(await openEtcdKv({ ...options, endpoints: [endpoint] }), (kv) => kv.close());
+    return { meter, writer: await open(etcd), reader: await open(meter) };
+  }
+
+  test.each([2, 7])('with windows of %i keys, a page is one snapshot despite writes and compactions', async (size) => {
+    const { meter, writer, reader } = await newStore(size);
+    const [model, random] = [new Model(), seededRandom(size)];
+    let compactionsLeft = 0;
+    let disturbing = Promise.resolve(undefined);
+    const disturb = async () => {
+      if (random.float() < 0.6) return undefined;
+      const revision = await model.change(writer, random);
+      if (random.float() < 0.2 && compactionsLeft-- > 0) await writer.trim(revision);
+      return undefined;
+    };
+    meter.beforeTransaction = () => {
+      disturbing = disturbing.then(disturb);
+      return disturbing;
+    };
+    for (let round = 0; round < sized({ sample: 80, full: 3_000 }); round++) {
+      compactionsLeft = 2;
+      const start = random.integer(Model.keys);
+      const [from, to] = [keyAt(start), keyAt(start + random.integer(Model.keys))];
+      const limit = 1 + random.integer(random.float() < 0.5 ? 3 : 100);
+      const acknowledged = model.history.at(-1)?.revision ?? 0;
+      const { entries, more, revision } = await reader.range({ from: utf8(from), to: utf8(to), limit });
+      await disturbing;
+      const wanted = model.at(revision, from, to);
+      expect(revision).toBeGreaterThanOrEqual(acknowledged);
+      expect(entries.map(({ key, value }) => `${fromUtf8(key)}=${fromUtf8(value)}`)).toEqual(wanted.slice(0, limit));
+      expect(more).toBe(wanted.length > limit);
+    }
+  });
+
+  test('a client visits few keys from its start on, also after another one has emptied the front', async () => {
+    const { meter, writer, reader } = await newStore(32);
+    await fill(writer, 6_000);
+    for (const at of [0, 1_000, 3_000, 500]) {
+      const work = await meter.measure(() => reader.range({ from: utf8(keyAt(at)), limit: 10 }));
+      expect(work.visitedKeys).toBeLessThan(400);
+    }
+    for (let at = 0; at < 3_000; at += 50) await writer.commit({ delete: keysIn(at, at + 50) });
+    const work = await meter.measure(async () => {
+      const front = await reader.range({ ...everything, limit: 1 });
+      expect(front).toMatchObject({ entries: [{ key: utf8(keyAt(3_000)) }], more: true });
+    });
+    expect(work.visitedKeys).toBeLessThan(400);
+    expect(work.transactions).toBeLessThan(8);
+  });
+
+  test('a client notices that another one has filled a window', async () => {
+    const { meter, writer, reader } = await newStore(32);
+    const visited = async () => (await meter.measure(() => reader.range({ ...everything, limit: 1 }))).visitedKeys;
+    await visited();
+    await fill(writer, 1_000);
+    await expect.poll(visited, { timeout: 20_000, interval: 200 }).toBeLessThan(400);
+  });
+
+  test('ranges of one key share one call, even if they are boundaries', async () => {
+    const { meter, writer, reader } = await newStore(16);
+    await fill(writer, 100);
+    await reader.range({ ...everything, limit: 1 });
+    const around = (at: number) => reader.range({ from: utf8(`${keyAt(at)}!`), to: utf8(keyAt(at + 2)), limit: 1 });
+    const work = await meter.measure(() => Promise.all(Array.from({ length: 98 }, (_, at) => around(at))));
+    expect(work.transactions).toBe(1);
+  });
+
+  test('etcd sends little more than a page of large records', async () => {
+    const { meter, writer, reader } = await newStore(1_024);
+    const value = new Uint8Array(40_000);
+    for (let at = 0; at < 200; at += 25)
+      await writer.commit({ put: keysIn(at, at + 25).map((key) => ({ key, value })) });
+    const { bytes } = await meter.measure(async () => {
+      expect((await reader.range({ ...everything, limit: 1_000 })).more).toBe(true);
+    });
+    expect(bytes / maxPageBytes).toBeCloseTo(1, 1);
+  });
+
+  test('a verification is linear, and outlasts failed pages and compactions', async () => {
+    const { meter, writer, reader } = await newStore(32);
+    const count = 8_000;
+    await fill(writer, count);
+    let refusals = 3;
+    const onProgress = (records: number) => {
+      meter.beforeTransaction = async () => {
+        if (records > 0 && refusals-- > 0) return 'refuse';
+        meter.beforeTransaction = undefined;
+        await fill(writer, 100);
+        await writer.trim((await writer.status()).revision);
+        return undefined;
+      };
+    };
+    const { visitedKeys } = await meter.measure(async () => {
+      expect(await reader.verify({ onProgress })).toMatchObject({ records: count, problems: [] });
+    });
+    expect(visitedKeys).toBeLessThan(2 * count);
+  });
+});

@@ -1,0 +1,123 @@
+/**
+ * Divides ranges into windows, because etcd visits every key of a range, whatever the limit. About one entry in a
+ * thousand is a boundary, and is listed under a key of its own (transaction.ts). Boundaries are only hints: one that is
+ * missing, outdated or damaged costs time, but changes no result. docs/decisions/etcd-ranges.md has the reasons.
+ */
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { compareBytes, equalBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import type { Commit } from '../kv.ts';
+import { bytesOfEntry } from '../pages.ts';
+import { type Page, type Range, type Read, zeroKey } from './answers.ts';
+import type { KeySpace } from './transaction.ts';
+
+/** From this age on, the list is read again in the background. At twice this age, reads wait for that. */
+const reloadAfterMs = 30_000;
+const minReloadPauseMs = 1_000;
+/** By chance, one window in ten million has this many times the average number of keys. */
+const crowdedFactor = 16;
+
+/** etcd cannot limit an answer in bytes. The first read is therefore small, and shows how large the records are. */
+export const firstReadRecords = 64;
+const maxReadRecords = 1_024;
+
+/** Returns how many records like those of the page fill `bytes`, or undefined if the page is empty. */
+export function recordsFilling(bytes: number, { records }: Page): number | undefined {
+  if (records.length === 0) return undefined;
+  const meanBytes = records.reduce((sum, record) => sum + bytesOfEntry(record), 0) / records.length;
+  return Math.max(1, Math.min(Math.ceil(bytes / meanBytes), maxReadRecords));
+}
+
+export class Windows {
+  readonly #space: KeySpace;
+  readonly #clock: Clock;
+  readonly #read: (read: Read) => Promise<Page | undefined>;
+  /** The keys of the entries that are boundaries, in order and without the prefix. */
+  #boundaries: Uint8Array[] = [];
+  #loadedAtMs = Number.NEGATIVE_INFINITY;
+  #loading: Promise<void> | undefined;
+
+  /** `read` need not verify its answer. */
+  constructor(space: KeySpace, clock: Clock, read: (read: Read) => Promise<Page | undefined>) {
+    this.#space = space;
+    this.#clock = clock;
+    this.#read = read;
+  }
+
+  /** Whether the caller must await `load` before it asks for a window. */
+  get areOutdated(): boolean {
+    return this.#ageMs >= 2 * reloadAfterMs;
+  }
+
+  load({ signal }: CallOptions): Promise<void> {
+    this.#loading ??= this.#load().finally(() => {
+      this.#loading = undefined;
+    });
+    return raceAbort(this.#loading, signal);
+  }
+
+  loadSoonIfOld(): void {
+    if (this.#ageMs >= reloadAfterMs && this.#loading === undefined) void this.load({}).catch(throwIfBug);
+  }
+
+  /** Returns the beginning of the range, which probably has enough records. It is never empty unless the range is. */
+  first(range: Range, records: number): Range {
+    const space = this.#space;
+    const { key, rangeEnd } = range;
+    if (compareBytes(key, space.end) >= 0) return range;
+    const at = (space.isEntry(key) ? this.#countUpTo(space.ofEntry(key)) : 0) + this.#gapsFor(records) - 1;
+    const [boundary, following] = [this.#boundaries[at], this.#boundaries[at + 1]];
+    if (boundary === undefined || following === undefined) return range;
+    const isInside = (end: Uint8Array) =>
+      compareBytes(key, end) < 0 && (compareBytes(end, rangeEnd) < 0 || equalBytes(rangeEnd, zeroKey));
+    // The last boundary of a range ends no window, so that a small range takes one read even if it has a boundary.
+    if (!isInside(space.inside(following))) return range;
+    const end = space.inside(boundary);
+    return isInside(end) ? { key, rangeEnd: end } : range;
+  }
+
+  /** A window with far too many keys shows that other clients have added boundaries. */
+  noteAnswer({ count }: Page, records: number): void {
+    const isCrowded = count > (this.#gapsFor(records) + crowdedFactor) * this.#space.keysPerWindow;
+    if (isCrowded && this.#ageMs >= minReloadPauseMs) this.#loadedAtMs = Number.NEGATIVE_INFINITY;
+  }
+
+  noteCommit(commit: Commit): void {
+    for (const { key, isDeleted } of this.#space.boundariesIn(commit)) {
+      const at = this.#countUpTo(key);
+      const previous = this.#boundaries[at - 1];
+      const isKnown = previous !== undefined && equalBytes(previous, key);
+      if (isDeleted && isKnown) this.#boundaries.splice(at - 1, 1);
+      if (!isDeleted && !isKnown) this.#boundaries.splice(at, 0, Uint8Array.from(key));
+    }
+  }
+
+  get #ageMs(): number {
+    return this.#clock.monotonicMs() - this.#loadedAtMs;
+  }
+
+  #gapsFor(records: number): number {
+    return 1 + Math.round(records / this.#space.keysPerWindow);
+  }
+
+  /** Returns the number of boundaries that are not after the key. */
+  #countUpTo(key: Uint8Array): number {
+    let [low, high] = [0, this.#boundaries.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (compareBytes(this.#boundaries[middle] as Uint8Array, key) <= 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  async #load(): Promise<void> {
+    const { boundaries } = this.#space;
+    const page = await this.#read({ ...boundaries, keysOnly: true });
+    const keys = (page?.records ?? []).map(({ key }) => key.subarray(boundaries.key.byteLength));
+    // A damaged key can be out of order.
+    this.#boundaries = keys.sort(compareBytes);
+    this.#loadedAtMs = this.#clock.monotonicMs();
+  }
+}
