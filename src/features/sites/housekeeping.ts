@@ -48,7 +48,8 @@ export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<voi
     const isUser = (bucket: BucketRecord) => isReplicated(bucket) && sourcesOf(bucket.sites).includes(source ?? '');
     await deleteUnused(range, { id, isUser });
   }
-  if ((await kv.get(logCursorKey, options)) !== undefined)
+  if ((await kv.get(logCursorKey, options)) === undefined) return;
+  if ((await kv.range({ ...allLogHeads, limit: 1 }, options)).entries.length === 0)
     await kv.commit({ expect: [emptyRange(allLogHeads)], delete: [logCursorKey] }, options);
 }
 

@@ -1,12 +1,15 @@
 /**
- * Decodes and verifies etcd's answers to transactions. The generated decoder creates several objects and three BigInts
- * for each key, which took a large part of the time of a listing. The field numbers are those in proto/.
+ * Decodes and verifies etcd's answers to transactions and watches. The generated decoder creates several objects and
+ * three BigInts for each key, which took a large part of the time of a listing. The field numbers are those in proto/.
  */
+import { fromBinary } from '@bufbuild/protobuf';
 import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { compareBytes, emptyBytes, equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { verifiedValue } from '../checksum.ts';
 import type { Revision } from '../kv.ts';
+import { Event_EventType } from './generated/kv_pb.js';
+import { type WatchResponse, WatchResponseSchema } from './generated/rpc_pb.js';
 
 /** Reads one key of etcd, or the keys in [key, rangeEnd). */
 export type Read = {
@@ -31,7 +34,14 @@ export type Header = { cluster: string; member: string; revision: Revision };
 /** `pages` has the answers to the reads and `nested` those to the nested transactions, both in the request's order. */
 export type Answer = Header & { succeeded: boolean; pages: Page[]; nested: Answer[] };
 
+type WatchEvent = { isDelete: boolean; record: EtcdRecord | undefined };
+
+/** An answer can have a million events, so they are decoded only when they are read, and can be read only once. */
+export type WatchAnswer = Omit<WatchResponse, 'events'> & { readonly events: Iterable<WatchEvent> };
+
 const fields = {
+  event: { type: 1, kv: 2 },
+  watchResponse: { events: 11 },
   header: { cluster: 1, member: 2, revision: 3 },
   keyValue: { key: 1, createRevision: 2, modRevision: 3, value: 5 },
   rangeResponse: { kvs: 2, more: 3, count: 4 },
@@ -42,6 +52,14 @@ const fields = {
 /** Decodes a `TxnResponse`. Keys and values are views of `bytes`, and are not verified yet. */
 export function decodeAnswer(bytes: Uint8Array): Answer {
   return readAnswer(new BinaryReader(bytes), bytes.byteLength);
+}
+
+/** Decodes a `WatchResponse`. etcd writes the fields in the order of their numbers, so the events come last. */
+export function decodeWatchAnswer(bytes: Uint8Array): WatchAnswer {
+  const reader = new BinaryReader(bytes);
+  while (reader.pos < reader.len && bytes[reader.pos] !== bytesTag(fields.watchResponse.events))
+    reader.skip(reader.uint32() & 7);
+  return { ...fromBinary(WatchResponseSchema, bytes.subarray(0, reader.pos)), events: readEvents(reader) };
 }
 
 /** Returns the records without their checksums. Throws `catalog.damaged` unless all of them can answer the read. */
@@ -124,6 +142,25 @@ function readPage(reader: BinaryReader): Page {
     else reader.skip(tag & 7);
   }
   return page;
+}
+
+function* readEvents(reader: BinaryReader): Generator<WatchEvent> {
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.watchResponse.events) yield readEvent(reader);
+    else reader.skip(tag & 7);
+  }
+}
+
+function readEvent(reader: BinaryReader): WatchEvent {
+  const event: WatchEvent = { isDelete: false, record: undefined };
+  for (const end = endOfMessage(reader); reader.pos < end; ) {
+    const tag = reader.uint32();
+    if (tag >>> 3 === fields.event.type) event.isDelete = reader.int32() === Event_EventType.DELETE;
+    else if (tag >>> 3 === fields.event.kv) event.record = readRecord(reader);
+    else reader.skip(tag & 7);
+  }
+  return event;
 }
 
 function readRecord(reader: BinaryReader): EtcdRecord {

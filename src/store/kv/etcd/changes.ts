@@ -1,56 +1,70 @@
 /** Reads the change log from a watch on past revisions. The events of one revision are one change. */
+import { Steps } from '../../../base/async/steps.ts';
 import { equalBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { verifiedValue } from '../checksum.ts';
-import type { Change, Put, Revision } from '../kv.ts';
-import { Event_EventType } from './generated/kv_pb.js';
-import type { WatchResponse } from './generated/rpc_pb.js';
+import { type Change, maxPageBytes, type Put, type Revision } from '../kv.ts';
+import { bytesOfChange } from '../pages.ts';
+import type { WatchAnswer } from './answers.ts';
 import { decodeSum, sumOfKeys } from './key-sums.ts';
 import type { KeySpace } from './transaction.ts';
 
+/** The number of pages that are taken from an answer that has arrived anyway (read-ahead.ts). */
+const maxPages = 5;
+
 /**
- * Collects changes until the revision `upTo` is reached or `limit` changes are complete. `upTo` must be a revision that
+ * Collects changes until the revision `upTo` is reached or at least a page is complete. `upTo` must be a revision that
  * has events. Every revision ends with a put of the head key, whose sum shows a missing or damaged event.
  */
 export async function collectChanges(
-  responses: AsyncIterable<WatchResponse>,
-  space: KeySpace,
+  responses: AsyncIterable<WatchAnswer>,
+  { space, clock }: { readonly space: KeySpace; readonly clock: Clock },
   { upTo, limit }: { readonly upTo: Revision; readonly limit: number },
 ): Promise<Change[]> {
+  const steps = new Steps(clock);
   const changes: Change[] = [];
+  let bytes = 0;
+  const hasPages = (pages: number) => changes.length >= pages * limit || bytes >= pages * maxPageBytes;
   let open: { revision: Revision; puts: Put[]; deletes: Uint8Array[] } | undefined;
   let completed = 0;
   let skippedSum = 0;
   for await (const response of responses) {
     checkNotCancelled(response);
-    for (const { type, kv } of response.events) {
-      const revision = Number(kv?.modRevision);
-      if (kv === undefined || revision <= completed || revision !== (open?.revision ?? revision)) throw outOfOrder();
-      const value = type === Event_EventType.DELETE ? undefined : verifiedValue(kv.key, kv.value);
-      if (space.isEntry(kv.key)) {
+    for (const { isDelete, record } of response.events) {
+      if (record === undefined) throw outOfOrder();
+      const { key, revision } = record;
+      if (revision <= completed || revision !== (open?.revision ?? revision)) throw outOfOrder();
+      const value = isDelete ? undefined : verifiedValue(key, record.value);
+      if (space.isEntry(key)) {
         open ??= { revision, puts: [], deletes: [] };
-        if (value === undefined) open.deletes.push(space.ofEntry(kv.key));
-        else open.puts.push({ key: space.ofEntry(kv.key), value });
+        if (value === undefined) open.deletes.push(space.ofEntry(key));
+        else open.puts.push({ key: space.ofEntry(key), value });
       } else if (value === undefined) {
         throw outOfOrder();
-      } else if (!equalBytes(kv.key, space.head)) {
+      } else if (!equalBytes(key, space.head)) {
         skippedSum += decodeSum(value);
       } else {
         const sum = skippedSum + (open === undefined ? 0 : sumOfKeys({ put: open.puts, delete: open.deletes }));
         if (revision > upTo || sum >>> 0 !== decodeSum(value)) throw outOfOrder();
-        if (open !== undefined) changes.push(open);
-        if (changes.length >= limit || revision === upTo) return changes;
+        if (open !== undefined) {
+          changes.push(open);
+          bytes += bytesOfChange(open);
+        }
+        if (hasPages(maxPages) || revision === upTo) return changes;
         open = undefined;
         skippedSum = 0;
         completed = revision;
+        if (steps.isPauseDue()) await steps.pause();
       }
     }
+    if (hasPages(1)) return changes;
   }
   return [];
 }
 
 /** Returns the revision to which etcd was compacted, from a watch that starts before it. */
-export async function compactionIn(responses: AsyncIterable<WatchResponse>): Promise<Revision> {
+export async function compactionIn(responses: AsyncIterable<WatchAnswer>): Promise<Revision> {
   for await (const response of responses) {
     if (response.compactRevision > 0n) return Number(response.compactRevision);
     checkNotCancelled(response);
@@ -58,7 +72,7 @@ export async function compactionIn(responses: AsyncIterable<WatchResponse>): Pro
   return 0;
 }
 
-function checkNotCancelled({ canceled, compactRevision, cancelReason }: WatchResponse): void {
+function checkNotCancelled({ canceled, compactRevision, cancelReason }: WatchAnswer): void {
   if (compactRevision > 0n)
     throw new CopysetError('kv.compacted', `etcd has compacted changes before revision ${compactRevision}`);
   if (canceled) throw new CopysetError('kv.unreachable', `etcd cancelled a watch: ${cancelReason}`);

@@ -9,10 +9,18 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Revision } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
-import { type Answer, type Header, orDamage, type Page, type Read, verifiedRecords } from './answers.ts';
+import {
+  type Answer,
+  type Header,
+  orDamage,
+  type Page,
+  type Read,
+  verifiedRecords,
+  type WatchAnswer,
+} from './answers.ts';
 import { generated, type HistoryRequest } from './endpoint.ts';
 import { type Damage, Exclusions } from './exclusions.ts';
-import { Cluster, KV, type WatchResponse } from './generated/rpc_pb.js';
+import { Cluster, KV } from './generated/rpc_pb.js';
 import { type Member, refuseOtherConnection, transact } from './member.ts';
 import { Referee } from './referee.ts';
 import { Route } from './route.ts';
@@ -73,8 +81,8 @@ export class EtcdClient {
   }
 
   /** Reads something on which no result depends, and does not verify it. */
-  async readHint(read: Read): Promise<Page | undefined> {
-    return (await this.#transact(await this.#route.member({}), { success: [readOf(read)] }, {})).pages[0];
+  async readHints(reads: readonly Read[]): Promise<Page[]> {
+    return (await this.#transact(await this.#route.member({}), { success: reads.map(readOf) }, {})).pages;
   }
 
   /** Reads a page for a scan, which verifies the records one by one. */
@@ -117,7 +125,7 @@ export class EtcdClient {
   /** Passes past events to `consume`, which verifies them. The watch may take longer than the call timeout. */
   async history<T>(
     request: HistoryRequest,
-    consume: (responses: AsyncIterable<WatchResponse>) => Promise<T>,
+    consume: (responses: AsyncIterable<WatchAnswer>) => Promise<T>,
     options: CallOptions,
   ): Promise<T> {
     const member = await this.#route.member(options);

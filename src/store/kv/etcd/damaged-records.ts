@@ -7,9 +7,8 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { keyBeforeFlip, verifiedValue } from '../checksum.ts';
 import type { Revision } from '../kv.ts';
-import { type EtcdRecord, orDamage } from './answers.ts';
+import { type EtcdRecord, orDamage, type WatchAnswer } from './answers.ts';
 import type { EtcdClient } from './client.ts';
-import type { WatchResponse } from './generated/rpc_pb.js';
 import { scan } from './scan.ts';
 import { cutLog, deleteOf, putOf, storedAs, unchangedSince } from './transaction.ts';
 
@@ -107,8 +106,11 @@ async function fateOfHidden(client: EtcdClient, { key, revision }: EtcdRecord, c
   }
 }
 
-async function countFirstEvents(responses: AsyncIterable<WatchResponse>): Promise<number> {
-  for await (const { events, canceled } of responses) if (canceled || events.length > 0) return events.length;
+async function countFirstEvents(responses: AsyncIterable<WatchAnswer>): Promise<number> {
+  for await (const { events, canceled } of responses) {
+    const { length } = Array.from(events);
+    if (canceled || length > 0) return length;
+  }
   return 0;
 }
 

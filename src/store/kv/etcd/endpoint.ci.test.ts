@@ -27,7 +27,7 @@ test.skipIf(missing !== undefined)(
     // To the client, an event that is written late looks like one that etcd is slow to send.
     const write = () => endpoint.call(generated(KV.method.txn), { success: [putOf(key)] });
     const [late] = await Promise.all([history.next(), systemClock.sleep(callTimeoutMs).then(write)]);
-    expect(late.value).toMatchObject({ events: [{ kv: { key } }] });
+    expect([...late.value.events]).toMatchObject([{ record: { key } }]);
 
     proxy.blackhole();
     await expect(history.next()).rejects.toMatchObject({ code: 'timeout' });

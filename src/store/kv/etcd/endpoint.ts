@@ -23,6 +23,8 @@ import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../..
 import { asBuffer } from '../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
+import { decodeWatchAnswer, type WatchAnswer } from './answers.ts';
 import {
   Auth,
   KV,
@@ -30,8 +32,6 @@ import {
   type WatchCreateRequestSchema,
   type WatchRequest,
   WatchRequestSchema,
-  type WatchResponse,
-  WatchResponseSchema,
 } from './generated/rpc_pb.js';
 
 /** PEM files. Certificate and key are for client authentication, if etcd requires it. */
@@ -77,11 +77,11 @@ export function generated<I extends DescMessage, O extends DescMessage>(
 }
 
 /**
- * Responses need no size limit, because every request limits its own result. A dead connection is detected within 15 s.
- * Pings must be at least 5 s apart, or etcd rejects them.
+ * After an answer that is too large, the caller asks for less. A dead connection is detected within 15 s. Pings must be
+ * at least 5 s apart, or etcd rejects them.
  */
 const channelOptions = {
-  'grpc.max_receive_message_length': -1,
+  'grpc.max_receive_message_length': 128 * MiB,
   'grpc.enable_channelz': 0,
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': 10_000,
@@ -142,7 +142,7 @@ export class Endpoint {
    * backlog can take longer than the call timeout in every attempt. The watch therefore goes on while the member
    * answers reads.
    */
-  async *history(request: HistoryRequest, options: CallOptions): AsyncGenerator<WatchResponse> {
+  async *history(request: HistoryRequest, options: CallOptions): AsyncGenerator<WatchAnswer> {
     using expiry = deadline(this.#options.clock, maxHistoryMs, "etcd's history", options);
     throwIfAborted(expiry.signal);
     const stream = this.#openWatch(await this.#metadata({ signal: expiry.signal, needsLeader: true }));
@@ -151,7 +151,7 @@ export class Endpoint {
     void this.#readUntilFailure(request.key, { signal: expiry.signal }).catch((error: unknown) => expiry.abort(error));
     try {
       stream.write(create(WatchRequestSchema, { requestUnion: { case: 'createRequest', value: request } }));
-      for await (const response of stream) yield response as WatchResponse;
+      for await (const response of stream) yield response as WatchAnswer;
       throw new CopysetError('kv.unreachable', `etcd at ${this.address} ended a watch`);
     } catch (error) {
       // The token may have expired. etcd does not report whether that is why it ended the watch.
@@ -225,11 +225,11 @@ export class Endpoint {
     }
   }
 
-  #openWatch(metadata: Metadata): ClientDuplexStream<WatchRequest, WatchResponse> {
+  #openWatch(metadata: Metadata): ClientDuplexStream<WatchRequest, WatchAnswer> {
     return this.#channel.makeBidiStreamRequest(
       pathOf(Watch.method.watch),
       (message: WatchRequest) => Buffer.from(toBinary(WatchRequestSchema, message)),
-      (bytes: Buffer) => fromBinary(WatchResponseSchema, plainBytes(bytes)),
+      (bytes: Buffer) => decodeWatchAnswer(plainBytes(bytes)),
       metadata,
     );
   }

@@ -72,16 +72,17 @@ describe.skipIf(missing !== undefined)('etcd', () => {
     await Promise.all([store.close(), other.close()]);
   });
 
-  test('changes larger than one message are complete', async () => {
+  test('a page of large changes ends with a complete one', async () => {
     const kv = await open();
     const value = new Uint8Array(400_000).fill(1);
     for (let at = 0; at < 12; at++) {
       await kv.commit({ put: ['a', 'b', 'c'].map((key) => ({ key: utf8(key), value })) });
     }
-    const changes = await kv.changes(0, 10);
-    expect(changes.map(({ puts }) => puts.length)).toEqual(Array.from({ length: 10 }, () => 3));
-    const rest = await kv.changes(changes.at(-1)?.revision ?? 0, 10);
-    expect(rest.map(({ puts }) => puts.length)).toEqual([3, 3]);
+    for (let page = 0, after = 0; page < 3; page++) {
+      const changes = await kv.changes(after, 10);
+      expect(changes.map(({ puts }) => puts.length)).toEqual([3, 3, 3, 3]);
+      after = changes.at(-1)?.revision ?? 0;
+    }
     await kv.close();
   });
 

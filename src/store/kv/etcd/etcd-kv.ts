@@ -33,16 +33,17 @@ import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../l
 import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
-import type { EtcdRecord, Read } from './answers.ts';
+import type { EtcdRecord, Read, WatchAnswer } from './answers.ts';
 import { collectChanges, compactionIn } from './changes.ts';
 import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
 import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-records.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import type { Damage } from './exclusions.ts';
-import type { WatchResponse } from './generated/rpc_pb.js';
+import { LogSize } from './log-size.ts';
+import { ReadAhead } from './read-ahead.ts';
 import { readRange } from './read-range.ts';
 import { Reserve } from './reserve.ts';
-import { readSpace, type SpaceUsage } from './space.ts';
+import { compactionPauseMs, readSpace, type SpaceUsage } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
 import {
   cutLog,
@@ -120,11 +121,15 @@ export class EtcdKv implements Kv {
   readonly #client: EtcdClient;
   readonly #space: KeySpace;
   readonly #windows: Windows;
+  readonly #logSize: LogSize;
+  readonly #readAhead = new ReadAhead();
   readonly #reserve: Reserve;
   readonly #inFlight = new InFlight();
   readonly #reads = new GroupedReads(maxReadsPerCall, (reads: readonly Read[]) => this.#client.read(reads));
   readonly #commits = this.#newQueue();
   readonly #urgentCommits = this.#newQueue();
+  #compactedAtMs = Number.NEGATIVE_INFINITY;
+  #isCompactionOwed = false;
   #closing: Promise<void> | undefined;
 
   constructor({ endpoints, managed, prefix, tls, user, keysPerWindow, ...timing }: EtcdKvOptions) {
@@ -140,7 +145,8 @@ export class EtcdKv implements Kv {
       callTimeoutMs,
       clock,
     });
-    this.#windows = new Windows(this.#space, clock, (read) => this.#client.readHint(read));
+    this.#windows = new Windows(this.#space, clock, async (read) => (await this.#client.readHints([read]))[0]);
+    this.#logSize = new LogSize(this.#client);
   }
 
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
@@ -183,7 +189,10 @@ export class EtcdKv implements Kv {
       if (after >= logBounds.newest) return [];
       // Revisions before `logBounds.first` belong to other users of the cluster.
       const start = Math.max(after, logBounds.first - 1);
-      const changes = await this.#collect(start, { upTo: logBounds.newest, limit }, options);
+      const { cluster, newest: upTo } = logBounds;
+      const changes =
+        this.#readAhead.nextPage({ cluster, after }, limit) ??
+        this.#readAhead.firstPageOf(await this.#collect(start, { upTo, limit }, options), limit, cluster);
       await this.#refuseCompacted(start, options);
       // The member may have been excluded during the watch.
       checkNotTrimmed(after, { trimmedTo: this.#client.doubtedTo });
@@ -193,15 +202,21 @@ export class EtcdKv implements Kv {
 
   /**
    * Trims the change log. This compacts the history of the whole cluster, including that of other users, because etcd
-   * has no other way to free space.
+   * has no other way to free space. In a large catalog, the compaction may be left to a later call.
    */
   trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     return this.#admit(options, async () => {
       const { newest, trimmedTo } = await this.#logBounds(options);
       checkTrim(upTo, newest);
-      if (upTo <= trimmedTo) return;
-      await this.#raiseTrimmedTo(upTo, options);
-      await this.#compact(upTo, options);
+      if (upTo > trimmedTo) {
+        this.#isCompactionOwed = true;
+        await this.#raiseTrimmedTo(upTo, options);
+      }
+      const nowMs = this.#client.options.clock.monotonicMs();
+      if (!this.#isCompactionOwed || nowMs - this.#compactedAtMs < compactionPauseMs(this.#reserve.usage)) return;
+      await this.#compact(Math.max(upTo, trimmedTo), options);
+      this.#compactedAtMs = nowMs;
+      this.#isCompactionOwed = false;
     });
   }
 
@@ -209,7 +224,10 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       const { first, newest, trimmedTo, cluster } = await this.#boundsOfOneSource(options);
       const compacted = newest === 0 ? 0 : await this.#compactedTo(Math.max(first - 1, trimmedTo), options);
-      return { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster };
+      const status = { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster };
+      this.#readAhead.trim(status.trimmedTo);
+      const logBytes = await this.#logSize.estimate(Math.max(first - 1, status.trimmedTo), newest);
+      return logBytes === undefined ? status : { ...status, logBytes };
     });
   }
 
@@ -343,15 +361,19 @@ export class EtcdKv implements Kv {
   /** After damage, the log is cut, so that no reader stays in front of a damaged change for ever. */
   async #collect(after: Revision, until: { upTo: Revision; limit: number }, options: CallOptions): Promise<Change[]> {
     const space = this.#space;
-    const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1), fragment: true };
-    const collect = (responses: AsyncIterable<WatchResponse>) =>
-      collectChanges(responses, space, until).catch(async (error: unknown) => {
+    const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1) };
+    const collect = (responses: AsyncIterable<WatchAnswer>) =>
+      collectChanges(responses, this.#client.options, until).catch(async (error: unknown) => {
         // A compaction removes events too, and must not make the member a suspect.
         if (isCopysetError(error, 'catalog.damaged')) await this.#refuseCompacted(after, options);
         throw error;
       });
     try {
-      return await this.#client.history(request, collect, options);
+      return await this.#client.history(request, collect, options).catch((error: unknown) => {
+        if (!isCopysetError(error, 'request.too_large')) throw error;
+        // Fragments are the last resort, because etcd takes quadratic time to fill each one.
+        return this.#client.history({ ...request, fragment: true }, collect, options);
+      });
     } catch (error) {
       if (!isCopysetError(error, 'catalog.damaged')) throw error;
       checkNotTrimmed(after, await this.#logBounds(options));

@@ -4,7 +4,7 @@ import { sized } from '../../../../test/support/size.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
-import { type Kv, maxPageBytes, type Revision } from '../kv.ts';
+import { type Change, type Kv, maxPageBytes, type Revision } from '../kv.ts';
 import { openEtcdKv } from './etcd-kv.ts';
 
 const missing = whyNoEtcd();
@@ -137,6 +137,19 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
       expect((await reader.range({ ...everything, limit: 1_000 })).more).toBe(true);
     });
     expect(bytes / maxPageBytes).toBeCloseTo(1, 1);
+  });
+
+  test('one watch serves several pages of a long log, whose size is known', async () => {
+    const { meter, writer, reader } = await newStore(1_024);
+    const keys = keysIn(0, 300);
+    for (const key of keys) await writer.commit({ put: [{ key, value: new Uint8Array(5_000) }] });
+    expect(((await reader.status()).logBytes ?? 0) / (300 * 5_000)).toBeCloseTo(1, 1);
+    const changes: Change[] = [];
+    const { watches } = await meter.measure(async () => {
+      while (changes.length < keys.length) changes.push(...(await reader.changes(changes.at(-1)?.revision ?? 0, 30)));
+    });
+    expect(changes.map(({ puts }) => puts[0]?.key)).toEqual(keys);
+    expect(watches).toBe(2);
   });
 
   test('a verification is linear, and outlasts failed pages and compactions', async () => {

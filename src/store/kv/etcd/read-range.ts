@@ -12,7 +12,7 @@ import { bytesOfEntry } from '../pages.ts';
 import type { Range, Read } from './answers.ts';
 import type { VerifiedPage } from './client.ts';
 import type { KeySpace } from './transaction.ts';
-import { firstReadRecords, recordsFilling, type Windows } from './windows.ts';
+import { firstReadRecords, readAtMost, recordsFilling, type Windows } from './windows.ts';
 
 type RangeSource = {
   readonly space: KeySpace;
@@ -61,7 +61,7 @@ async function readSnapshot(
     const wanted = isFull() ? 1 : Math.min(limit - entries.length, fitting);
     const window = windows.first({ key, rangeEnd }, wanted);
     const pinned = first && { revision: BigInt(first.revision) };
-    const page = await read({ ...window, limit: BigInt(wanted), ...pinned });
+    const page = await readAtMost(wanted, (records) => read({ ...window, limit: records, ...pinned }));
     windows.noteAnswer(page, wanted);
     first ??= page;
     if (page.member !== first.member) return undefined;

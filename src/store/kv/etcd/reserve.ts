@@ -32,6 +32,11 @@ export class Reserve {
     this.#clock = clock;
   }
 
+  /** The latest measurement. */
+  get usage(): SpaceUsage | undefined {
+    return this.#usage;
+  }
+
   /** Rejects with `disk.full` if the commit must not use the reserve, and nothing else is left. */
   async admit(commit: Commit, { signal }: CallOptions): Promise<void> {
     if (isAcceptedWhenFull(commit, maxPutBytesWhenFull)) return;

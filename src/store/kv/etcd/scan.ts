@@ -8,7 +8,7 @@ import { maxPageBytes, type Revision } from '../kv.ts';
 import type { VerifyOptions } from '../verification.ts';
 import { type Answer, type EtcdRecord, orDamage, type Read, verifiedRecords } from './answers.ts';
 import type { KeySpace } from './transaction.ts';
-import { firstReadRecords, recordsFilling, Windows } from './windows.ts';
+import { firstReadRecords, readAtMost, recordsFilling, Windows } from './windows.ts';
 
 /** A member's content. Members with the same records have the same digest. `damage` describes the damaged ones. */
 export type Contents = { digest: string; readonly damage: Set<string> };
@@ -38,9 +38,8 @@ export async function scan(
   for (let key: Uint8Array | undefined = space.all.key; key !== undefined; ) {
     if (windows.areOutdated) await windows.load({});
     const window = windows.first({ key, rangeEnd }, wanted);
-    const read: Read = { ...window, limit: BigInt(wanted) };
-    const answers = Array.from(await readPages(read));
-    const pages = answers.map(([contents, answer]) => addPage(contents, read, answer, space));
+    const answers = Array.from(await readAtMost(wanted, (limit) => readPages({ ...window, limit })));
+    const pages = answers.map(([contents, answer]) => addPage(contents, window, answer, space));
     for (const record of pages.flatMap(({ damaged }) => damaged)) onDamage?.(record);
     // If the members differ, the page that ends first decides, so that no record of any member is left out.
     const [first] = pages.toSorted(byEnd);

@@ -3,6 +3,7 @@
  * administrator in some versions, and reports the quota only since etcd 3.6.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { MiB } from '../../../base/units.ts';
 import type { EndpointOptions } from './endpoint.ts';
 import { metricIn, readMetrics } from './metrics.ts';
 
@@ -27,6 +28,20 @@ const fullAt = { used: 0.9, file: 0.95 };
 /** Returns the bytes that ordinary commits may still use. The catalog is full unless this is positive. */
 export function roomIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number {
   return Math.min(fullAt.used * quotaBytes - usedBytes, fullAt.file * quotaBytes - fileBytes);
+}
+
+/** etcd compacts 1,000 records at a time, with pauses of 10 ms. */
+const compactedBytesPerMs = 25_000;
+const quicklyCompactedBytes = 256 * MiB;
+
+/**
+ * A compaction reads all records, however few it deletes, and further ones queue behind it. A large catalog is
+ * therefore compacted for at most an eighth of the time, unless it needs the space.
+ */
+export function compactionPauseMs(usage: SpaceUsage | undefined): number {
+  if (usage === undefined || usage.usedBytes <= quicklyCompactedBytes) return 0;
+  const isTight = roomIn(usage) < usage.quotaBytes / 4;
+  return ((isTight ? 1 : 8) * usage.usedBytes) / compactedBytesPerMs;
 }
 
 /** Returns the usage of the fullest member that answers, or undefined if no member answers. */

@@ -22,7 +22,7 @@ import {
   type CompareSchema,
   type RequestOpSchema,
 } from './generated/rpc_pb.js';
-import { encodeSum, sumOfKeys } from './key-sums.ts';
+import { encodeHead, encodeSum, sumOfKeys } from './key-sums.ts';
 
 type Compare = MessageInitShape<typeof CompareSchema>;
 type RequestOp = MessageInitShape<typeof RequestOpSchema>;
@@ -211,8 +211,7 @@ function within(range: Interval): (key: string) => boolean {
 type Placeholder = (writes: Commit) => RequestOp;
 
 export function groupTransaction(commits: readonly Commit[], space: KeySpace): Transaction {
-  const sum = commits.reduce((total, commit) => total + sumOfKeys(commit), 0);
-  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head, encodeSum(sum))] : [];
+  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head, encodeHead(commits))] : [];
   let placeholders = 0;
   const placeholder: Placeholder = (writes) => putOf(space.placeholder(placeholders++), encodeSum(sumOfKeys(writes)));
   const inner = commits.map((commit) => {

@@ -6,7 +6,7 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { compareBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { throwIfBug } from '../../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Commit } from '../kv.ts';
 import { bytesOfEntry } from '../pages.ts';
 import { type Page, type Range, type Read, zeroKey } from './answers.ts';
@@ -27,6 +27,16 @@ export function recordsFilling(bytes: number, { records }: Page): number | undef
   if (records.length === 0) return undefined;
   const meanBytes = records.reduce((sum, record) => sum + bytesOfEntry(record), 0) / records.length;
   return Math.max(1, Math.min(Math.ceil(bytes / meanBytes), maxReadRecords));
+}
+
+/** Asks for fewer records if they are so much larger than expected that the connection refuses the answer. */
+export async function readAtMost<T>(records: number, read: (limit: bigint) => Promise<T>): Promise<T> {
+  try {
+    return await read(BigInt(records));
+  } catch (error) {
+    if (records <= firstReadRecords || !isCopysetError(error, 'request.too_large')) throw error;
+    return read(BigInt(firstReadRecords));
+  }
 }
 
 export class Windows {

@@ -140,7 +140,8 @@ export class MemberCoordinator {
     const { committed } = await kv.commit(read.commitOf({ removing, defragmenting }, unmarked), call);
     if (!committed) return false;
     if (step.kind === 'defragment') this.#defragmentedAtMs.set(step.member.name, clock.monotonicMs());
-    if (step.kind === 'remove' && hasFailed(step.member)) this.#failedAtMs.set(step.member.name, clock.monotonicMs());
+    if (step.kind === 'remove' && hasFailed(step.member, facts))
+      this.#failedAtMs.set(step.member.name, clock.monotonicMs());
     return true;
   }
 

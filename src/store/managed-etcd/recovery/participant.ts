@@ -17,6 +17,7 @@ import { scanRecords } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { EtcdKv } from '../../kv/etcd/etcd-kv.ts';
 import type { Kv, KvStatus, Put } from '../../kv/kv.ts';
+import { withRetriedReads } from '../../kv/retried-reads.ts';
 import type { VerifyOptions } from '../../kv/verification.ts';
 import type { RpcContext } from '../../rpc/rpc.ts';
 import { type CatalogContent, loadCatalog } from '../../startup/catalog/restore-catalog.ts';
@@ -227,7 +228,7 @@ async function withMemberCopy<T>(
   use: (kv: EtcdKv) => Promise<T>,
   call: CallOptions,
 ): Promise<T> {
-  const { program, log, file } = node;
+  const { program, log, file, quotaBytes } = node;
   const original = join(node.directory, present(file.member, 'the member').folder);
   const copying = cp(original, join(workDir, copyFolder), { recursive: true, mode: constants.COPYFILE_FICLONE });
   await copying.catch((cause: Error) => {
@@ -238,7 +239,7 @@ async function withMemberCopy<T>(
   const self = { name: file.self.name, client: `${loopback}:${clientPort}`, peer: `${loopback}:${peerPort}` };
   // The copy has the ids of the original. With an authority of its own, it cannot disturb members that return.
   const tls = await nodeCredentials(newSiteKey(systemRandom), [loopback]);
-  const host = { program, log, self, tls, directory: workDir, bindHost: loopback };
+  const host = { program, log, self, tls, quotaBytes, directory: workDir, bindHost: loopback };
   // The copy has no peers, so it need not wait long before it elects itself.
   const flags = ['--force-new-cluster', '--heartbeat-interval=20', '--election-timeout=100'];
   // etcd itself says what is wrong if the file is missing.
@@ -270,8 +271,11 @@ async function found(step: Step, request: FoundRequest, call: CallOptions): Prom
 
 /** The new member is stopped afterwards. */
 async function fillNewCluster(step: Step, { source, nodes }: FoundRequest, call: CallOptions) {
-  const { program, directory, self, bindHost, tls, log, file } = step.node;
-  const { cluster, member, stop } = await foundCluster({ program, directory, self, bindHost, tls, log }, call);
+  const { program, directory, self, bindHost, tls, log, file, quotaBytes } = step.node;
+  const { cluster, member, stop } = await foundCluster(
+    { program, directory, self, bindHost, tls, log, quotaBytes },
+    call,
+  );
   log.info('Loading the catalog into a new cluster.', { cluster, revision: source.revision });
   try {
     await using stack = new AsyncDisposableStack();
@@ -302,7 +306,12 @@ function withContent<T>(step: Step, source: Source, use: (content: CatalogConten
 async function contentOf(kv: Kv, call: CallOptions): Promise<CatalogContent> {
   async function* records(): AsyncGenerator<Put> {
     const everything = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
-    for await (const { key, value } of scanRecords(kv, { decode: () => ({}) }, everything, call))
+    for await (const { key, value } of scanRecords(
+      withRetriedReads(kv, systemClock),
+      { decode: () => ({}) },
+      everything,
+      call,
+    ))
       if (isRestored({ key })) yield { key, value };
   }
   const { id: storeId } = (await readStore(kv, call)).record;

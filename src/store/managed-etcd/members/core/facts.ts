@@ -60,7 +60,16 @@ export type Facts = {
 
 /** etcd reads its whole file before it answers. This time is enough at 3 MiB/s. */
 export function maxStartMs(fileBytes: number): number {
-  return 60_000 + Math.ceil(fileBytes / 3_000);
+  return 60_000 + readingMs(fileBytes);
+}
+
+/** A member shows no progress while it receives the leader's file, nor while it reads that file. */
+export function maxCatchUpMs({ members }: Pick<Facts, 'members'>): number {
+  return 2 * readingMs(Math.max(0, ...members.map(({ fileBytes }) => fileBytes)));
+}
+
+function readingMs(fileBytes: number): number {
+  return Math.ceil(fileBytes / 3_000);
 }
 
 export function votersOf({ members }: Pick<Facts, 'members'>): MemberFacts[] {

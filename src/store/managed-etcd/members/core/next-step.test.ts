@@ -60,6 +60,16 @@ test('a learner is promoted only when it has caught up', () => {
   expect(stepFor('ABc', { B: { isLearner: true } })).toBe('promote B');
 });
 
+test.each([true, false])('a member has more time to catch up with a large catalog; learner: %s', (isLearner) => {
+  const stepAfter = (minutes: number, fileBytes: number) =>
+    stepFor('ABC', { A: { fileBytes }, C: { isLearner, state: 'down', stalledMs: minutes * 60_000 } });
+  expect([stepAfter(15, 0), stepAfter(15, 4 * GiB), stepAfter(60, 4 * GiB)]).toEqual([
+    'remove C',
+    undefined,
+    'remove C',
+  ]);
+});
+
 test('a learner that may have copied a damaged voter gets no vote', () => {
   expect(stepFor('ABC', { A: { isDamaged: true, state: 'down' }, C: { isLearner: true } })).toBe('remove C');
 });

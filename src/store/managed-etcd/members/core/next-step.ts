@@ -10,7 +10,15 @@
  * 7. A file with many free pages is defragmented.
  */
 import { isLeaving, newcomers, readyNodes, surplusVoter, wantedVoters } from './choose-voters.ts';
-import { canSpareVoter, type Facts, isWorking, type MemberFacts, type NodeFacts, votersOf } from './facts.ts';
+import {
+  canSpareVoter,
+  type Facts,
+  isWorking,
+  type MemberFacts,
+  maxCatchUpMs,
+  type NodeFacts,
+  votersOf,
+} from './facts.ts';
 import { memberToDefragment } from './space.ts';
 
 export type Step =
@@ -18,7 +26,7 @@ export type Step =
   | { readonly kind: 'update'; readonly member: MemberFacts; readonly peer: string }
   | { readonly kind: 'promote' | 'remove' | 'defragment'; readonly member: MemberFacts };
 
-/** A learner shows no progress while it receives a snapshot, which can have several GiB. */
+/** A learner may show no progress for this long, or for longer if the catalog is large. */
 export const stuckLearnerMs = 10 * 60_000;
 
 /** Returns undefined if there is nothing to do, or nothing that is safe now. */
@@ -41,15 +49,15 @@ export function nextStep(facts: Facts): Step | undefined {
 }
 
 /** Whether the learner is given up because it does not work, and not because the site has no use for it. */
-export function hasFailed({ isLearner, state, stalledMs }: MemberFacts): boolean {
-  return isLearner && (state === 'broken' || stalledMs >= stuckLearnerMs);
+export function hasFailed({ isLearner, state, stalledMs }: MemberFacts, facts: Facts): boolean {
+  return isLearner && (state === 'broken' || stalledMs >= Math.max(stuckLearnerMs, maxCatchUpMs(facts)));
 }
 
 function stepForLearner(member: MemberFacts, facts: Facts): Step | undefined {
   const isWanted = member.node !== undefined && newcomers(facts).includes(member.node) && !hasMoved(member);
   // The learner may have copied a damaged voter, and the two could then outvote an intact one.
   const mayBeDamaged = facts.members.some(({ isDamaged }) => isDamaged);
-  if (!isWanted || mayBeDamaged || hasFailed(member)) return { kind: 'remove', member };
+  if (!isWanted || mayBeDamaged || hasFailed(member, facts)) return { kind: 'remove', member };
   // etcd would also promote a learner that has died, and the cluster would then wait for its vote.
   return member.state === 'up' ? { kind: 'promote', member } : undefined;
 }
@@ -65,8 +73,8 @@ function deadVoters(facts: Facts): MemberFacts[] {
     if (isLeaving(voter)) return isReplaceable;
     if (node.isInMaintenance || stalledMs < facts.lostAfterMs) return false;
     if (!node.isUp || voter.lacksSpace === true) return isReplaceable;
-    // A node that is up can run the successor itself.
-    return voter.id !== facts.defragmenting;
+    // A node that is up can run the successor itself. But that would not catch up sooner than this voter.
+    return voter.id !== facts.defragmenting && stalledMs >= maxCatchUpMs(facts);
   });
 }
 
