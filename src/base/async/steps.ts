@@ -29,3 +29,18 @@ export class Steps {
     this.#beganAtMs = this.#clock.monotonicMs();
   }
 }
+
+/** Calls `visit` for each item, in steps. Other code may change the collection during a pause. */
+export async function eachInSteps<T>(
+  clock: Pick<Clock, 'monotonicMs'>,
+  items: Iterable<T>,
+  visit: (item: T) => void,
+  call: CallOptions = {},
+): Promise<void> {
+  const steps = new Steps(clock);
+  let count = 0;
+  for (const item of items) {
+    visit(item);
+    if (++count % 256 === 0 && steps.isPauseDue()) await steps.pause(call);
+  }
+}

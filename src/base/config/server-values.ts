@@ -19,6 +19,7 @@ export const serverOptionNames = [
   'siteAddress',
   'arbiter',
   'maxLogChanges',
+  'maxLogBytes',
   'keepTombstonesMs',
   'undoWindowMs',
   'massDeletePercent',

@@ -1,9 +1,9 @@
 /** The part of the table of options (options.ts) for the commands that connect sites and replicate buckets. */
 
-import { dayMs } from '../units.ts';
+import { dayMs, GiB, MiB } from '../units.ts';
 import { option, optional } from './option.ts';
 import { undoOptions } from './undo-options.ts';
-import { address, anyText, arbiterUrl, duration, integer, list, nodeName, oneOf, switchValue } from './value.ts';
+import { address, anyText, arbiterUrl, bytes, duration, integer, list, nodeName, oneOf, switchValue } from './value.ts';
 
 const day = 86_400_000;
 
@@ -27,6 +27,10 @@ export const siteOptions = {
   maxLogChanges: optional(
     integer(1, 1_000_000_000),
     'most changes that a bucket keeps for a replica that is behind; by default 10 million, or 1 million in etcd',
+  ),
+  maxLogBytes: optional(
+    bytes(MiB, 1024 * GiB),
+    'catalog space for all bucket logs, and as much for tombstones and for undo; by default 8GiB, or 512MiB in etcd',
   ),
   keepTombstonesMs: optional(
     duration(0, 365 * day),

@@ -21,6 +21,8 @@ export type JobControl = {
   waitFor(obstacle: string | undefined): void;
 };
 
+export type ShownJob = Disposable & Pick<JobControl, 'advance'>;
+
 export type JobRequest = {
   readonly kind: JobKind;
   readonly volume?: string;
@@ -96,6 +98,20 @@ export class Jobs {
     };
     this.#jobs.set(id, job);
     return id;
+  }
+
+  /** Shows work that the caller runs and cancels itself as a job, until the result is disposed. */
+  show(request: JobRequest): ShownJob {
+    const started = Promise.withResolvers<JobControl>();
+    const ended = Promise.withResolvers<void>();
+    this.start(request, (job) => {
+      started.resolve(job);
+      return raceAbort(ended.promise, job.signal);
+    });
+    return {
+      advance: (units) => void started.promise.then((job) => job.signal.aborted || job.advance(units)),
+      [Symbol.dispose]: ended.resolve,
+    };
   }
 
   async #run(id: string, work: JobWork): Promise<void> {

@@ -10,9 +10,9 @@ import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
-import { type BucketRecord, bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
-import { type Stored, scanRecords } from '../../store/catalog/stored.ts';
+import { readRecord, type Stored, scanRecords } from '../../store/catalog/stored.ts';
 import { type LifecycleOptions, mayApplyRules } from '../../store/maintenance/lifecycle.ts';
 import { findRuns } from './find-runs.ts';
 import { emptySummary, withFindings, withRun } from './findings.ts';
@@ -59,7 +59,11 @@ export class CheckpointPasses {
   readonly #startedMs: number;
   readonly #confirmation: RecentConfirmation;
   readonly #countDeleted: (count: number) => void;
+  /** The stored form of the buckets in the view, which commits expect. */
+  readonly #stored = new WeakMap<BucketRecord, Stored<BucketRecord>>();
   #passes = new Map<BucketId, Pass>();
+  /** The buckets that had rules when the summaries of all others were last deleted. */
+  #cleanedFor: ReadonlySet<BucketId> | undefined;
 
   constructor(options: PassOptions) {
     this.#options = options;
@@ -78,15 +82,18 @@ export class CheckpointPasses {
   /** Makes all grace periods begin again. */
   forget(): void {
     this.#passes.clear();
+    this.#cleanedFor = undefined;
   }
 
   /** Works on each bucket whose pass is due, for one slice. A run that fails becomes a finding of its pass. */
   async round(options: CallOptions = {}): Promise<void> {
-    const { kv, clock } = this.#options.context;
+    const { kv, clock, buckets } = this.#options.context;
     const passes = new Map<BucketId, Pass>();
     const ruled = new Set<BucketId>();
-    for await (const bucket of scanRecords(kv, bucketCodec, bucketRange, options)) {
-      if (!isPrunedHere(bucket.record)) continue;
+    for (const listed of await buckets.where(isPrunedHere, options)) {
+      const bucket = this.#stored.get(listed) ?? (await readRecord(kv, bucketCodec, bucketKey(listed.name), options));
+      if (bucket === undefined || !isPrunedHere(bucket.record)) continue;
+      if (equalBytes(bucket.value, bucketCodec.encode(listed))) this.#stored.set(listed, bucket);
       ruled.add(bucket.record.id);
       if (!mayApplyRules(bucket.record, clock.monotonicMs() - this.#startedMs)) continue;
       const known = this.#passes.get(bucket.record.id);
@@ -96,8 +103,10 @@ export class CheckpointPasses {
     this.#passes = passes;
     for (const pass of [...passes.values()])
       if (clock.monotonicMs() >= pass.beginsMs && (await this.#advance(pass, options))) await this.#end(pass, options);
+    if (this.#cleanedFor?.symmetricDifference(ruled).size === 0) return;
     for await (const { key, record } of scanRecords(kv, checkpointPassCodec, allCheckpointPasses, options))
       if (!ruled.has(record.bucketId)) await kv.commit({ delete: [key] }, options);
+    this.#cleanedFor = ruled;
   }
 
   /** Resolves with whether the pass has reached the end of the bucket. */

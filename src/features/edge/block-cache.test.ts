@@ -17,13 +17,13 @@ const nameOf = (number: number): BlockName => nameBlock([contentOf(number)], 'sh
 const put = (cache: BlockCache, number: number) => cache.put(nameOf(number), contentOf(number));
 const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has(nameOf(number)));
 
-function open(disk: Disk, blocks: number, clock = systemClock): Promise<BlockCache> {
+function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100): Promise<BlockCache> {
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const parts = {
     memory: new ReadBufferPool({ maxFreeBytes: 0 }),
     verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
   };
-  return BlockCache.open({ ...parts, disk, clock, log, budgetBytes: blocks * spaceFor(bytes) });
+  return BlockCache.open({ ...parts, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });
 }
 
 test('evicts the block that was used least recently, also after a restart, and never a pinned one', async () => {
@@ -33,10 +33,10 @@ test('evicts the block that was used least recently, also after a restart, and n
   before.touch(nameOf(1));
   await before.close();
   const cache = await open(disk, 3);
-  cache.pin(new Set([nameOf(2)]));
+  await cache.pin(new Set([nameOf(2)]));
   await put(cache, 4);
   expect(held(cache)).toEqual([1, 2, 4]);
-  cache.pin(new Set([1, 2, 4].map(nameOf)));
+  await cache.pin(new Set([1, 2, 4].map(nameOf)));
   expect([await put(cache, 5), held(cache), cache.usedBytes]).toEqual([false, [1, 2, 4], 3 * spaceFor(bytes)]);
 });
 
@@ -51,7 +51,7 @@ test('a disk that is smaller than the budget is reported, and new blocks replace
 test('copies are evicted before older blocks, until they take a quarter of the cache', async () => {
   const cache = await open(new MemoryDisk(), 4);
   for (const number of [1, 2, 3, 4]) await put(cache, number);
-  cache.markCopies((name) => [3, 4].map(nameOf).includes(name));
+  await cache.markCopies((name) => [3, 4].map(nameOf).includes(name));
   await put(cache, 5);
   expect(held(cache)).toEqual([1, 2, 4, 5]);
   await put(cache, 3);
@@ -74,4 +74,10 @@ test('a disk whose writes hang is reported, and gets no blocks until it goes on'
   faults.schedule.release();
   await expect.poll(() => put(cache, 3)).toBe(true);
   expect([held(cache), cache.failure]).toEqual([[1, 3], undefined]);
+});
+
+test('the number of blocks has a limit, even if the budget has room', async () => {
+  const cache = await open(new MemoryDisk(), 10, systemClock, 3);
+  for (const number of [1, 2, 3, 4, 5]) await put(cache, number);
+  expect(held(cache)).toEqual([3, 4, 5]);
 });

@@ -6,6 +6,7 @@
  * open file stays readable, and a reader fetches a block again if it is gone.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { type BlockName, parseBlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
@@ -35,6 +36,7 @@ export type BlockCacheOptions = {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly budgetBytes: number;
+  readonly maxBlocks?: number;
   readonly memory: ReadBufferPool;
   readonly verified: VerifiedPlaces;
   readonly log: Log;
@@ -42,6 +44,7 @@ export type BlockCacheOptions = {
 
 /** `path` has the size of the payload, so a start lists the directories without reading any file. */
 type CachedBlock = { readonly path: string; readonly bytes: number; readonly isCopy: boolean };
+type BlockNames = Pick<ReadonlySet<BlockName>, 'has'> & { keys(): Iterable<BlockName> };
 type Blocks = Pick<EvictionOrder<CachedBlock>, 'get' | 'set' | 'delete'>;
 
 const volumeId = '0000000000000000' as VolumeId;
@@ -50,6 +53,10 @@ const orderPath = 'order';
 /** A reader waits this long for its block to be stored, and then gets it from memory. */
 const storeTimeoutMs = 15_000;
 const maxOpenFiles = 256;
+/** Each block takes about 400 bytes of the heap, so a large budget must not fill up with tiny blocks. */
+export const maxCachedBlocks = 4_000_000;
+const namesPerPiece = 10_000;
+const maxRemovalsAtOnce = 1_000;
 const diskBlockBytes = 4096;
 const folders = Array.from({ length: 256 }, (_, at) => at.toString(16).padStart(2, '0'));
 
@@ -66,6 +73,8 @@ export class BlockCache {
   failure: CopysetError | undefined;
   /** It is called when a pinned block turns out to be damaged. */
   onLoss: () => void = () => undefined;
+  /** It is called when a block has been stored or removed. */
+  onChange: (name: BlockName) => void = () => undefined;
   readonly #options: BlockCacheOptions;
   /** The blocks that are not pinned, with the most recently used one last. */
   readonly #evictable = new EvictionOrder<CachedBlock>();
@@ -77,7 +86,7 @@ export class BlockCache {
   readonly #removing = new Map<string, Promise<void>>();
   /** A block can arrive from the site and from another member at once, and must be written and counted once. */
   readonly #storing = new Map<BlockName, Promise<boolean>>();
-  #pinned: ReadonlySet<BlockName> = new Set();
+  #pinned: BlockNames = new Set();
   #isOrderSaved = true;
   /** Whether a write is overdue, and no write has ended since. */
   #isHung = false;
@@ -103,12 +112,16 @@ export class BlockCache {
       }
     }
     // The blocks that the list lacks were stored after it was written.
-    const order = (fromUtf8((await readWholeFile(disk, orderPath)) ?? new Uint8Array()) ?? '').split('\n');
-    for (const each of new Set([...order, ...found.keys()])) {
-      const entry = found.get(each);
-      if (entry !== undefined) cache.#evictable.set(...entry);
-      cache.usedBytes += entry === undefined ? 0 : spaceFor(entry[1].bytes);
-    }
+    const order = (fromUtf8((await readWholeFile(disk, orderPath)) ?? new Uint8Array()) ?? '').matchAll(/\w+/g);
+    const add = (name: string) => {
+      const entry = found.get(name);
+      if (entry === undefined) return;
+      found.delete(name);
+      cache.#evictable.set(...entry);
+      cache.usedBytes += spaceFor(entry[1].bytes);
+    };
+    await eachInSteps(options.clock, order, ([name]) => add(name));
+    await eachInSteps(options.clock, found.keys(), add);
     return cache;
   }
 
@@ -134,18 +147,23 @@ export class BlockCache {
     return true;
   }
 
-  /** Replaces the set of pinned blocks. It may name blocks that arrive later. */
-  pin(names: ReadonlySet<BlockName>): void {
+  /** Replaces the set of pinned blocks. It may name blocks that arrive later. Calls must not overlap. */
+  async pin(names: BlockNames): Promise<void> {
+    const { clock } = this.#options;
     this.#pinned = names;
-    for (const name of this.#kept.keys()) if (!names.has(name)) move(name, this.#kept, this.#evictable);
-    for (const name of names) move(name, this.#evictable, this.#kept);
+    await eachInSteps(clock, names.keys(), (name) => move(name, this.#evictable, this.#kept));
+    await eachInSteps(clock, this.#kept.keys(), (name) => {
+      if (!names.has(name)) move(name, this.#kept, this.#evictable);
+    });
   }
 
   /** Decides again which blocks are copies of those that other members own. The order of use stays. */
-  markCopies(isCopy: (name: BlockName) => boolean): void {
+  async markCopies(isCopy: (name: BlockName) => boolean): Promise<void> {
     for (const blocks of [this.#kept, this.#evictable]) {
-      for (const name of [...blocks.keys()])
-        blocks.set(name, { ...(blocks.get(name) as CachedBlock), isCopy: isCopy(name) });
+      await eachInSteps(this.#options.clock, [...blocks.keys()], (name) => {
+        const block = blocks.get(name);
+        if (block !== undefined) blocks.set(name, { ...block, isCopy: isCopy(name) });
+      });
     }
   }
 
@@ -173,6 +191,7 @@ export class BlockCache {
       if (await this.makeRoom()) {
         await this.#write(name, block.path, bytes);
         (this.#pinned.has(name) ? this.#kept : this.#evictable).set(name, block);
+        this.onChange(name);
         this.failure = undefined;
         return true;
       }
@@ -198,8 +217,10 @@ export class BlockCache {
 
   /** Forgets the blocks whose files somebody has deleted. It lists the directories, and reads no file. */
   async forgetDeleted(): Promise<void> {
-    const { disk } = this.#options;
-    const known = Map.groupBy([...this.#kept.keys(), ...this.#evictable.keys()], (name) => name.slice(0, 2));
+    const { disk, clock } = this.#options;
+    const known = new Map<string, BlockName[]>();
+    const add = (name: BlockName) => getOrCreate(known, name.slice(0, 2), () => []).push(name);
+    for (const blocks of [this.#kept, this.#evictable]) await eachInSteps(clock, [...blocks.keys()], add);
     for (const [folder, names] of known) {
       const files = await disk.list(folder).catch((error: unknown) => {
         if (isCopysetError(error, 'disk.not_found')) return [];
@@ -259,7 +280,14 @@ export class BlockCache {
   async saveOrder(): Promise<void> {
     if (this.#isOrderSaved) return;
     this.#isOrderSaved = true;
-    await replaceFile(this.#options.disk, orderPath, utf8([...this.#evictable.keys()].join('\n')));
+    const steps = new Steps(this.#options.clock);
+    const names = [...this.#evictable.keys()];
+    const pieces: Uint8Array[] = [];
+    for (let at = 0; at < names.length; at += namesPerPiece) {
+      pieces.push(utf8(`${names.slice(at, at + namesPerPiece).join('\n')}\n`));
+      if (steps.isPauseDue()) await steps.pause();
+    }
+    await replaceFile(this.#options.disk, orderPath, pieces);
   }
 
   async close(): Promise<void> {
@@ -306,11 +334,13 @@ export class BlockCache {
 
   /** Waits for all running removals, because their space counts as free, and one may be for the block to come. */
   async #evictDownTo(maxBytes: number): Promise<boolean> {
-    while (this.usedBytes > maxBytes) {
+    const { maxBlocks = maxCachedBlocks } = this.#options;
+    while (this.usedBytes > maxBytes || this.#kept.size + this.#evictable.size >= maxBlocks) {
       const name = this.#evictable.next();
       if (name === undefined) break;
       this.evictedBytes += this.sizeOf(name) ?? 0;
       void this.#remove(name);
+      if (this.#removing.size >= maxRemovalsAtOnce) await Promise.all(this.#removing.values());
     }
     const hasRoom = this.usedBytes <= maxBytes;
     await Promise.all(this.#removing.values());
@@ -330,6 +360,7 @@ export class BlockCache {
     const { path, bytes } = block;
     for (const blocks of [this.#kept, this.#evictable]) blocks.delete(name);
     this.usedBytes -= spaceFor(bytes);
+    this.onChange(name);
     this.#files.drop(path);
     const removal = this.#options.disk.remove(path).catch((error: unknown) => {
       this.failure = toCopysetError(error);

@@ -15,6 +15,10 @@ export class EvictionOrder<Block extends Evictable> {
   readonly #seeded = { names: new Set<BlockName>(), bytes: 0 };
   readonly #copies = { names: new Set<BlockName>(), bytes: 0 };
 
+  get size(): number {
+    return this.#blocks.size;
+  }
+
   get(name: BlockName): Block | undefined {
     return this.#blocks.get(name);
   }

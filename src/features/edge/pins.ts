@@ -10,7 +10,9 @@
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { eachInSteps } from '../../base/async/steps.ts';
 import { compareBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
+import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
@@ -33,11 +35,12 @@ import {
   resolvePath,
 } from '../sites/edges/pin-path.ts';
 import type { Fetcher, Wanted } from './fetcher.ts';
-import { noPlans, type Plan, type PlanOptions, type Plans, planPins, totalOf } from './plan-pins.ts';
+import { maxPinnedBlocks, noPlans, type Plan, type PlanOptions, type Plans, planPins } from './plan-pins.ts';
 import type { View } from './view.ts';
 
 export type PinsOptions = {
   readonly kv: Kv;
+  readonly clock: Clock;
   readonly home: Disk;
   readonly fetcher: Fetcher;
   readonly view: Pick<View, 'catchUp'>;
@@ -54,6 +57,9 @@ const maxFailedRounds = 5;
 const pinnableShare = 0.9;
 const maxPins = 1_000;
 const pauseMs = 2_000;
+/** Any change of a pinned object makes the job read all of them again, so large pins follow more slowly. */
+const pausePerPlanningTime = 4;
+const tooManyBlocks = `One machine can pin at most ${maxPinnedBlocks.toLocaleString('en-US')} blocks`;
 /** A reader's block waits behind at most this much of a warmup. */
 const loadBounds = { atOnce: 256, maxBytes: 56 * MiB, bytesOf: ({ bytes = 0 }: Wanted) => bytes };
 
@@ -73,6 +79,9 @@ export class Pins {
   /** Pinned objects have changed since the last call of `planLocally`. */
   #hasChanges = false;
   #isPlanning = false;
+  #planningMs = 0;
+  /** The plans that are about to replace the current ones. */
+  #upcoming: readonly Plan[] = [];
   #job: BackgroundJob | undefined;
 
   private constructor(options: PinsOptions, fromSite: SitePins) {
@@ -88,13 +97,16 @@ export class Pins {
     const pins = new Pins(options, fromSite === undefined ? noSitePins : sitePinsCodec.decode(fromSite));
     const stored = await readWholeFile(options.home, pinsPath);
     const list = stored === undefined ? [] : (JSON.parse(fromUtf8(stored) ?? '') as PinPath[]);
-    pins.#adopt(await pins.#plan(list, { isLocal: true }));
+    options.fetcher.cache.onChange = (name) => {
+      for (const { missing } of [...pins.#planned.plans, ...pins.#upcoming]) missing.update(name);
+    };
+    await pins.#adopt(await pins.#plan(list, { isLocal: true }));
     await options.fetcher.cache.makeRoom();
     options.fetcher.cache.onLoss = () => pins.noteChanges();
     if (options.fetcher.fleet !== undefined) options.fetcher.fleet.onChange = () => pins.#planAgain();
     pins.#job = options.runner.every(
       'pins',
-      { on: 'every-node', withOldCatalog: 'run', pauseMs, stalledAfterMs: hourMs },
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: () => pins.#pauseMs, stalledAfterMs: hourMs },
       (call, control) => pins.#round(call, control),
     );
     return pins;
@@ -144,18 +156,17 @@ export class Pins {
 
   /** Returns an issue for each pin that has objects which cannot be cached, and one if the pins do not fit. */
   problems(): Issue[] {
-    const { plans, neededBytes } = this.#planned;
+    const { plans, neededBytes, hasTooManyBlocks } = this.#planned;
     const unmet = (plan: Plan, cause: string) =>
       issue('edge.pin_unmet', { buckets: [plan.bucket] }, (offer) =>
         plan.isFromSite
           ? `${cause} ${this.#evictAtSite(plan)}.`
           : `${cause} ${offer(`copyset warmup ${shellWord(printPath(plan))} --evict`)}.`,
       );
-    const tooLarge = neededBytes > this.maxBytes ? plans.slice(-1) : [];
+    const advice = hasTooManyBlocks ? `${tooManyBlocks}. Unpin` : 'Raise --budget, or unpin';
+    const tooLarge = hasTooManyBlocks || neededBytes > this.maxBytes ? plans.slice(-1) : [];
     return [
-      ...tooLarge.map((plan) =>
-        unmet(plan, 'The pinned objects no longer fit. Raise --budget, or unpin some, such as with'),
-      ),
+      ...tooLarge.map((plan) => unmet(plan, `The pinned objects no longer fit. ${advice} some, such as with`)),
       ...plans
         .filter(({ uncacheableBytes }) => uncacheableBytes > 0)
         .map((plan) => unmet(plan, `${describeEncrypted(plan)}. Unpin it with`)),
@@ -181,6 +192,7 @@ export class Pins {
       if (pins.length >= maxPins) throw new CopysetError('request.too_large', `An edge has at most ${maxPins} pins`);
       const isKnown = pins.some((each) => isSame(each, pin));
       const next = await this.#plan(isKnown ? pins : [...pins, pin], { ...options, isLocal: false });
+      if (next.hasTooManyBlocks) throw new CopysetError('request.too_large', `${tooManyBlocks}. Pin fewer objects`);
       if (next.neededBytes <= this.maxBytes) return next;
       const amounts = `Pins would take ${inMiB(next.neededBytes)}, and may take ${inMiB(this.maxBytes)}`;
       const hint = 'unpin something with `copyset warmup --evict`, or raise --budget';
@@ -189,8 +201,8 @@ export class Pins {
     });
     const plan = planned.plans.find((each) => isSame(each, pin)) as Plan;
     return async (job) => {
-      job.expect(totalOf(plan.blocks));
-      await this.#load(plan.blocks, job, (bytes) => job.advance(bytes));
+      job.expect(plan.bytes);
+      await this.#load([...plan.blocks.values()], job, (bytes) => job.advance(bytes));
       if (plan.uncacheableBytes > 0)
         throw new CopysetError('precondition_failed', `${describeEncrypted(plan)}. Its other objects are pinned`);
     };
@@ -218,7 +230,7 @@ export class Pins {
     const state = this.#describe(plan);
     const rest = (pins: readonly PinPath[]) => pins.filter((each) => !isNamed(each));
     await this.#change(options, (pins) => this.#plan(rest(pins), { ...options, isLocal: true }));
-    await this.#options.fetcher.cache.evict(plan.blocks.map(({ name }) => name));
+    await this.#options.fetcher.cache.evict(plan.blocks.keys());
     return state;
   }
 
@@ -236,7 +248,13 @@ export class Pins {
     return `\`copyset warmup ${shellWord(printPath(pin))} --edge ${this.#options.edgeName} --evict\` at the upstream`;
   }
 
+  get #pauseMs(): number {
+    return Math.max(pauseMs, Math.min(60_000, pausePerPlanningTime * this.#planningMs));
+  }
+
   async #round(options: CallOptions, { noteProgress }: RoundControl): Promise<void> {
+    const { clock } = this.#options;
+    this.#planningMs = 0;
     const { upstream } = this.#options.fetcher;
     // Without the upstream nothing can be loaded, but `status` must show what is missing.
     if (upstream.failure !== undefined && this.#hasChanges) await this.planLocally(options);
@@ -246,8 +264,10 @@ export class Pins {
     this.#running = round;
     try {
       await this.#takeFromSite(options);
+      const beganMs = clock.monotonicMs();
       const { blocks } = await this.#change(options, (pins) => this.#plan(pins, { ...options, isLocal: false }));
-      await this.#load(this.#inLoadOrder(blocks), { signal: round.signal }, noteProgress);
+      this.#planningMs = clock.monotonicMs() - beganMs;
+      await this.#load(await this.#inLoadOrder(blocks), { signal: round.signal }, noteProgress);
       this.#failedRounds = 0;
     } catch (error) {
       this.#isOutdated = true;
@@ -273,13 +293,14 @@ export class Pins {
   }
 
   /** A member begins with its own share, so that all members fetch from the site at once. */
-  #inLoadOrder(blocks: Plans['blocks']): Wanted[] {
+  async #inLoadOrder(blocks: Plans['blocks']): Promise<Wanted[]> {
     const { cache, fleet } = this.#options.fetcher;
-    const missing = blocks.values().filter(({ name }) => !cache.has(name));
-    const { own = [], others = [] } = Object.groupBy(missing, ({ name }) =>
-      fleet?.ranksFirst(name) ? 'own' : 'others',
-    );
-    return [...own, ...others];
+    const own: Wanted[] = [];
+    const others: Wanted[] = [];
+    await eachInSteps(this.#options.clock, blocks.values(), (block) => {
+      if (!cache.has(block.name)) (fleet?.ranksFirst(block.name) ? own : others).push(block);
+    });
+    return own.concat(others);
   }
 
   /** Replaces the plans, and stores the list of pins if it has changed. */
@@ -290,16 +311,23 @@ export class Pins {
       const next = await plan(ownPins(this.#planned));
       const text = JSON.stringify(ownPins(next));
       if (text !== JSON.stringify(ownPins(this.#planned))) await replaceFile(this.#options.home, pinsPath, utf8(text));
-      this.#adopt(next);
+      await this.#adopt(next);
       return next;
     } finally {
       this.#isPlanning = false;
     }
   }
 
-  #adopt(planned: Planned): void {
+  async #adopt(planned: Planned): Promise<void> {
+    this.#upcoming = planned.plans;
+    await this.#options.fetcher.cache.pin(planned.blocks);
+    for (const plan of planned.plans) await this.#countMissing(plan);
     this.#planned = planned;
-    this.#options.fetcher.cache.pin(new Set(planned.blocks.keys()));
+    this.#upcoming = [];
+  }
+
+  #countMissing({ blocks, missing }: Plan): Promise<void> {
+    return eachInSteps(this.#options.clock, blocks.keys(), (name) => missing.update(name));
   }
 
   /** A load that fails is continued by the job. */
@@ -319,7 +347,9 @@ export class Pins {
 
   async #planAlone({ bucket, prefix }: PinPath, options: CallOptions): Promise<Plan> {
     const unlimited = { ...options, isLocal: true, maxBytes: Number.POSITIVE_INFINITY };
-    return (await planPins(this.#options, [{ bucket, prefix }], unlimited)).plans[0] as Plan;
+    const plan = (await planPins(this.#options, [{ bucket, prefix }], unlimited)).plans[0] as Plan;
+    await this.#countMissing(plan);
+    return plan;
   }
 
   /** Plans this machine's own pins, and then those of the site. */
@@ -341,12 +371,11 @@ export class Pins {
     return { bucket, prefix, bytes, missingBytes, ...(isFromSite && { isFromSite }) };
   }
 
-  #progressOf({ blocks, unknownBytes, excessBytes, uncacheableBytes }: Plan): PinsReport['list'][number] {
-    const missing = blocks.filter(({ name }) => !this.#options.fetcher.cache.has(name));
+  #progressOf({ bytes, missing, unknownBytes, excessBytes, uncacheableBytes }: Plan): PinsReport['list'][number] {
     const lacking = unknownBytes + excessBytes + uncacheableBytes;
     return {
-      bytes: totalOf(blocks) + lacking,
-      missingBytes: totalOf(missing) + lacking,
+      bytes: bytes + lacking,
+      missingBytes: missing.bytes + lacking,
       excessBytes,
       uncacheableBytes,
     };

@@ -9,8 +9,9 @@ import { type KeyRange, readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { storedBytes } from '../../store/object/encryption/read-plain.ts';
 import { currentVersions, type PinPath } from '../sites/edges/pin-path.ts';
-import { spaceFor } from './block-cache.ts';
+import { maxCachedBlocks, spaceFor } from './block-cache.ts';
 import type { Fetcher, Located, Wanted } from './fetcher.ts';
+import { MissingBlocks } from './missing-blocks.ts';
 
 export type Pin = PinPath & {
   readonly isFromSite?: boolean;
@@ -20,7 +21,11 @@ export type Pin = PinPath & {
 
 export type Plan = Pin & {
   readonly range: KeyRange | undefined;
-  readonly blocks: readonly Wanted[];
+  readonly blocks: ReadonlyMap<BlockName, Wanted>;
+  /** The size of `blocks`. */
+  readonly bytes: number;
+  /** The user of the plan must fill this count, and keep it current. */
+  readonly missing: MissingBlocks;
   /** The next three fields count what `blocks` lacks. This is the size of the objects whose manifests are missing. */
   readonly unknownBytes: number;
   /** There is no room for these bytes. */
@@ -30,7 +35,16 @@ export type Plan = Pin & {
 };
 
 /** `neededBytes` is the space that all pins would take, and `blocks` has those that fit. */
-export type Plans = { plans: Plan[]; blocks: Map<BlockName, Wanted>; takenBytes: number; neededBytes: number };
+export type Plans = {
+  plans: Plan[];
+  blocks: Map<BlockName, Wanted>;
+  takenBytes: number;
+  neededBytes: number;
+  hasTooManyBlocks?: true;
+};
+
+/** A pinned block takes about three times as much memory as one that is only cached. */
+export const maxPinnedBlocks = maxCachedBlocks / 2;
 
 type Parts = { readonly kv: Kv; readonly fetcher: Fetcher };
 
@@ -50,11 +64,13 @@ export async function planPins(parts: Parts, pins: readonly Pin[], options: Plan
 async function addPin({ kv, fetcher }: Parts, pin: Pin, all: Plans, options: PlanOptions): Promise<Plan> {
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(pin.bucket), options))?.record;
   const lacking = { unknownBytes: 0, excessBytes: 0, uncacheableBytes: 0 };
-  if (bucket === undefined) return { ...pin, ...lacking, range: undefined, blocks: [] };
+  const own = new Map<BlockName, Wanted>();
+  const missing = new MissingBlocks(own, fetcher.cache);
+  if (bucket === undefined) return { ...pin, ...lacking, range: undefined, blocks: own, bytes: 0, missing };
   const range = versionsIn(bucket.id, pin.prefix);
   const spaceOf = ({ name, bytes }: Wanted) => spaceFor(bytes ?? fetcher.cache.sizeOf(name) ?? 0);
   const isKept = ({ name, bytes }: Wanted) => !pin.isShared || bytes === undefined || fetcher.fleet?.ranksFirst(name);
-  const own = new Map<BlockName, Wanted>();
+  let ownBytes = 0;
   for await (const version of currentVersions(kv, range, options)) {
     if (!isCacheable(version)) {
       lacking.uncacheableBytes += version.bytes;
@@ -69,16 +85,21 @@ async function addPin({ kv, fetcher }: Parts, pin: Pin, all: Plans, options: Pla
     const added = new Map(blocks.filter(({ name }) => !all.blocks.has(name)).map((each) => [each.name, each]));
     const space = added.values().reduce((sum, each) => sum + spaceOf(each), 0);
     all.neededBytes += space;
-    if (all.takenBytes + space > options.maxBytes) {
+    const areTooMany = all.blocks.size + added.size > maxPinnedBlocks;
+    if (areTooMany) all.hasTooManyBlocks = true;
+    if (areTooMany || all.takenBytes + space > options.maxBytes) {
       // Even if only a manifest does not fit, the pin must not count as complete.
       lacking.excessBytes += totalOf(blocks) || space;
       continue;
     }
     all.takenBytes += space;
     for (const block of added.values()) all.blocks.set(block.name, block);
-    for (const block of blocks) own.set(block.name, block);
+    for (const block of blocks) {
+      if (!own.has(block.name)) ownBytes += block.bytes ?? 0;
+      own.set(block.name, block);
+    }
   }
-  return { ...pin, ...lacking, range, blocks: [...own.values()] };
+  return { ...pin, ...lacking, range, blocks: own, bytes: ownBytes, missing };
 }
 
 /** The upstream withholds the blocks of objects with SSE-C. */
@@ -93,6 +114,6 @@ function blocksOf(fetcher: Fetcher, located: Located, options: PlanOptions): Pro
   });
 }
 
-export function totalOf(blocks: readonly Wanted[]): number {
+function totalOf(blocks: readonly Wanted[]): number {
   return blocks.reduce((sum, { bytes = 0 }) => sum + bytes, 0);
 }

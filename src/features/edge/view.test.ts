@@ -80,11 +80,14 @@ test('a view ends equal if the bucket changes during scans, and if the change lo
     // These changes hit keys that the scan has passed, keys in this page, and keys that it has yet to reach.
     const [first, second] = [(++calls * 700) % 11_000, (calls * 4_100 + 1) % 11_000];
     if (page !== undefined) await source.commit({ put: [put(first, `${calls}`)], delete: [put(second).key] });
+    // The bucket also keeps growing at its end, so no page is ever empty.
+    if (page !== undefined) await source.commit({ put: [put(99_000 + calls)] });
+    expect(calls).toBeLessThan(100);
     const changes = await readChanges({ kv: source, digestKey: new Uint8Array(1), buckets: new Set([id]) }, after, {});
     const buckets = [{ record, behindMs: 0, readsLatest: false }];
     return {
       ...changes,
-      page: changes.hasMore ? undefined : page,
+      ...(!changes.hasMore && page),
       isRemoved: false,
       accountId: '',
       addresses: [],

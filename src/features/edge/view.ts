@@ -259,7 +259,7 @@ export class View {
   async #apply(answer: SyncAnswer, { scanned, askedAtMs, listener }: Asked, options: CallOptions): Promise<void> {
     const { kv, clock, upstream } = this.#options;
     const before = this.#state;
-    const page = scanned && answer.page && (await this.#planPage(scanned, answer.page, options));
+    const page = scanned && answer.page && (await this.#planPage(scanned, answer, options));
     const buckets = answer.buckets.map((granted) => {
       const known = before.buckets.find(({ id }) => id === granted.record.id);
       const scan = known === scanned && page !== undefined ? page.scan : {};
@@ -291,9 +291,9 @@ export class View {
   }
 
   /** Returns the page with the deletes that make its range equal to it. A very long range takes several pages. */
-  async #planPage({ id, scanAfter }: BucketView, page: readonly VersionEntry[], options: CallOptions) {
+  async #planPage({ id, scanAfter }: BucketView, { page = [], isLastPage }: SyncAnswer, options: CallOptions) {
     const rest = rangeAfter(versionsIn(id), scanAfter);
-    const pageEnd = page.at(-1)?.key;
+    const pageEnd = isLastPage === true ? undefined : page.at(-1)?.key;
     const range = { from: rest.from, to: pageEnd === undefined ? rest.to : successor(pageEnd) };
     const own = await this.#options.kv.range({ ...range, limit: maxDeletesPerPage }, options);
     const end = own.more ? own.entries.at(-1)?.key : pageEnd;

@@ -5,7 +5,7 @@ import type { Clock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import type { JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
-import { hourMs } from '../../base/units.ts';
+import { hourMs, MiB } from '../../base/units.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
 import { eventCodec, eventQueueCodec, eventQueueKey, eventsFor } from '../../store/catalog/records/event.ts';
@@ -29,6 +29,8 @@ export type NotifierParts = {
   readonly isCatalogOld: () => boolean;
 };
 
+/** The queues get equal shares of this space in the catalog. */
+const maxBytesOfAllQueues = 512 * MiB;
 const pollMs = 100;
 /** Counting a long queue takes time, so the pause after it is this many times as long, up to a limit. */
 const countPauseFactor = 20;
@@ -98,12 +100,14 @@ export class Notifier {
     const { kv, clock, log, maxWaiting } = this.#parts;
     const startMs = clock.monotonicMs();
     let hasDropped = false;
-    for (const webhook of await this.#names(options)) {
+    const names = await this.#names(options);
+    const maxBytes = maxBytesOfAllQueues / names.length;
+    for (const webhook of names) {
       const delivery = this.#deliveries.get(webhook);
       const isConfigured = delivery !== undefined;
       const error = isConfigured ? delivery.error : 'it is missing from the option `webhooks`';
       const nowMs = this.#passedMs();
-      const dropped = await trimQueue({ kv, webhook, isConfigured, error, maxWaiting, nowMs }, options);
+      const dropped = await trimQueue({ kv, webhook, isConfigured, error, maxWaiting, maxBytes, nowMs }, options);
       if (dropped > 0) log.error('Events were dropped before the webhook received them.', { webhook, dropped });
       hasDropped ||= dropped > 0;
     }

@@ -36,6 +36,8 @@ export type QueueRules = {
   readonly isConfigured: boolean;
   readonly error: string | undefined;
   readonly maxWaiting: number;
+  /** The space that this queue may take in the catalog. */
+  readonly maxBytes: number;
   readonly nowMs: number;
 };
 
@@ -85,11 +87,15 @@ export function hasDroppedLately(queue: Pick<EventQueueRecord, 'droppedAtMs'> | 
 async function countQueue(rules: QueueRules, options: CallOptions) {
   const starts: { readonly from: Uint8Array; readonly index: number }[] = [];
   let count = 0;
+  let bytes = 0;
   for await (const page of pagesOf(rules, options)) {
     starts.push({ from: Uint8Array.from(page[0]?.key ?? []), index: count });
     count += page.length;
+    for (const { key, value } of page) bytes += key.byteLength + value.byteLength;
   }
-  const last = count - rules.maxWaiting - 1;
+  // This assumes events of equal size. If the newer ones are larger, the next round drops more.
+  const fitting = bytes <= rules.maxBytes ? count : Math.floor((count * rules.maxBytes) / bytes);
+  const last = count - Math.min(fitting, rules.maxWaiting) - 1;
   const { from, index = 0 } = starts.findLast((start) => start.index <= last) ?? {};
   if (from === undefined) return { count, lastExcess: undefined };
   const query = { from, to: eventsFor(rules.webhook).to, limit: last - index + 1 };

@@ -4,6 +4,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
@@ -55,6 +56,7 @@ async function trySetRoles(
   const lossesOf = ({ name, sites: own }: BucketRecord, next: BucketSites) =>
     guaranteesLost(name, own && { ...own, replicas: own.replicas.filter((site) => isMember(group, site)) }, next);
   const planned = plan(record);
+  if (!isReplicated(record)) await requireRoom(parts, group.self, options);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
   // Existing replicas get the offer too, in case an earlier call was interrupted. They need not be reachable, unless
   // the change turns on `readsLatest`: a replica that missed that would go on serving stale reads.
@@ -100,6 +102,13 @@ async function trySetRoles(
     return { sites };
   };
   await offerToAll(await storeSites(parts, record, transition, options), false);
+}
+
+async function requireRoom({ context, limits }: SiteParts, { name }: Peer, options: CallOptions): Promise<void> {
+  if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
+  const hint = 'use prefixes of fewer buckets, or end a replication with `copyset bucket replicate BUCKET --stop`';
+  const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;
+  throw new CopysetError('request.too_large', problem, { details: { hint } });
 }
 
 function sentencesOfRefusal(error: unknown): string[] {
@@ -181,6 +190,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     if (own.id !== id) throw nameTaken(name, self.name);
     const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
+    if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };
     const value = { ...own, ...sharedSettings(offered), sites };
     const stale = sitesOf(roles).flatMap((site) => [

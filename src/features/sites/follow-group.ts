@@ -11,7 +11,6 @@ import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { nameBuckets } from '../../clients/admin/replication-status.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, isWriter, type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
@@ -95,7 +94,7 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
  * some of them are not.
  */
 async function findUncollected(parts: SiteParts, site: string, options: CallOptions): Promise<BucketRecord[]> {
-  const buckets = (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+  const buckets = await parts.context.buckets.where(isReplicated, options);
   using limit = deadline(parts.context.clock, maxCollectMs, `catching up with site ${site}`, options);
   const collect = async (bucket: ReplicatedBucket) => {
     const { self, home } = bucket.sites;

@@ -12,6 +12,7 @@ import { stagedBlockCodec, stagedBlocksFrom } from '../../store/catalog/records/
 import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../../store/catalog/replicated.ts';
 import { deleteRange, emptyRange, type KeyRange, readRecord, unchanged } from '../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../store/kv/kv.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
 
 /**
  * The kinds of records to clean up, each with a test of whether a bucket still uses them. Their keys begin with the id
@@ -31,12 +32,13 @@ export function hasLog(bucket: BucketRecord): bucket is ReplicatedBucket {
 }
 
 /** Deletes the records of buckets that were deleted or are no longer replicated. */
-export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<void> {
-  const buckets = new Map((await listBuckets(kv, options)).map((bucket) => [bucket.id, bucket]));
+export async function deleteLeftovers(context: ObjectContext, options: CallOptions): Promise<void> {
+  const { kv } = context;
+  const buckets = await context.buckets.byId(options);
   const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
   const deleteUnused = async (range: KeyRange, use: Use) => {
     const listed = buckets.get(use.id);
-    const unused = listed !== undefined && use.isUser(listed) ? undefined : await expectUnused(kv, use, options);
+    const unused = listed !== undefined && use.isUser(listed) ? undefined : await expectUnused(context, use, options);
     if (unused === undefined) return;
     const hasBucket = unused.length > 0;
     if (hasBucket || (await isDeleted(use.id))) await deleteRange(kv, range, unused, options);
@@ -60,8 +62,12 @@ type Use = { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => b
  * undefined if the bucket uses its records. Otherwise the result has the expectations that make the deletion fail if
  * that changes.
  */
-async function expectUnused(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
-  const name = (await listBuckets(kv, options)).find((bucket) => bucket.id === id)?.name;
+async function expectUnused(
+  { kv, buckets }: ObjectContext,
+  { id, isUser }: Use,
+  options: CallOptions,
+): Promise<Expectation[] | undefined> {
+  const name = (await buckets.byId(options)).get(id)?.name;
   const stored = name === undefined ? undefined : await readRecord(kv, bucketCodec, bucketKey(name), options);
   if (stored?.record.id !== id) return [];
   return isUser(stored.record) ? undefined : [unchanged(stored)];

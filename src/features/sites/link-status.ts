@@ -1,10 +1,10 @@
 /** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { mapBounded } from '../../base/async/promises.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../clients/admin/replication-status.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
 import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
 import { type LinkReport, noReport } from '../../store/catalog/records/link.ts';
 import {
@@ -25,13 +25,14 @@ import { isInLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
 import { readResults } from './verify/results.ts';
 
+const bucketsAtOnce = 16;
+
 export async function readStatus(
   parts: SiteParts,
   arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
-  const statuses: BucketReplicationStatus[] = [];
-  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
+  return mapBounded(await parts.context.buckets.where(isReplicated, options), bucketsAtOnce, async (bucket) => {
     const { sites } = bucket;
     const { home, self, epoch, hold, standby } = sites;
     const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
@@ -40,7 +41,7 @@ export async function readStatus(
     const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
       (each) => each !== undefined,
     );
-    statuses.push({
+    return {
       bucket: bucket.name,
       home,
       sites: sitesOf(sites),
@@ -55,9 +56,8 @@ export async function readStatus(
       failsOverAutomatically: sites.failsOverAutomatically === true,
       issues,
       problem: issues.map(({ message }) => message).join(' ') || undefined,
-    });
-  }
-  return statuses;
+    };
+  });
 }
 
 function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {

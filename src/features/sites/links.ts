@@ -5,13 +5,14 @@
 
 import { hex } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
-import type { BackgroundJob } from '../../base/jobs/runner.ts';
+import type { BackgroundJob, JobRules } from '../../base/jobs/runner.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Issue } from '../../clients/admin/issues.ts';
 import { rolesCodec } from '../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
 import { Link } from './link/link.ts';
 import { Inbound, type LinkParts } from './link/link-run.ts';
+import { LogWatch } from './link/log-watch.ts';
 import type { SiteParts } from './parts.ts';
 import type { GroupView } from './peers.ts';
 import { RoleKeeper } from './roles/role-keeper.ts';
@@ -21,7 +22,21 @@ import { watchUnseenWrites } from './unseen-writes.ts';
 const minReportPeriodMs = 1_000;
 const reportPeriodMsPerLink = 50;
 
-type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper | BackgroundJob };
+/** Up to this many links from one site each poll their own log, which saves a round trip after a quiet time. */
+const maxPollingLinks = 32;
+/** Jobs make their first calls in waves, because each concurrent call needs a connection and its handshake. */
+const wave = { jobs: 32, pauseMs: 200 };
+
+/** Returns a function that says when the next of the new jobs begins. */
+function inWaves(): () => Pick<JobRules, 'firstPauseMs'> {
+  let started = 0;
+  return () => {
+    const firstPauseMs = Math.floor(started++ / wave.jobs) * wave.pauseMs;
+    return firstPauseMs === 0 ? {} : { firstPauseMs };
+  };
+}
+
+type Job = { readonly bucket?: BucketId; readonly job: LogWatch | Link | RoleKeeper | BackgroundJob };
 
 export class Links {
   readonly #parts: SiteParts;
@@ -55,26 +70,42 @@ export class Links {
   /** Returns the problems with the arbiter, by bucket. */
   problems(): ReadonlyMap<BucketId, Issue | undefined> {
     const jobs = [...this.#running.values()];
-    return new Map(jobs.flatMap(({ bucket, job }) => (job instanceof RoleKeeper ? [[bucket, job.problem]] : [])));
+    return new Map(
+      jobs.flatMap(({ bucket, job }) => (bucket && job instanceof RoleKeeper ? [[bucket, job.problem]] : [])),
+    );
   }
 
   #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
     const parts = this.#parts;
     const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#linkCount);
     const wanted = new Map<string, () => Job>();
-    for (const bucket of buckets) {
+    const [nextKeeper, nextLink] = [inWaves(), inWaves()];
+    const linkCounts = new Map<string, number>();
+    // Writes wait for the links of standbys, so those begin first.
+    const rankOf = ({ sites }: ReplicatedBucket) => Number(sites.standby === undefined);
+    for (const bucket of buckets.toSorted((left, right) => rankOf(left) - rankOf(right))) {
       const { id, sites } = bucket;
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
-      wanted.set(`roles ${part} ${sites.hold}`, () => ({ bucket: id, job: new RoleKeeper(parts, bucket) }));
+      wanted.set(`roles ${part} ${sites.hold}`, () => ({
+        bucket: id,
+        job: new RoleKeeper(parts, bucket, nextKeeper()),
+      }));
       for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
         wanted.set(`unseen ${id} ${site}`, () => ({ bucket: id, job: watchUnseenWrites(parts, bucket.name, site) }));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
         const inbound = this.inboundFrom(source);
-        const link = { ...parts, self, periodMs, inbound, storing: this.#storing, source, bucket };
-        wanted.set(`link ${part} ${source}`, () => ({ bucket: id, job: new Link(link) }));
+        const findWatch = () => this.#running.get(`watch ${source}`)?.job as LogWatch | undefined;
+        const link = { self, periodMs, findWatch, inbound, storing: this.#storing, source, bucket };
+        wanted.set(`link ${part} ${source}`, () => ({
+          bucket: id,
+          job: new Link({ ...parts, ...link, start: nextLink() }),
+        }));
+        linkCounts.set(source, (linkCounts.get(source) ?? 0) + 1);
       }
     }
-    this.#linkCount = wanted.keys().reduce((count, name) => count + Number(name.startsWith('link ')), 0);
+    for (const [source, count] of linkCounts)
+      if (count > maxPollingLinks) wanted.set(`watch ${source}`, () => ({ job: new LogWatch(parts, source) }));
+    this.#linkCount = linkCounts.values().reduce((sum, count) => sum + count, 0);
     return wanted;
   }
 }

@@ -15,6 +15,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
@@ -32,6 +33,10 @@ import type { GroupView, PeerMethod, Peers } from './peers.ts';
 export type ReplicationLimits = {
   /** The most changes that a bucket's log keeps for a replica. A replica that falls further behind must scan. */
   readonly maxLogChanges: number;
+  /** The most bytes in the catalog for the logs of all buckets. Tombstones and kept versions each get as many. */
+  readonly maxLogBytes: number;
+  /** The most replicated buckets in a site. */
+  readonly maxBuckets: number;
   /** How long a tombstone is kept at least. A replica that is restored from an older copy may have to rejoin. */
   readonly keepTombstonesMs: number;
   /** How long a site keeps the versions that received deletes remove. It keeps at most `maxLogChanges` of a bucket. */
@@ -58,6 +63,8 @@ export type ReplicationOptions = {
   readonly wallMs: () => number;
   readonly log: Log;
   readonly runner: JobRunner;
+  /** Shows the progress of scans and verifications in `status`. */
+  readonly jobs?: Jobs | undefined;
   /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
   readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;

@@ -3,32 +3,29 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
-import { dayMs, hourMs, KiB } from '../../base/units.ts';
-import { listBuckets } from '../../store/catalog/buckets.ts';
+import { dayMs, GiB, hourMs, KiB } from '../../base/units.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
-import type { LinkReport } from '../../store/catalog/records/link.ts';
-import { isReplicated, isWriter, readLinkReports } from '../../store/catalog/replicated.ts';
-import { readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
+import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { acceptOffer, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
-import { dropTombstones } from './drop-tombstones.ts';
+import { dropAllTombstones } from './drop-tombstones.ts';
 import { servePresence } from './enable-object-lock.ts';
 import { followGroup, lossesWithout } from './follow-group.ts';
 import { type GuardParts, guardStore } from './guard.ts';
-import { deleteLeftovers, hasLog } from './housekeeping.ts';
+import { deleteLeftovers } from './housekeeping.ts';
 import { LinkSignals } from './link/link-signals.ts';
+import { serveLogWatch } from './link/log-watch.ts';
 import { offerBucket } from './link/messages.ts';
 import { serveBlocks } from './link/serve-blocks.ts';
 import { serveLinks } from './link/serve-links.ts';
 import { readStatus } from './link-status.ts';
 import { Links } from './links.ts';
+import { BucketLogTrimmer } from './log/log-trimmer.ts';
 import { LogWriter } from './log/log-writer.ts';
-import { trimLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
 import { answering, type GroupView, type PeerMethod } from './peers.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
-import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
+import { withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { serveCopies } from './roles/copies.ts';
 import { serveMoves } from './roles/move-home.ts';
@@ -50,6 +47,9 @@ import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify
 
 const defaultLimits: ReplicationLimits = {
   maxLogChanges: 10_000_000,
+  maxLogBytes: 8 * GiB,
+  // Every busy link has a connection, and wire/listen.ts accepts 2,048 from one site.
+  maxBuckets: 1_000,
   keepTombstonesMs: dayMs,
   undoWindowMs: dayMs,
   massDeletePercent: 20,
@@ -60,8 +60,8 @@ const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
 const verifyPauseMs = { min: 1_000, max: 60_000 };
-/** The job that drops tombstones reads all of them, so it runs only a few times in their lifetime. */
-const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
+/** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
+const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
 type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
 
@@ -94,7 +94,7 @@ export function startReplication(options: ReplicationOptions): Replication {
     stopReplicating: (name, call = {}) => stopReplicating(parts, name, call),
     survey: async (call = {}) => surveyGroup(parts, await requireGroup(parts, call), call),
     lossesWithout: async (name, call = {}) => lossesWithout(parts, await requireGroup(parts, call), name, call),
-    followGroup: async (call = {}) => followGroup(parts, (await listBuckets(kv, call)).filter(isReplicated), call),
+    followGroup: async (call = {}) => followGroup(parts, await context.buckets.where(isReplicated, call), call),
     previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
     takeOver: (name, call = {}) => takeOver(parts, name, call),
     rejoin: (name, call = {}) => rejoin(parts, name, call),
@@ -143,6 +143,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
   const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, servePresence];
   return [
     ...serveLinks(parts),
+    serveLogWatch(parts),
     serveBlocks(parts.context.blocks, parts.differences),
     ...serveData(parts, (site, bytes) => {
       parts.links.inboundFrom(site).receivedBytes += bytes;
@@ -168,13 +169,13 @@ async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promis
  */
 function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
   const { context, writer, limits, verifyPeriodMs = 0 } = parts;
-  const { kv } = context;
   const urgent = { on: 'every-node', withOldCatalog: 'run', isUrgent: true } as const;
   const scanning = { on: 'coordinator', withOldCatalog: 'run', stalledAfterMs: dayMs } as const;
   // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
   const state = { mayHaveRecords: true, mayHaveKept: true };
+  const trimmer = new BucketLogTrimmer(parts);
   const keptMonitor = new KeptVersionsMonitor(parts);
-  const tombstonesMs = Math.min(tombstonePauseMs.max, Math.max(tombstonePauseMs.min, limits.keepTombstonesMs / 4));
+
   jobs.every('writer of the bucket logs', { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs }, async (call) => {
     if (writer.hasListeners) await writer.catchUp(call);
   });
@@ -182,18 +183,18 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
     const group = await parts.readGroup(call);
     await parts.exchange.run(group);
     if (group === undefined && !state.mayHaveRecords) return;
-    const buckets = (await listBuckets(kv, call)).filter(isReplicated);
+    const buckets = await context.buckets.where(isReplicated, call);
     await parts.links.run(
       group,
       buckets.filter(({ sites }) => group?.self.name === sites.self),
     );
     if (!parts.isCoordinator()) return;
     await followGroup(parts, buckets, call);
-    if (group === undefined) await deleteLeftovers(kv, call);
+    if (group === undefined) await deleteLeftovers(context, call);
     state.mayHaveRecords = group !== undefined;
   });
   jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
-    if (state.mayHaveRecords) await trimLogs(parts, call);
+    if (state.mayHaveRecords) await trimmer.round(call);
   });
   // Kept versions outlive the replication of their bucket, and the site's membership in a group.
   jobs.every('deleted versions', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
@@ -202,44 +203,20 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
   if (verifyPeriodMs > 0) {
     const pauseMs = Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4));
     const stalledAfterMs = Math.max(dayMs, verifyPeriodMs);
-    jobs.every('verification between sites', { ...scanning, pauseMs, stalledAfterMs }, async (call) => {
-      if (state.mayHaveRecords) await verifyWhatIsDue(parts, call);
+    jobs.every('verification between sites', { ...scanning, pauseMs, stalledAfterMs }, async (call, control) => {
+      if (state.mayHaveRecords) await verifyWhatIsDue(parts, { ...call, onProgress: control.noteProgress });
     });
   }
-  jobs.every('tombstones', { ...scanning, pauseMs: tombstonesMs }, async (call) => {
-    if (!state.mayHaveRecords) return;
-    for (const bucket of (await listBuckets(kv, call)).filter(isReplicated))
-      await dropTombstones(parts, bucket, call).catch(ignorePassing);
+  let workedMs = 0;
+  jobs.every('tombstones', { ...scanning, pauseMs: () => pauseOfTombstones(limits, workedMs) }, async (call) => {
+    const beganMs = context.clock.monotonicMs();
+    const wasOverLimit = state.mayHaveRecords && (await dropAllTombstones(parts, call));
+    workedMs = wasOverLimit ? 0 : context.clock.monotonicMs() - beganMs;
   });
   return linking;
 }
 
-async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
-  const { context, log, writer, limits, wallMs } = parts;
-  const { kv } = context;
-  const generation = (await writer.catchUp(call))?.generation;
-  const rules = { kv, log, nowMs: wallMs(), maxLogChanges: limits.maxLogChanges, isSpaceNeeded: parts.isSpaceNeeded() };
-  for (const bucket of (await listBuckets(kv, call)).filter(hasLog)) {
-    // The log is opened even if no replica has asked for it, because it counts the pending changes.
-    const stored = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), call);
-    const isOpen = stored !== undefined && stored.record.generation === generation;
-    const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
-    const reports = await readLinkReports(kv, bucket, call);
-    await forgetReplacedSites(parts, [...reports.values()], call);
-    await trimLog(rules, { bucket, head, reports }, call);
-  }
-  await deleteLeftovers(kv, call);
-}
-
-/**
- * Deletes the reports of sites that were rebuilt. Such a site has a new number, and has none of the changes that its
- * predecessor reported. The group is read after the reports, so that the new site's first report is not deleted.
- */
-async function forgetReplacedSites(parts: Parts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
-  const sites = (await parts.readGroup(call))?.sites ?? [];
-  for (const report of reports) {
-    const { site, siteNumber } = report.record;
-    if (siteNumber > 0 && sites.some(({ name, number }) => name === site && number !== siteNumber))
-      await parts.context.kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
-  }
+function pauseOfTombstones({ keepTombstonesMs }: ReplicationLimits, workedMs: number): number {
+  const { min, usual, max, perMsOfWork } = tombstonePauseMs;
+  return Math.max(min, Math.min(max, keepTombstonesMs / 4, usual + perMsOfWork * workedMs));
 }

@@ -3,7 +3,8 @@
 import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { Address } from '../../base/config/value.ts';
+import { type Address, managedCatalog } from '../../base/config/value.ts';
+import { MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../clients/admin/conflict-service.ts';
 import type { EdgeService } from '../../clients/admin/edge-service.ts';
 import type { GroupService } from '../../clients/admin/group-service.ts';
@@ -27,8 +28,9 @@ export type SiteSettings = {
   readonly siteAddress?: Address | undefined;
   /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
   readonly arbiter?: string | undefined;
-  /** These four are explained at `ReplicationLimits` in replication.ts. */
+  /** These five are explained at `ReplicationLimits` in replication.ts. */
   readonly maxLogChanges?: number | undefined;
+  readonly maxLogBytes?: number | undefined;
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;
   readonly massDeletePercent?: number | undefined;
@@ -54,7 +56,7 @@ export async function startSitesFeature(host: SitesHost, call: CallOptions): Pro
   const sites = await connectSites(host, arbiter, call);
   stack.defer(() => sites.stop());
   const parts = { storage, jobs, sites, arbiter };
-  const conflicts = new ConflictCounter(storage.context.kv, systemClock);
+  const conflicts = stack.use(new ConflictCounter(storage.context, systemClock));
   return {
     sites,
     service: {
@@ -74,11 +76,16 @@ function connectArbiter({ stack, options: { arbiter: url }, runner }: SitesHost)
   return stack.adopt(new Arbiter({ url, clock: systemClock, runner }), (arbiter) => arbiter.close());
 }
 
+function isInEtcd({ catalog }: SitesHost['options']): boolean {
+  return catalog === managedCatalog || catalog?.startsWith('etcd') === true;
+}
+
 function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallOptions): Promise<Sites> {
   const { options, account, dataKey, storage, duties, cluster, log } = host;
-  const { keepTombstonesMs, maxLogChanges = options.catalog?.startsWith('etcd') ? 1_000_000 : undefined } = options;
-  const { undoWindowMs, massDeletePercent } = options;
+  const { keepTombstonesMs, maxLogChanges, maxLogBytes, undoWindowMs, massDeletePercent } = options;
   const limits = {
+    ...(isInEtcd(options) && { maxLogChanges: 1_000_000, maxLogBytes: 512 * MiB }),
+    ...(maxLogBytes !== undefined && { maxLogBytes }),
     ...(undoWindowMs !== undefined && { undoWindowMs }),
     ...(massDeletePercent !== undefined && { massDeletePercent }),
     ...(maxLogChanges !== undefined && { maxLogChanges }),
@@ -90,6 +97,7 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       clock: systemClock,
       log,
       runner: host.runner,
+      jobs: host.jobs,
       sentToEdges: host.metrics.counter(
         'copyset_edge_sent_bytes_total',
         'Bytes that this node has sent to the edge: blocks, listings and forwarded answers.',

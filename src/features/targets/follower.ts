@@ -13,6 +13,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { asBuffer, compareBytes, successor, utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { ShownJob } from '../../base/jobs/jobs.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import {
@@ -27,6 +28,7 @@ import {
 import { listedVersionDecoder, versionsIn, versionTailBytes } from '../../store/catalog/records/version.ts';
 import { isReplicated, readOwnReport, sourcesOf } from '../../store/catalog/replicated.ts';
 import type { Change } from '../../store/kv/kv.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
 import { isRetryDue } from './key-copy.ts';
 import type { TargetParts } from './parts.ts';
@@ -56,6 +58,7 @@ export class Follower {
   #revision: number;
   #coveredMs: number;
   #scan: Scan | undefined;
+  #job: ShownJob | undefined;
   #retries: { readonly from?: Uint8Array; readonly atMs: number } = { atMs: 0 };
 
   constructor(parts: TargetParts, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
@@ -66,6 +69,10 @@ export class Follower {
     this.#revision = stored?.revision ?? 0;
     this.#coveredMs = stored?.handledMs ?? 0;
     this.#scan = stored?.scanAfter === undefined ? undefined : { after: stored.scanAfter, floorMs: stored.handledMs };
+  }
+
+  [Symbol.dispose](): void {
+    this.#endJob();
   }
 
   /** Adds keys to the backlog. */
@@ -149,11 +156,19 @@ export class Follower {
     for (const [key, bytes] of sizes)
       this.#backlog.add(key, { sinceMs: floorMs, revision: never, bytes, scanAfter: after });
     this.#scan = end === undefined ? undefined : { after: end, floorMs };
+    if (end === undefined) return this.#endJob();
+    this.#job ??= this.#parts.jobs?.show({ kind: 'target-scan', bucket: bucket.name, unit: 'records' });
+    this.#job?.advance(sizes.length);
+  }
+
+  #endJob(): void {
+    this.#job?.[Symbol.dispose]();
+    this.#job = undefined;
   }
 
   /** Returns the next keys that the bucket has, or that Copyset may have to delete at the target. */
   async #readPage(bucket: BucketRecord, after: string, options: CallOptions) {
-    const { kv } = this.#parts;
+    const kv = withRetriedReads(this.#parts.kv, this.#parts.clock);
     const { id, prefix, deletes } = this.#target;
     const listed = await listKeys(kv, bucket, { prefix, delimiter: '', after, limit: keysPerPage }, options);
     const range = { from: successor(copyKey(id, after)), to: copiesAt(id).to, limit: keysPerPage };

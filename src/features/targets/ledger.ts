@@ -20,6 +20,7 @@ import {
 } from '../../store/catalog/records/target.ts';
 import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
 import type { Commit, Kv } from '../../store/kv/kv.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import type { TargetParts } from './parts.ts';
 
 /** The records of one object key. */
@@ -49,7 +50,7 @@ export class Ledger {
     const put = [{ key: targetRunKey(id), value: ledger.#token }];
     if (!(await parts.kv.commit({ expect: [unchanged(target)], put, isEssential: true }, run)).committed)
       throw new CopysetError('conflict', 'the target has changed');
-    for await (const { record } of scanRecords(parts.kv, retryCodec, retriesAt(id), run))
+    for await (const { record } of scanRecords(withRetriedReads(parts.kv, parts.clock), retryCodec, retriesAt(id), run))
       ledger.#count(undefined, record);
     return ledger;
   }

@@ -1,6 +1,7 @@
 /** What foreign targets need from their server. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
@@ -15,6 +16,8 @@ export type TargetParts = {
   readonly random: Random;
   readonly log: Log;
   readonly runner: JobRunner;
+  /** Shows the progress of scans in `status`. */
+  readonly jobs?: Jobs | undefined;
   readonly isCoordinator: () => boolean;
   /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
   readonly isCatalogOld: () => boolean;

@@ -45,7 +45,7 @@ export async function runTarget(
   const ledger = await Ledger.begin(parts, stored, run);
   const before = await readProgress(parts, target, run);
   const backlog = new Backlog();
-  const follower = new Follower(parts, target, backlog, before);
+  using follower = new Follower(parts, target, backlog, before);
   const bandwidth = new Bandwidth(clock, () => target.bytesPerSecond);
   const wasDown = before?.trouble !== undefined && before.trouble !== 'paused';
   const outage = wasDown ? { trouble: before.trouble, problem: before.problem } : undefined;

@@ -27,6 +27,7 @@ export function startTargets(host: Host<Settings>, attachments: Attachments): Fe
     random: systemRandom,
     log,
     runner: host.runner,
+    jobs: host.jobs,
     isCoordinator: () => duties.isCoordinator(),
     isCatalogOld: () => storage.history?.isOld === true,
     whenCurrent: (call) => attachments.whenCurrent(call),

@@ -38,6 +38,8 @@ export class Network {
   bytesPerSecond = Number.POSITIVE_INFINITY;
   /** The number of bytes that answers with blocks have carried. */
   blockBytes = 0;
+  /** The number of calls that were begun, by method. */
+  readonly calls = new Map<string, number>();
   /** The number of requests that were delivered without a caller. */
   strayRequests = 0;
   /** The bugs that handlers have thrown for such requests. */
@@ -70,6 +72,7 @@ export class Network {
   async *#call(from: SimSite, call: Call, { signal, reachMs = stallMs }: PeerCallOptions): AsyncGenerator<Uint8Array> {
     const random = this.#random;
     const { site } = call;
+    this.calls.set(call.method, (this.calls.get(call.method) ?? 0) + 1);
     // The calls of a crashed process never return.
     const { clock } = from.running ?? (await new Promise<never>(() => undefined));
     const target = this.#sites.get(site)?.running;

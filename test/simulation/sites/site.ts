@@ -5,6 +5,7 @@ import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { steadyClock } from '../../../src/base/clock.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
+import { Jobs } from '../../../src/base/jobs/jobs.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
@@ -25,6 +26,7 @@ import { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts'
 import { readWholeBlock } from '../../../src/store/volume/read-block.ts';
 import { sealNamed } from '../../../src/store/volume/stored-form.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
+import { countingReads, type ReadCost } from '../../support/read-counter.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 
 export type Surroundings = {
@@ -52,6 +54,9 @@ export type Running = {
   /** The methods that the site serves besides those of its nodes. */
   readonly methods: readonly PeerMethod[];
   readonly startedMs: number;
+  readonly jobs: Jobs;
+  /** Counts all reads of the catalog while `work` runs. */
+  readonly costOf: (work: () => Promise<unknown>) => Promise<ReadCost>;
   /** The signal aborts when the site crashes. Only callers outside the site use it. */
   readonly crashed: AbortController;
 };
@@ -62,6 +67,8 @@ export class SimSite {
   disks: Disks = emptyDisks();
   running: Running | undefined;
   isSpaceNeeded = false;
+  /** The period of scheduled verifications from the next start on. */
+  verifyPeriodMs = 0;
   arbiter: ReplicationOptions['arbiter'];
   /** One in ten calls to the catalog is delayed, by up to this time. */
   maxCatalogDelayMs = 20;
@@ -94,9 +101,11 @@ export class SimSite {
     const clock = time.clock(this.clockOffsetMs);
     const wallMs = () => this.systemMs;
     const { file, volumes } = this.disks;
+    const jobs = new Jobs(clock);
+    const { kv, costOf } = countingReads(this.#delayed(new MemoryKv({ random, file }), clock));
     const storage = await startMemoryStorage({
       clock,
-      kv: this.#delayed(new MemoryKv({ random, file }), clock),
+      kv,
       volumes: 1,
       isFormatted: true,
       tiers: this.tiers,
@@ -118,6 +127,8 @@ export class SimSite {
         context,
         limits,
         arbiter: this.arbiter,
+        jobs,
+        verifyPeriodMs: this.verifyPeriodMs,
         peers: peersOf(this),
         // zstd runs outside the simulated time.
         differences: new DifferenceSender('off', context.clock),
@@ -138,7 +149,7 @@ export class SimSite {
     const crashed = new AbortController();
     setMaxListeners(0, crashed.signal);
     const methods = this.serveForwarded === undefined ? [] : [answerForwarded(this.serveForwarded, clock)];
-    this.running = { clock, storage, context, store, nodes, methods, startedMs, crashed };
+    this.running = { clock, storage, context, store, nodes, methods, startedMs, crashed, jobs, costOf };
     return this.running;
   }
 

@@ -59,11 +59,11 @@ test.each(['upload', 'bucket'] as const)('the parts of a hidden %s stay', async 
 });
 
 test('the tombstones of a hidden bucket stay', async () => {
-  const { kv } = await start();
+  const { kv, context } = await start();
   const tombstone = tombstonePut((await findBucket(kv, 'runs')).record.id, { key: 'gone', stamp: 1, site: 1 }, 0);
   await kv.commit({ put: [tombstone] });
   await hideRecord(kv, 'bucket');
-  await expect(deleteLeftovers(kv, {})).rejects.toMatchObject(damaged);
+  await expect(deleteLeftovers(context, {})).rejects.toMatchObject(damaged);
   expect(await kv.get(tombstone.key)).toBeDefined();
 });
 

@@ -137,7 +137,7 @@ export class Membership {
     const names = () => fleet.members.map(({ name }) => name).join();
     const before = names();
     fleet.adopt(list);
-    if (names() !== before) this.#options.cache.markCopies((name) => !fleet.ranksFirst(name));
+    if (names() !== before) void this.#options.cache.markCopies((name) => !fleet.ranksFirst(name));
   }
 }
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { BucketView } from '../../../store/catalog/bucket-view.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
@@ -23,11 +24,14 @@ test('a large bucket is counted in steps with pauses between them', async () => 
   await kv.commit({ put: versions });
   // Each version seems to take 50 ms, so a step reads 20 of them.
   let nowMs = 0;
-  const counter = new ConflictCounter(kv, {
-    ...systemClock,
-    timer: () => () => undefined,
-    monotonicMs: () => (nowMs += 50),
-  });
+  const counter = new ConflictCounter(
+    { kv, buckets: new BucketView(kv, systemClock) },
+    {
+      ...systemClock,
+      timer: () => () => undefined,
+      monotonicMs: () => (nowMs += 50),
+    },
+  );
   const countLater = () => {
     nowMs += 60_000;
     return counter.current();

@@ -7,13 +7,15 @@ import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import type { ConflictCount, ConflictingVersion, ConflictService } from '../../../clients/admin/conflict-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
-import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
 import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../../../store/catalog/conflicts.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { siteNumberOf } from '../../../store/catalog/records/version.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { realIdOf } from '../../../store/catalog/stamps.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
 import type { AdminParts } from './parts.ts';
 
 export function conflictService({ storage, sites }: AdminParts): ConflictService {
@@ -21,7 +23,9 @@ export function conflictService({ storage, sites }: AdminParts): ConflictService
     async *listConflicts({ bucket: name, prefix }, options = {}) {
       const { kv } = storage.context;
       const buckets =
-        name === undefined ? (await listBuckets(kv, options)).filter(isMultiPrimary) : [await find(kv, name, options)];
+        name === undefined
+          ? await storage.context.buckets.where(isMultiPrimary, options)
+          : [await find(kv, name, options)];
       const names = new Map((await sites.group.view())?.sites.map((site) => [site.number, site.name]));
       const describe = (version: ComparedVersion, versionId: string): ConflictingVersion => {
         const { modifiedAtMs, bytes, isDeleteMarker } = version;
@@ -91,19 +95,26 @@ type Tally = {
  */
 export class ConflictCounter {
   readonly #kv: Kv;
+  readonly #buckets: ObjectContext['buckets'];
+  readonly #stopping = new AbortController();
   readonly #clock: Clock;
   #tallies = new Map<BucketId, Tally>();
   #step: Promise<void> | undefined;
   #restUntilMs = 0;
 
-  constructor(kv: Kv, clock: Clock) {
-    this.#kv = kv;
+  constructor({ kv, buckets }: Pick<ObjectContext, 'kv' | 'buckets'>, clock: Clock) {
+    this.#kv = withRetriedReads(kv, clock);
+    this.#buckets = buckets;
     this.#clock = clock;
+  }
+
+  [Symbol.dispose](): void {
+    this.#stopping.abort(new CopysetError('closed', 'The server is stopping'));
   }
 
   /** Returns the counts of all multi-primary buckets. */
   async current(options: CallOptions = {}): Promise<ConflictCount[]> {
-    const buckets = (await listBuckets(this.#kv, options)).filter(isMultiPrimary);
+    const buckets = await this.#buckets.where(isMultiPrimary, options);
     const tallies = buckets.map((bucket) => ({ bucket, tally: this.#tallies.get(bucket.id) ?? { found: 0 } }));
     this.#tallies = new Map(tallies.map(({ bucket, tally }) => [bucket.id, tally]));
     if (buckets.length === 0) return [];
@@ -137,7 +148,7 @@ export class ConflictCounter {
 
   async #advance(bucket: BucketRecord, tally: Tally, untilMs: number): Promise<void> {
     if (tally.scan === undefined) tally.found = 0;
-    tally.scan ??= scanForConflicts(this.#kv, bucket);
+    tally.scan ??= scanForConflicts(this.#kv, bucket, { signal: this.#stopping.signal });
     do {
       const { done, value } = await tally.scan.next();
       if (done === true) {

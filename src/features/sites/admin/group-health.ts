@@ -141,7 +141,7 @@ export function describeGivenUp({ bucket, givenUpAtMs }: KeptVersions): Issue[] 
       'data.undo_incomplete',
       { buckets: [bucket] },
       `Some deletes in bucket ${bucket} cannot be undone from this site, because a volume was nearly full or the ` +
-        'bucket had more deleted versions than max-log-changes. ' +
+        'deleted versions exceeded max-log-changes or max-log-bytes. ' +
         `That last happened at ${new Date(givenUpAtMs).toISOString()}.`,
     ),
   ];

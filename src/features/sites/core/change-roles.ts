@@ -41,7 +41,9 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
   // `inherited` position forces that, because no replica can be at its nonce.
   const hasPaused = before.replicas.length === 0 && before.changeCount > 0;
   const mustScan = hasPaused || (before.writers !== undefined && !isMultiPrimary);
-  const inherited = mustScan ? { sequence: 0, nonce: newId(), changes: 0, removals: 0, bytes: 0 } : before.inherited;
+  const inherited = mustScan
+    ? { sequence: 0, nonce: newId(), changes: 0, removals: 0, bytes: 0, recordBytes: 0 }
+    : before.inherited;
   return { ...after, inherited, changeCount: before.changeCount + 1 };
 }
 

@@ -170,3 +170,8 @@ export function hasKeptHistory(earlier: BucketSites, later: BucketSites): boolea
   const hasTakenOver = later.epoch === earlier.epoch + 1 && later.epochSite === later.selfNumber;
   return isSameEpoch || hasTakenOver;
 }
+
+/** Whether the site is the standby, and writes wait for it. */
+export function isAwaitedStandby({ standby }: SiteRoles, site: string): boolean {
+  return standby?.site === site && standby.state !== 'behind';
+}

@@ -22,7 +22,7 @@ import {
   edgeReportKey,
   maxEdges,
 } from '../../../store/catalog/records/edge.ts';
-import { membersOf } from '../../../store/catalog/records/edge-member.ts';
+import { findFleets, membersOf } from '../../../store/catalog/records/edge-member.ts';
 import {
   asRead,
   collectRecords,
@@ -58,6 +58,7 @@ export class Edges implements OtherCallers, Upstream {
   #callers = new Map<string, Caller>();
   /** The names of the edges by their id. */
   #names = new Map<string, string>();
+  #hasSearchedForFleets = false;
 
   constructor(parts: EdgesParts) {
     this.parts = parts;
@@ -98,17 +99,19 @@ export class Edges implements OtherCallers, Upstream {
     return edges.length > 0;
   }
 
-  /** Deletes the members of the edges that have called this process, and were then removed or taken over. */
+  /** Deletes the members of the edges that were removed or taken over, also before this process started. */
   async #dropFormerMembers(edges: readonly EdgeRecord[], options: CallOptions): Promise<void> {
     const { kv } = this.parts.context;
     const active = new Set(edges.filter(({ removedAtMs }) => removedAtMs === undefined).map(({ id }) => id));
-    for (const id of this.rosters.keys().filter((each) => !active.has(each))) {
+    const earlier = this.#hasSearchedForFleets ? [] : await findFleets(kv, options);
+    for (const id of [...earlier, ...this.rosters.keys()].filter((each) => !active.has(each))) {
       // The edge may have been added after the list was read.
       const stored = await readRecord(kv, edgeCodec, edgeKey(id), options);
       if (stored !== undefined && stored.record.removedAtMs === undefined) continue;
       await deleteRange(kv, membersOf(id), [asRead(edgeKey(id), stored)], options);
       this.rosters.delete(id);
     }
+    this.#hasSearchedForFleets = true;
   }
 
   findCaller(identity: string): Caller | undefined {

@@ -86,8 +86,10 @@ const answerFields = {
   /** The addresses of the upstream, followed by `otherSites`. */
   addresses: required(3, listField(textField)),
   buckets: required(4, listField(recordField(defineRecord('bucket for an edge', 1, grantedFields)))),
-  /** The page that was asked for. An empty page ends the bucket. The changes are newer than the page. */
+  /** The page that was asked for. The changes are newer than the page. */
   page: optional(5, entriesField),
+  /** The page ends the bucket, as an empty one does. */
+  isLastPage: optional(15, flagField),
   changes: required(6, entriesField),
   position: optional(7, changePositionField),
   /** The changes after the edge's position are not known, so it must scan all buckets. */

@@ -94,8 +94,12 @@ function entriesOf({ buckets }: ChangeLog, change: Change): VersionEntry[] {
 
 /** Returns the next versions of a bucket in key order. */
 export async function readVersionPage(kv: Kv, bucket: BucketId, after: Uint8Array | undefined, options: CallOptions) {
-  const versions = await readPage(kv, versionCodec, rangeAfter(versionsIn(bucket), after), options);
-  return versions.map((each) => ({ key: versionKey(bucket, each), value: withoutSecrets(versionCodec.encode(each)) }));
+  const { records, isLast } = await readPage(kv, versionCodec, rangeAfter(versionsIn(bucket), after), options);
+  const page = records.map((each) => ({
+    key: versionKey(bucket, each),
+    value: withoutSecrets(versionCodec.encode(each)),
+  }));
+  return { page, isLastPage: isLast };
 }
 
 function withoutSecrets(value: Uint8Array): Uint8Array {

@@ -179,7 +179,7 @@ async function sync(
   const lacksPins = request.report.pins !== undefined && request.report.pins.revision !== pins.revision;
   const forbidsBases = edges.parts.differences.isOff || undefined;
   const upstream = { ...routes, accountId, moves, list, forbidsBases, pins: lacksPins ? pins : undefined };
-  return { ...changes, ...upstream, isRemoved: false, buckets, page: changes.hasMore ? undefined : page };
+  return { ...changes, ...upstream, isRemoved: false, buckets, ...(!changes.hasMore && page) };
 }
 
 /** Passes the call on to the edge's roster. Resolves with the list if the caller is a member that does not have it. */

@@ -34,7 +34,7 @@ async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') =>
     }
     await continueScan(run);
     needsScan = (await followLog(run)) === 'needs-scan';
-    if (needsScan) continue;
+    if (needsScan || run.link.scan?.phase !== 'replay') continue;
     await endScan(run);
     onScan('ended');
   }
@@ -54,7 +54,7 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
   return outcome.isTrimmed ? 'needs-scan' : 'replayed';
 }
 
-/** Yields the changes after the link's position. It ends only if the log was trimmed, or if a replay is complete. */
+/** Yields the changes after the link's position. It ends if the log was trimmed, or at what a scan has seen. */
 async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
   const { scan } = run.link;
   const until = scan?.seen.sequence ?? Number.POSITIVE_INFINITY;
@@ -70,9 +70,12 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
       // No version is on its way, so any staged block was left by a process that ran the link earlier.
       await unstage(run, { all: true });
       run.parts.onProgress();
+      await run.parts.findWatch?.()?.untilChanged(run.bucket.id, after, call);
     }
     const steps: Step[] = [];
     for (const batch of batches) {
+      // A scan that goes on afterwards must have seen nothing beyond the position with which it detects a restore.
+      if (after.sequence === until && scan?.phase !== 'replay') break;
       if (batch.end.sequence !== after.sequence + 1)
         throw new CopysetError('site.refused', `Site ${run.parts.source} sent a log with a gap`);
       steps.push(...stepsOf(batch, after).slice(skipped));

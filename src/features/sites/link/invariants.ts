@@ -19,7 +19,7 @@ const nextPhase: Record<ScanState['phase'], ScanState['phase'] | undefined> = {
 export function assertLinkChange(before: LinkRecord, after: LinkRecord): void {
   const { applied, appliedOfNext, scan } = after;
   assert(scan === undefined || applied !== undefined, 'a link that scans has a position');
-  const followsLog = applied !== undefined && (scan === undefined || scan.phase === 'replay');
+  const followsLog = applied !== undefined && (scan === undefined || scan.phase === 'replay' || scan.isFirst === true);
   assert(appliedOfNext === 0 || followsLog, 'only a link that follows the log is in the middle of a batch');
 
   // A new scan may begin at any time, and at any position.
@@ -29,7 +29,7 @@ export function assertLinkChange(before: LinkRecord, after: LinkRecord): void {
   assert((applied === undefined) === (before.applied === undefined), 'a link gets its first position from a scan');
   const distance = (applied?.sequence ?? 0) - (before.applied?.sequence ?? 0) || appliedOfNext - before.appliedOfNext;
   assert(distance >= 0, 'the position of a link never moves back');
-  assert(distance === 0 || followsLog, 'the position of a link stands still during a scan, until the replay');
+  assert(distance === 0 || followsLog, 'the position of a link stands still until the replay, except in a first copy');
 }
 
 type ReportChange = {

@@ -19,8 +19,8 @@ import { askAbout } from '../roles/agree.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { patiently } from './download.ts';
 import { assertLinkChange } from './invariants.ts';
-import type { BucketRequest } from './messages.ts';
-import { confirmCatalog } from './messages.ts';
+import type { LogWatch } from './log-watch.ts';
+import { type BucketRequest, confirmCatalog } from './messages.ts';
 import type { LinkEnds } from './problems.ts';
 
 /**
@@ -42,6 +42,8 @@ export type LinkParts = SiteParts & {
   /** The bucket's record when the link was started. The link ends when this site's role in the bucket changes. */
   readonly bucket: ReplicatedBucket;
   readonly source: string;
+  /** Returns the watch for the idle links from the source, if they are so many that they have one. */
+  readonly findWatch?: () => LogWatch | undefined;
   /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
   readonly onProgress: () => void;
   /** Called with the bytes that a difference has kept off the link. */

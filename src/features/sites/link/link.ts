@@ -13,7 +13,7 @@
 
 import { LinkedAbort } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
+import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
@@ -31,6 +31,7 @@ export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;
+  readonly start: Pick<JobRules, 'firstPauseMs'>;
 };
 
 const retryPauseMs = 1_000;
@@ -60,7 +61,7 @@ export class Link {
     const log = options.log.with(subject);
     this.#jobs = options.runner.group({ subject });
     // Links are urgent because synchronous writes wait for them. They run with an old catalog so that it can catch up.
-    const rules = { on: 'coordinator', withOldCatalog: 'run', isUrgent: true } as const;
+    const rules = { on: 'coordinator', withOldCatalog: 'run', isUrgent: true, ...options.start } as const;
     this.#reporting = this.#jobs.every('link report', { ...rules, pauseMs: periodMs }, ({ signal }) =>
       this.#report(signal),
     );

@@ -139,6 +139,15 @@ export const readLog = question(
   { isTrimmed: required(1, flagField), batches: required(2, listField(recordField(logBatchCodec))) },
 );
 
+const watchedFields = { id: required(1, idField<BucketId>()), nonce: required(2, idField<string>()) };
+
+/** Returns the buckets whose logs do not end at the positions with these nonces. It waits a moment for one. */
+export const watchLogs = question(
+  'watch',
+  { logs: required(1, listField(recordField(defineRecord('watched log', 1, watchedFields)))) },
+  { changed: required(1, listField(idField<BucketId>())) },
+);
+
 const progressFields = {
   ...bucketFields,
   /** The reader has committed everything up to this position. */
@@ -166,15 +175,18 @@ export const reportProgress = question('progress', progressFields, {
 /** `after` is the catalog key of a version or a tombstone. It is the same in all sites. */
 const pageFields = { ...scanFields, after: optional(3, bytesField) };
 
-/** Returns the next versions in key order. An empty page ends the bucket. */
+/** `isLast` ends the bucket. An empty page may never come, because clients can keep adding keys at the end. */
+const answerOfPageFields = { ...seenFields, isLast: required(2, flagField) };
+
+/** Returns the next versions in key order. */
 export const readVersions = question('versions', pageFields, {
-  ...seenFields,
+  ...answerOfPageFields,
   versions: required(1, listField(recordField(versionCodec))),
 });
 
-/** Returns the next tombstones in key order. An empty page ends the bucket. */
+/** Returns the next tombstones in key order. */
 export const readTombstones = question('tombstones', pageFields, {
-  ...seenFields,
+  ...answerOfPageFields,
   removed: required(1, listField(recordField(versionNameCodec))),
 });
 

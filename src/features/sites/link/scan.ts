@@ -16,6 +16,9 @@
  * A writer that scans another writer only merges: it runs steps 3, 5 and 6, keeps its own tombstones, and goes on
  * serving clients.
  *
+ * A *first copy* begins with an empty bucket, and can take weeks. It has no old checkpoint to lose, so it skips step 4,
+ * and interrupts steps 3 and 5 to follow the log. The home's log then stays short, however busy the bucket is.
+ *
  * The link's record stores the phase and the last key, so an interrupted scan continues where it stopped.
  */
 
@@ -23,6 +26,8 @@ import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { VersionLock } from '../../../base/object-lock.ts';
+import { MiB } from '../../../base/units.ts';
+import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { breaksCompliance, weakens } from '../../../store/catalog/object-lock.ts';
 import type { ScanState } from '../../../store/catalog/records/link.ts';
 import { tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
@@ -34,6 +39,7 @@ import {
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
 import { readOwnReport } from '../../../store/catalog/replicated.ts';
+import { scanPages } from '../../../store/catalog/stored.ts';
 import { isNewer, isSameWrite } from '../core/merge.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { readLocal, withSettings } from './apply-changes.ts';
@@ -48,6 +54,8 @@ import { rangeAfter } from './serve-links.ts';
 const lookupsPerPage = 500;
 const readsAtOnce = 16;
 const deletesPerCommit = 64;
+/** A first copy follows the log when it is this far behind, or by a quarter of a limit if that is less. */
+const maxUnreadBytes = MiB / 4;
 
 /** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
@@ -58,7 +66,8 @@ export async function beginScan(run: LinkRun): Promise<void> {
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
   // last chance to notice a restore.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
-  const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
+  const isFirst = await isFirstCopy(run);
+  const scan = { phase: 'check', isFirst, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
     link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan },
     bucket: {
@@ -68,7 +77,30 @@ export async function beginScan(run: LinkRun): Promise<void> {
   }));
 }
 
-/** Runs the phases before the replay. It does nothing if they have ended or if no scan is running. */
+async function isFirstCopy({ parts, bucket, merges, link, call }: LinkRun): Promise<boolean> {
+  const { kv } = parts.context;
+  if (merges || link.rejoin?.isRunning === true || !(await isEmpty(kv, bucket, call))) return false;
+  return (await kv.range({ ...tombstonesIn(bucket.id), limit: 1 }, call)).entries.length === 0;
+}
+
+function shouldFollowLog({ link, parts: { limits } }: LinkRun, { isFirst, seen }: ScanState): boolean {
+  const { changes, recordBytes } = present(link.applied, 'the position of the link');
+  const hasManyBytes = seen.recordBytes - recordBytes > Math.min(maxUnreadBytes, limits.maxLogBytes / 4);
+  return isFirst === true && (hasManyBytes || seen.changes - changes > limits.maxLogChanges / 4);
+}
+
+/** Yields pages of steps, and returns whether it has reached the end of the bucket. */
+type Pages = (run: LinkRun, call: CallOptions) => AsyncGenerator<Step[], boolean, void>;
+
+async function receivePages(run: LinkRun, pages: Pages): Promise<boolean> {
+  let hasEnded = false;
+  await receive(run, async function* (call) {
+    hasEnded = yield* pages(run, call);
+  });
+  return hasEnded;
+}
+
+/** Runs the phases before the replay, if any are left. A first copy returns early when it should follow the log. */
 export async function continueScan(run: LinkRun): Promise<void> {
   const isMultiPrimary = run.bucket.sites.writers !== undefined;
   if (run.link.scan?.phase === 'check') {
@@ -76,21 +108,26 @@ export async function continueScan(run: LinkRun): Promise<void> {
     await enter(run, { phase: 'add', ...(await countSourceVersions(run)) });
   }
   if (run.link.scan?.phase === 'add') {
-    await addVersions(run);
+    if (!(await addVersions(run))) return;
     await unstage(run, { all: true });
     await enter(run, { phase: 'remove' });
   }
   if (run.link.scan?.phase === 'remove') {
-    if (!run.merges) await compareOwnVersions(run);
-    if (!run.merges && isMultiPrimary) await forgetTombstones(run);
+    if (!onlyMerges(run)) await compareOwnVersions(run);
+    if (!onlyMerges(run) && isMultiPrimary) await forgetTombstones(run);
     await enter(run, { phase: 'tombstones' });
   }
   if (run.link.scan?.phase === 'tombstones') {
-    await receive(run, (call) => pagesOfTombstones(run, call));
+    if (!(await receivePages(run, pagesOfTombstones))) return;
     const { seen, floor } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
     await checkFloor(run.parts, { bucket: run.bucket, site: run.parts.source, floor }, run.call);
     await enter(run, { phase: 'replay', seen });
   }
+}
+
+/** A first copy has only what the source has sent, so it cannot have diverged, and the log brings its removals. */
+function onlyMerges({ merges, link }: LinkRun): boolean {
+  return merges || link.scan?.isFirst === true;
 }
 
 /**
@@ -98,30 +135,29 @@ export async function continueScan(run: LinkRun): Promise<void> {
  * otherwise spread when this site becomes a writer again.
  */
 async function forgetTombstones(run: LinkRun): Promise<void> {
-  const range = { ...tombstonesIn(run.bucket.id), limit: deletesPerCommit };
-  for (;;) {
-    const { entries } = await run.parts.context.kv.range(range, run.call);
-    if (entries.length === 0) return;
-    await run.transact(() => ({ delete: entries.map(({ key }) => key) }));
+  const range = { ...tombstonesIn(run.bucket.id), pageSize: deletesPerCommit };
+  for await (const entries of scanPages(run.parts.context.kv, range, run.call)) {
+    if (entries.length > 0) await run.transact(() => ({ delete: entries.map(({ key }) => key) }));
   }
 }
 
-async function* pagesOfTombstones(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
+async function* pagesOfTombstones(run: LinkRun, call: CallOptions): ReturnType<Pages> {
   let scan = present(run.link.scan, 'the state of the scan');
   for (;;) {
-    const { removed, seen } = await run.ask(readTombstones, { after: scan.after, seen: scan.seen }, call);
-    if (removed.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
+    const { removed, seen, isLast } = await run.ask(readTombstones, { after: scan.after, seen: scan.seen }, call);
+    if (removed.length === 0) yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     yield removed.map((version) => {
       scan = { ...scan, seen, after: tombstoneKey(run.bucket.id, version) };
       return { change: { removed: version }, link: { scan } };
     });
+    if (isLast || shouldFollowLog(run, scan)) return isLast;
   }
 }
 
 /** Commits the beginning of the next phase, which starts at the first key. */
 function enter(run: LinkRun, next: Pick<ScanState, 'phase'> & Partial<ScanState>): Promise<void> {
-  const { seen } = present(run.link.scan, 'the state of the scan');
-  return run.transact(() => ({ link: { scan: { seen, leftVersions: 0, leftBytes: 0, ...next } } }));
+  const { seen, isFirst } = present(run.link.scan, 'the state of the scan');
+  return run.transact(() => ({ link: { scan: { seen, isFirst, leftVersions: 0, leftBytes: 0, ...next } } }));
 }
 
 /** Marks the bucket as complete. Call this when the replay has reached its end. */
@@ -138,6 +174,7 @@ export function endScan(run: LinkRun): Promise<void> {
 /** Runs the phase `check` or the phase `remove`. */
 async function compareOwnVersions(run: LinkRun): Promise<void> {
   const { context, bucket } = run.parts;
+  using job = run.parts.jobs?.show({ kind: 'site-scan', bucket: bucket.name, unit: 'records' });
   for (let isConfirmed = false; ; ) {
     const scan = present(run.link.scan, 'the state of the scan');
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
@@ -166,6 +203,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     });
     await run.transact(() => ({ link: { scan: { ...scan, seen, after: entries.at(-1)?.key } } }));
     run.parts.onProgress();
+    job?.advance(entries.length);
   }
 }
 
@@ -194,21 +232,19 @@ function nameOf({ key, stamp, site }: VersionName): VersionName {
 }
 
 async function countSourceVersions(run: LinkRun): Promise<Pick<ScanState, 'leftVersions' | 'leftBytes'>> {
-  let leftVersions = 0;
-  let leftBytes = 0;
-  for (let after: Uint8Array | undefined; ; ) {
-    const { versions, bytes, last } = await run.ask(countVersions, { after });
-    leftVersions += versions;
-    leftBytes += bytes;
-    if (last === undefined) return { leftVersions, leftBytes };
-    after = last;
+  for (;;) {
+    const scan = present(run.link.scan, 'the state of the scan');
+    const { versions, bytes, last } = await run.ask(countVersions, { after: scan.countedTo });
+    const counts = { leftVersions: scan.leftVersions + versions, leftBytes: scan.leftBytes + bytes };
+    if (last === undefined) return counts;
+    await run.transact(() => ({ link: { scan: { ...scan, ...counts, countedTo: last } } }));
   }
 }
 
-async function addVersions(run: LinkRun): Promise<void> {
+async function addVersions(run: LinkRun): Promise<boolean> {
   for (;;) {
     try {
-      return await receive(run, (call) => pagesOfSource(run, call));
+      return await receivePages(run, pagesOfSource);
     } catch (error) {
       // The version was removed or moved after its page was read, so the page is read again.
       if (!(await isOutdatedVersion(run, error))) throw error;
@@ -216,23 +252,24 @@ async function addVersions(run: LinkRun): Promise<void> {
   }
 }
 
-async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
+async function* pagesOfSource(run: LinkRun, call: CallOptions): ReturnType<Pages> {
   let scan = present(run.link.scan, 'the state of the scan');
   // A rejoin counts what it changes, and so compares one version at a time.
   const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
   for (;;) {
-    const { versions, seen } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
+    const { versions, seen, isLast } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
     // An empty page says that the source has no further versions, so the replay must reach this position, too.
-    if (versions.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
+    if (versions.length === 0) yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
     yield versions.flatMap((version, at): Step[] => {
       const leftVersions = Math.max(0, scan.leftVersions - 1);
       const leftBytes = Math.max(0, scan.leftBytes - version.bytes);
-      scan = { phase: 'add', seen, after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
+      scan = { ...scan, seen, after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
       if (isWanted[at]) return [{ change: { version }, link: { scan } }];
       // The last version of a page always gets a step, so that the progress is stored even if nothing was lacking.
       return at === versions.length - 1 ? [{ change: {}, link: { scan } }] : [];
     });
+    if (isLast || shouldFollowLog(run, scan)) return isLast;
   }
 }
 
@@ -244,19 +281,19 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
 async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
   const local = await readLocal(run, version);
   // After a restore, two different writes can have the same id.
-  if (!run.merges && local.record !== undefined && !isSameWrite(local.record, version)) {
+  if (!onlyMerges(run) && local.record !== undefined && !isSameWrite(local.record, version)) {
     if (run.link.rejoin?.isRunning !== true)
       throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
     await setAside(run, version);
     return true;
   }
-  if (!run.merges && local.record !== undefined && losesLock(run, local.record, version.lock)) {
+  if (!onlyMerges(run) && local.record !== undefined && losesLock(run, local.record, version.lock)) {
     await keepLocked(run, local.record);
     return true;
   }
   const isBehind = !local.isRemoved && (local.record === undefined || isNewer(version, local.record));
   if (isBehind) return true;
-  if (run.merges) return false;
+  if (onlyMerges(run)) return false;
   const isEqual =
     local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version);
   if (isEqual) return false;

@@ -85,12 +85,17 @@ export function serveLinks(source: Source): PeerMethod[] {
       recordProgress(source, { bucket, peer, progress }, { signal }),
     ),
     serving(readVersions, async ({ id, after, seen }, call) => {
-      const versions = await readPage(kv, versionCodec, rangeAfter(versionsIn(id), after), call);
-      return { versions, seen: await coverAnswer(call, seen) };
+      const { records: versions, isLast } = await readPage(kv, versionCodec, rangeAfter(versionsIn(id), after), call);
+      return { versions, isLast, seen: await coverAnswer(call, seen) };
     }),
     serving(readTombstones, async ({ id, after, seen }, call) => {
-      const removed = await readPage(kv, tombstoneCodec, rangeAfter(tombstonesIn(id), after), call);
-      return { removed, seen: await coverAnswer(call, seen) };
+      const { records: removed, isLast } = await readPage(
+        kv,
+        tombstoneCodec,
+        rangeAfter(tombstonesIn(id), after),
+        call,
+      );
+      return { removed, isLast, seen: await coverAnswer(call, seen) };
     }),
     serving(countVersions, ({ id, after }, { signal }) => countPage(kv, rangeAfter(versionsIn(id), after), { signal })),
     serving(lookUpVersions, async (request, call) => {
@@ -198,14 +203,14 @@ export async function readPage<R>(
   codec: RecordCodec<R>,
   range: KeyRange,
   { signal }: CallOptions,
-): Promise<R[]> {
+): Promise<{ records: R[]; isLast: boolean }> {
   const records: R[] = [];
   let bytes = 0;
   for await (const { record, value } of scanRecords(kv, codec, range, { signal })) {
     bytes += value.byteLength;
-    if (records.push(record) === recordsPerPage || bytes >= bytesPerPage) break;
+    if (records.push(record) === recordsPerPage || bytes >= bytesPerPage) return { records, isLast: false };
   }
-  return records;
+  return { records, isLast: true };
 }
 
 async function countPage(kv: Kv, range: KeyRange, options: CallOptions) {

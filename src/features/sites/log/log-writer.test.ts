@@ -72,3 +72,21 @@ test('a position stays valid when the log is trimmed up to it while it is being 
   expect(await judgePosition({ kv, bucket, head }, second.record.end, {})).toBe('valid');
   expect(await judgePosition({ kv, bucket, head }, first.record.end, {})).toBe('trimmed');
 });
+
+test.each([
+  { grown: 2, woken: 2 },
+  { grown: 40, woken: 50 },
+])('when another node appends to $grown of 50 logs, the readers of $woken are woken', async ({ grown, woken }) => {
+  const { kv, newWriter, remove } = start();
+  const buckets = Array.from({ length: 50 }, (_, at) => bucketId(at));
+  const writer = newWriter();
+  const heard = new Set<BucketId>();
+  for (const bucket of buckets) await writer.open(bucket);
+  for (const bucket of buckets) writer.listen(bucket, () => heard.add(bucket));
+  for (let stamp = 0; stamp < 40; stamp++) {
+    await kv.commit({ put: remove(bucketId(stamp % grown), [stamp]) });
+    await newWriter().catchUp();
+  }
+  await writer.catchUp();
+  expect([...heard]).toEqual(buckets.slice(0, woken));
+});

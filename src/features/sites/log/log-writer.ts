@@ -40,6 +40,7 @@ import { versionCodec } from '../../../store/catalog/records/version.ts';
 import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Change, Commit, Kv, Put, Revision } from '../../../store/kv/kv.ts';
 import { assertCursorAdvances, encodeHead } from './invariants.ts';
+import { grownBetween, withAppends } from './recent-appends.ts';
 
 /** The logs contain everything that was committed before `atMs`, and everything up to `revision`. */
 export type Coverage = { readonly atMs: number; readonly revision: Revision; readonly generation: string };
@@ -59,6 +60,8 @@ const revisionsPerPage = 200;
 /** One commit has room for this many buckets and bytes. A single larger change is committed alone. */
 const maxBucketsPerCommit = 24;
 const maxBytesPerCommit = 256 * KiB;
+/** The key and the header of a batch take about this much. */
+const bytesPerBatch = 80;
 /** While no logged bucket changes, the cursor is still stored now and then, so that the change log can be trimmed. */
 const maxUnstoredRevisions = 1_000;
 const maxUnstoredMs = 60_000;
@@ -147,7 +150,7 @@ export class LogWriter {
     }
     const { generation } = cursor.record;
     if (head?.record.generation === generation) return {};
-    const end = head?.record.end ?? { sequence: 0, changes: 0, removals: 0, bytes: 0 };
+    const end = head?.record.end ?? { sequence: 0, changes: 0, removals: 0, bytes: 0, recordBytes: 0 };
     const start = { ...end, sequence: end.sequence + 1, nonce: newId<string>(random) };
     const key = logHeadKey(bucket);
     const value = encodeHead({ generation, start, end: start, afterRevision: revision });
@@ -162,10 +165,9 @@ export class LogWriter {
       const stored = await readRecord(kv, logCursorCodec, logCursorKey, options);
       if (stored === undefined) return undefined;
       if (this.#seenCursor === undefined || !equalBytes(this.#seenCursor, stored.value)) {
-        // Another node has moved the cursor, and may have appended to any log. Continue from its cursor, not from
-        // `#last`.
+        // Another node has moved the cursor. Continue from its cursor, not from `#last`.
         this.#last = undefined;
-        this.#notify(() => true);
+        this.#notify(grownBetween(this.#seenCursor && logCursorCodec.decode(this.#seenCursor), stored.record));
       }
       this.#seenCursor = stored.value;
       const coverage = { atMs, revision, generation: stored.record.generation };
@@ -241,7 +243,7 @@ export class LogWriter {
       changed.every(([, head]) => head.record.generation === cursor.generation),
       'batches are appended only to logs of the current generation',
     );
-    const value = logCursorCodec.encode(cursor);
+    const value = logCursorCodec.encode(withAppends(cursor, [...byBucket.keys()]));
     const batches = changed.flatMap(([bucket, head]) =>
       batchPuts(bucket, head.record, byBucket.get(bucket) ?? [], { sinceMs, nonce: newId(random) }),
     );
@@ -340,6 +342,7 @@ function batchPuts(
     changes: head.end.changes + changes.length,
     removals: head.end.removals + changes.filter(({ removed }) => removed !== undefined).length,
     bytes: changes.reduce((sum, { version }) => sum + (version?.bytes ?? 0), head.end.bytes),
+    recordBytes: puts.reduce((sum, { value }) => sum + value.byteLength, head.end.recordBytes + bytesPerBatch),
   };
   const sinceRevision = (puts[0]?.revision ?? 1) - 1;
   return [

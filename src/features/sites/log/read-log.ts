@@ -1,8 +1,10 @@
 /** Reads a bucket log from the position that a replica presents. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { hex } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import { MiB } from '../../../base/units.ts';
 import {
+  allLogHeads,
   batchHeaderDecoder,
   type LogBatch,
   type LogHead,
@@ -12,7 +14,7 @@ import {
   logHeadKey,
 } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { readRecord } from '../../../store/catalog/stored.ts';
+import { readRecord, type Stored, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 
 /**
@@ -68,4 +70,11 @@ export async function readBatches(
     }
   }
   return batches;
+}
+
+export async function readAllHeads(kv: Kv, options: CallOptions): Promise<Map<BucketId, Stored<LogHead>>> {
+  const heads = new Map<BucketId, Stored<LogHead>>();
+  for await (const head of scanRecords(kv, logHeadCodec, allLogHeads, options))
+    heads.set(hex(head.key.subarray(1)) as BucketId, head);
+  return heads;
 }

@@ -7,13 +7,15 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import { dayMs } from '../../../base/units.ts';
 import { idKey, rangeOf } from '../../../store/catalog/codec/keys.ts';
 import { type LogHead, logBatchKey, logHeadCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { type LinkReport, linkReportKey } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
-import { asRead, deleteRange, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import { asRead, deleteRange, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../../store/kv/kv.ts';
+import { isAwaitedStandby } from '../core/roles.ts';
 import { encodeHead } from './invariants.ts';
 import { type BucketLog, readBatchHeader } from './read-log.ts';
 
@@ -21,7 +23,11 @@ export type TrimRules = {
   readonly kv: Kv;
   readonly log: Log;
   readonly nowMs: number;
+  /** A date that has certainly passed, even if the clock has jumped. */
+  readonly passedMs: number;
   readonly maxLogChanges: number;
+  /** Whether this is one of the largest logs, and all logs together exceed their limit in bytes. */
+  readonly isTooLarge: boolean;
   readonly isSpaceNeeded: boolean;
 };
 
@@ -34,6 +40,19 @@ export type SourceState = {
 /** When space is needed, the log is kept only for replicas that are in contact and not far behind. */
 const whenSpaceIsNeeded = { maxSilenceMs: 30_000, maxLagMs: 10 * 60_000 };
 
+/** A replica that is silent for this long may never return, so the log stops keeping deleted data for it. */
+const maxSilenceMs = 30 * dayMs;
+
+/** Returns the size of the batches that some reader still needs. */
+export function neededBytes({ bucket, head, reports }: SourceState): number {
+  const known = readersOf(bucket.sites).flatMap((site) => reports.get(site)?.record ?? []);
+  return Math.max(0, ...known.map((report) => unreadBytes(report, head.record)));
+}
+
+function unreadBytes(report: LinkReport, head: LogHead): number {
+  return isInLog(report, head) ? head.end.recordBytes - (report.applied?.recordBytes ?? 0) : 0;
+}
+
 export async function trimLog(
   rules: TrimRules,
   { bucket, head, reports }: SourceState,
@@ -42,9 +61,17 @@ export async function trimLog(
   const { kv, log } = rules;
   const known = readersOf(bucket.sites).flatMap((site) => reports.get(site)?.record ?? []);
   const readers = known.filter((report) => isInLog(report, head.record));
+  const maxBytes = neededBytes({ bucket, head, reports });
+  const isInTheWay = (report: LinkReport) => rules.isTooLarge && unreadBytes(report, head.record) === maxBytes;
+  const isGone = ({ site, contactMs = rules.passedMs }: LinkReport) =>
+    !isAwaitedStandby(bucket.sites, site) && rules.passedMs - contactMs > maxSilenceMs;
   const abandoned: LinkReport[] = [];
   for (const report of readers)
-    if (await shouldTrimPast(rules, report, { kv, bucket: bucket.id, head: head.record }, options))
+    if (
+      isInTheWay(report) ||
+      isGone(report) ||
+      (await shouldTrimPast(rules, report, { kv, bucket: bucket.id, head: head.record }, options))
+    )
       abandoned.push(report);
   const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
   const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
@@ -62,6 +89,8 @@ export async function trimLog(
           site,
         });
   }
+  // The head may have been read long ago, and a log that has begun again since then uses the same numbers.
+  if ((await readRecord(kv, logHeadCodec, head.key, options))?.record.start.nonce !== start.nonce) return;
   const { from, to } = rangeOf('bucketLog', idKey(bucket.id));
   await deleteRange(kv, { from, to: logBatchKey(bucket.id, start.sequence + 1) }, [], options);
   // Batches beyond the end are left from an earlier time when the bucket was replicated.

@@ -1,7 +1,7 @@
 /** The call in which two sites tell each other their roles, and describe their copies of buckets. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
 import { deadline } from '../../../base/clock.ts';
-import { listBuckets } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplicated,
@@ -12,6 +12,7 @@ import {
   sitesOf,
 } from '../../../store/catalog/replicated.ts';
 import { reachMs } from '../catch-up.ts';
+import { haveSameRoles } from '../core/roles.ts';
 import { type Copy, readCopies } from '../link/messages.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
@@ -19,6 +20,7 @@ import { ignorePassing } from './agree.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 const maxCallMs = 10_000;
+export const copiesAtOnce = 16;
 
 type CopyQuery = {
   readonly site: string;
@@ -44,19 +46,19 @@ export function serveCopies(parts: SiteParts): PeerMethod {
   const { kv } = parts.context;
   return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source }, peer, options) => {
     const found = new Map<string, BucketRecord>();
-    for (const bucket of listsAll ? await listBuckets(kv, options) : [])
-      if (isReplicated(bucket) && (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)))
-        found.set(bucket.name, bucket);
+    for (const bucket of listsAll ? await parts.context.buckets.where(isReplicated, options) : [])
+      if (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)) found.set(bucket.name, bucket);
     for (const request of buckets) {
+      const listed = found.get(request.name);
+      if (listed?.id === request.id && listed.sites !== undefined && haveSameRoles(listed.sites, request.roles))
+        continue;
       const stored = await findSame(kv, request, options);
       if (stored !== undefined)
         found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
     }
-    const copies: Copy[] = [];
-    for (const { sites, ...bucket } of found.values())
-      if (sites !== undefined)
-        copies.push(await describeCopy(parts, { ...bucket, sites }, source ?? peer.name, options));
-    return { copies };
+    const shared = [...found.values()].flatMap(({ sites, ...bucket }) => (sites ? { ...bucket, sites } : []));
+    const describe = (bucket: ReplicatedBucket) => describeCopy(parts, bucket, source ?? peer.name, options);
+    return { copies: await mapBounded(shared, copiesAtOnce, describe) };
   });
 }
 

@@ -4,8 +4,8 @@
  * holds back writes until the other sites have had the chance to tell it such news.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
-import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
@@ -16,11 +16,13 @@ import { independentCopy, nameTaken } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
 import { ask, type GroupView } from '../peers.ts';
 import { ignorePassing } from './agree.ts';
-import { askForCopies } from './copies.ts';
+import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
 import { adoptNewerRoles } from './store-roles.ts';
 
 const pauseMs = 2_000;
+/** Sites that share very many buckets compare them less often, but only as long as they reach each other. */
+const pauseMsPerCopy = 10;
 const startPauseMs = 250;
 /** After this time since its start, a site no longer waits for sites that do not answer. */
 const maxStartMs = 10_000;
@@ -59,8 +61,18 @@ export class RoleExchange {
     for (const [site] of unwanted) this.#jobs.delete(site);
     await Promise.all(unwanted.map(([, job]) => job.stop()));
     for (const site of wanted.filter((each) => !this.#jobs.has(each))) {
-      const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true };
-      const round: Round = (call) => this.#round(site, call);
+      let copies = 0;
+      const nextPauseMs = () => Math.max(pauseMs, pauseMsPerCopy * copies);
+      const rules: JobRules = {
+        on: 'every-node',
+        withOldCatalog: 'run',
+        pauseMs: nextPauseMs,
+        retryMs: pauseMs,
+        isUrgent: true,
+      };
+      const round: Round = async (call) => {
+        copies = await this.#round(site, call);
+      };
       this.#jobs.set(site, runner.group({ subject: { site } }).every('exchange of roles', rules, round));
     }
   }
@@ -86,16 +98,18 @@ export class RoleExchange {
     return this.#parts.context.clock.monotonicMs() - this.#startedMs < maxStartMs;
   }
 
-  async #round(site: string, options: CallOptions): Promise<void> {
+  /** Resolves with the number of copies that it has compared. */
+  async #round(site: string, options: CallOptions): Promise<number> {
     const parts = this.#parts;
-    if (!parts.isCoordinator() && this.hasHeardFrom(site)) return;
+    if (!parts.isCoordinator() && this.hasHeardFrom(site)) return 0;
     for (;;) {
-      const buckets = (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+      const buckets = await parts.context.buckets.where(isReplicated, options);
       const shared = buckets.filter(({ sites }) => sitesOf(sites).includes(site));
       const copies = await askForCopies(parts, { site, buckets: shared, listsAll: true }, options);
-      for (const copy of copies ?? []) await compareCopy(parts, site, copy, options).catch(ignorePassing);
+      const compare = (copy: Copy) => compareCopy(parts, site, copy, options).catch(ignorePassing);
+      await mapBounded(copies ?? [], copiesAtOnce, compare);
       this.#hasAnswered.set(site, copies !== undefined || this.hasHeardFrom(site));
-      if (this.hasHeardFrom(site) || !this.#isStarting) return;
+      if (this.hasHeardFrom(site) || !this.#isStarting) return copies?.length ?? 0;
       await parts.context.clock.sleep(startPauseMs, options);
     }
   }

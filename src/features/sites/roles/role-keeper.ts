@@ -29,7 +29,8 @@ export class RoleKeeper {
   readonly #jobs: JobRunner;
   readonly #watch: ArbiterWatch | undefined;
 
-  constructor(parts: SiteParts, bucket: ReplicatedBucket) {
+  /** `news` can delay only the call that tells the other sites of the roles. */
+  constructor(parts: SiteParts, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
     const { home, self, standby, replicas, failsOverAutomatically, hold } = bucket.sites;
     this.#jobs = parts.runner.group({ subject: { bucket: bucket.name } });
     const start = (
@@ -47,7 +48,7 @@ export class RoleKeeper {
     // The other sites would hear of new roles within seconds anyway, but their clients should not wait for that.
     if (home === self && parts.isCoordinator()) {
       const tell = (site: string, options: CallOptions) => askForCopies(parts, { site, buckets: [bucket] }, options);
-      start('news of roles', { on: 'coordinator', pauseMs: dayMs }, (options) =>
+      start('news of roles', { on: 'coordinator', pauseMs: dayMs, ...news }, (options) =>
         Promise.all(replicas.map((site) => tell(site, options))),
       );
     }

@@ -1,6 +1,5 @@
 /** Finds the replicated buckets of the whole group, including those of which this site has no copy. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
 import { compareRoles } from '../core/roles.ts';
 import type { Copy } from '../link/messages.ts';
@@ -13,7 +12,7 @@ import { adoptNewerRoles } from './store-roles.ts';
 
 /** See `Replication.survey`. */
 export async function surveyGroup(parts: SiteParts, group: GroupView, options: CallOptions): Promise<GroupSurvey> {
-  const readOwn = async () => (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+  const readOwn = () => parts.context.buckets.where(isReplicated, options);
   const before = await readOwn();
   const copiesBySite = new Map<string, readonly Copy[]>();
   const askSite = async (site: string) => {

@@ -7,7 +7,7 @@ import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
 import { matchKey, type PatternMatch, parsePattern } from '../../../base/checkpoints/pattern.ts';
 import { findCurrent } from '../../../store/catalog/find-version.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
-import { keptPut, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
+import { keptPut, recordBytesOf, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
 import { type VersionRecord, versionCodec, versionsOf } from '../../../store/catalog/records/version.ts';
 import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
@@ -31,7 +31,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
   const { id } = run.bucket;
   const nowMs = context.stamps.nowMs();
   const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), run.call);
-  const before = stored?.record ?? { bucketId: id, versions: 0, bytes: 0, losses: [] };
+  const before = stored?.record ?? { bucketId: id, versions: 0, bytes: 0, recordBytes: 0, losses: [] };
   const onlyWrites = effects.every(({ version, isRemoval }) => !isRemoval && !version.isDeleteMarker);
   if (onlyWrites && !hasLosses(before, nowMs)) return nothing;
 
@@ -56,9 +56,11 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
       tally = { ...tally, givenUpAtMs: nowMs };
       continue;
     }
-    kept.push(keptPut(id, version, nowMs));
+    const put = keptPut(id, version, nowMs);
+    kept.push(put);
+    const recordBytes = tally.recordBytes + recordBytesOf(put);
     const oldestMs = Math.min(nowMs, tally.oldestMs ?? nowMs);
-    tally = { ...tally, versions: tally.versions + 1, bytes: tally.bytes + version.bytes, oldestMs };
+    tally = { ...tally, versions: tally.versions + 1, bytes: tally.bytes + version.bytes, recordBytes, oldestMs };
   }
   if (tally === before) return nothing;
   const key = tallyKey(id);

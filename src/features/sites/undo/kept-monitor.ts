@@ -8,7 +8,14 @@ import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { allTallies, keptIn, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
+import {
+  allTallies,
+  keptIn,
+  recordBytesOf,
+  type Tally,
+  tallyCodec,
+  tallyKey,
+} from '../../../store/catalog/records/kept.ts';
 import { versionCodec, versionsIn } from '../../../store/catalog/records/version.ts';
 import {
   collectRecords,
@@ -20,6 +27,8 @@ import {
   unchanged,
 } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
+import { largestBeyond } from '../core/largest.ts';
 import { tooManyConflicts } from '../link/link-run.ts';
 import type { SiteParts } from '../parts.ts';
 import { notableLoss, recentLosses } from './losses.ts';
@@ -51,28 +60,38 @@ export class KeptVersionsMonitor {
     const tallies = await collectRecords(kv, tallyCodec, allTallies, options);
     if (tallies.length === 0) return false;
     // The buckets are read after the tallies, so a missing bucket was deleted.
-    const buckets = await listBuckets(kv, options);
+    const buckets = await this.#parts.context.buckets.byId(options);
+    const sizes = tallies.map((tally) => [tally, tally.recordBytes] as const);
+    const tooLarge = largestBeyond(sizes, this.#parts.limits.maxLogBytes);
     const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
     for (const tally of tallies) {
-      const bucket = buckets.find(({ id }) => id === tally.bucketId);
+      const bucket = buckets.get(tally.bucketId);
       if (bucket === undefined && !(await isDeleted(tally.bucketId))) continue;
-      await this.#expire(tally, bucket === undefined, options);
+      await this.#expire(tally, { isOrphan: bucket === undefined, isTooLarge: tooLarge.includes(tally) }, options);
       if (bucket !== undefined) await this.#judge(tally, bucket, options);
-      await this.#dropIfUnused(tally.bucketId, bucket === undefined, options);
+      if (tally.oldestMs === undefined) await this.#dropIfUnused(tally.bucketId, bucket === undefined, options);
     }
     return true;
   }
 
-  async #expire({ bucketId, oldestMs }: Tally, isOrphan: boolean, options: CallOptions): Promise<void> {
+  /** A bucket that keeps too much gives up at most a quarter in each round, from the older half of its time. */
+  async #expire(
+    { bucketId, oldestMs, recordBytes }: Tally,
+    { isOrphan, isTooLarge }: { readonly isOrphan: boolean; readonly isTooLarge: boolean },
+    options: CallOptions,
+  ): Promise<void> {
     if (oldestMs === undefined) return;
     const { context, limits, wallMs, isSpaceNeeded, log } = this.#parts;
     const nowMs = Math.floor(wallMs());
     const expiredMs = context.stamps.passedMs() - limits.undoWindowMs;
     const needsSpace = isSpaceNeeded();
-    if (!isOrphan && !needsSpace && oldestMs > expiredMs - limits.undoWindowMs * overdueRatio) return;
-    const upToMs = isOrphan || needsSpace ? Number.POSITIVE_INFINITY : expiredMs;
-    const { versions, bytes, oldestLeftMs } = await giveUp(this.#parts, { bucketId, upToMs }, options);
-    const isEarly = needsSpace && versions > 0;
+    const isDue = isOrphan || needsSpace || oldestMs <= expiredMs - limits.undoWindowMs * overdueRatio;
+    if (!isDue && !isTooLarge) return;
+    const selection = isDue
+      ? { upToMs: isOrphan || needsSpace ? Number.POSITIVE_INFINITY : expiredMs }
+      : { upToMs: (oldestMs + context.stamps.nowMs()) / 2, maxRecordBytes: recordBytes / 4 };
+    const { versions, bytes, oldestLeftMs } = await giveUp(this.#parts, { bucketId, ...selection }, options);
+    const isEarly = (needsSpace || !isDue) && versions > 0;
     if (isEarly) log.warn('Deleted versions were given up early, because space is needed.', { versions, bytes });
     const { entries } = await context.kv.range({ ...keptIn(bucketId), limit: 1 }, options);
     const update = (tally: Tally) => ({
@@ -82,7 +101,7 @@ export class KeptVersionsMonitor {
     });
     await changeTally(this.#parts, bucketId, { update }, options);
     // A version that a rejoin brought back can be kept twice, so the sums are corrected when nothing is left.
-    const reset = (tally: Tally) => ({ ...tally, versions: 0, bytes: 0, oldestMs: undefined });
+    const reset = (tally: Tally) => ({ ...tally, versions: 0, bytes: 0, recordBytes: 0, oldestMs: undefined });
     if (entries.length === 0)
       await changeTally(this.#parts, bucketId, { update: reset, expect: [emptyRange(keptIn(bucketId))] }, options);
   }
@@ -127,9 +146,10 @@ export class KeptVersionsMonitor {
 }
 
 async function countObjects(parts: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
   let count = 0;
   let lastKey = '';
-  for await (const { record } of scanRecords(parts.context.kv, visibleDecoder, versionsIn(id), options)) {
+  for await (const { record } of scanRecords(kv, visibleDecoder, versionsIn(id), options)) {
     if (record.key !== lastKey && !record.isDeleteMarker && ++count >= limit) break;
     lastKey = record.key;
   }
@@ -141,30 +161,41 @@ type Selection = {
   readonly prefix?: string;
   /** Only the versions that were removed up to this time are given up. */
   readonly upToMs: number;
+  /** No further version is given up once this much space in the catalog has been freed. */
+  readonly maxRecordBytes?: number;
   readonly dryRun?: boolean | undefined;
 };
 
 /** Deletes kept versions. Garbage collection then deletes their blocks. */
-export async function giveUp(parts: SiteParts, { bucketId, prefix, upToMs, dryRun }: Selection, options: CallOptions) {
+export async function giveUp(parts: SiteParts, selection: Selection, options: CallOptions) {
+  const { bucketId, prefix, upToMs, dryRun, maxRecordBytes = Number.POSITIVE_INFINITY } = selection;
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  let freedBytes = 0;
   const result = { versions: 0, bytes: 0, oldestLeftMs: Number.POSITIVE_INFINITY };
   const due: Stored<{ readonly bytes: number }>[] = [];
   const flush = async () => {
     const batch = due.splice(0);
     const bytes = batch.reduce((sum, { record }) => sum + record.bytes, 0);
+    const recordBytes = batch.reduce((sum, each) => sum + recordBytesOf(each), 0);
     result.versions += batch.length;
     result.bytes += bytes;
     const update = (tally: Tally) => ({
       ...tally,
       versions: Math.max(0, tally.versions - batch.length),
       bytes: Math.max(0, tally.bytes - bytes),
+      recordBytes: Math.max(0, tally.recordBytes - recordBytes),
     });
     if (batch.length > 0 && dryRun !== true)
       await changeTally(parts, bucketId, { update, delete: batch.map(({ key }) => key) }, options);
   };
-  for await (const kept of scanRecords(parts.context.kv, keptDecoder, keptIn(bucketId, prefix), options)) {
+  for await (const kept of scanRecords(kv, keptDecoder, keptIn(bucketId, prefix), options)) {
     const { removedAtMs = 0 } = kept.record;
-    if (removedAtMs > upToMs) result.oldestLeftMs = Math.min(result.oldestLeftMs, removedAtMs);
-    else if (due.push(kept) === deletesPerCommit) await flush();
+    if (removedAtMs > upToMs || freedBytes > maxRecordBytes) {
+      result.oldestLeftMs = Math.min(result.oldestLeftMs, removedAtMs);
+      continue;
+    }
+    freedBytes += recordBytesOf(kept);
+    if (due.push(kept) === deletesPerCommit) await flush();
   }
   await flush();
   return result;
@@ -202,10 +233,11 @@ export async function acceptDeletion(parts: SiteParts, name: string, options: Ca
 
 export async function readKept({ context, limits, wallMs }: SiteParts, options: CallOptions): Promise<KeptVersions[]> {
   const tallies = await collectRecords(context.kv, tallyCodec, allTallies, options);
-  const buckets = tallies.length === 0 ? [] : await listBuckets(context.kv, options);
+  const buckets = tallies.length === 0 ? [] : await context.buckets.all(options);
+  const byBucket = new Map(tallies.map((tally) => [tally.bucketId, tally]));
   const windowMs = limits.undoWindowMs;
   return buckets.flatMap(({ id, name: bucket }) => {
-    const tally = tallies.find(({ bucketId }) => bucketId === id);
+    const tally = byBucket.get(id);
     if (tally === undefined) return [];
     const { versions, bytes, alarm } = tally;
     const loss = alarm && notableLoss(tally, wallMs());

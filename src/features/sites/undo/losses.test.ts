@@ -4,7 +4,7 @@ import { GiB } from '../../../base/units.ts';
 import type { Tally } from '../../../store/catalog/records/kept.ts';
 import { notableLoss, withDeletion, withNewObjects } from './losses.ts';
 
-const empty: Tally = { bucketId: '00' as BucketId, versions: 0, bytes: 0, losses: [] };
+const empty: Tally = { bucketId: '00' as BucketId, versions: 0, bytes: 0, recordBytes: 0, losses: [] };
 const minute = 60_000;
 
 function deleted(tally: Tally, count: number, atMs: number, { key = 'a/b/c', bytes = 1 } = {}): Tally {

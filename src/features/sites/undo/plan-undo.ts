@@ -19,10 +19,10 @@ import {
 } from '../../../store/catalog/records/version.ts';
 import { realIdOf } from '../../../store/catalog/stamps.ts';
 import { scanRecords } from '../../../store/catalog/stored.ts';
-import type { SiteParts } from '../parts.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
 
 export type Scope = CallOptions & {
-  readonly parts: SiteParts;
+  readonly kv: Kv;
   readonly bucket: BucketRecord;
   readonly prefix: string;
   readonly sinceMs: number;
@@ -44,20 +44,20 @@ export type Decision =
 const scannedDecoder = versionCodec.only('key', 'isDeleteMarker', 'modifiedAtMs', 'removedAtMs');
 
 export async function* planUndo(scope: Scope): AsyncGenerator<Decision> {
-  const { parts, bucket, prefix, sinceMs } = scope;
+  const { kv, bucket, prefix, sinceMs } = scope;
   let lastKey = '';
-  for await (const { record } of scanRecords(parts.context.kv, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
+  for await (const { record } of scanRecords(kv, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
     if (record.key === lastKey) continue;
     lastKey = record.key;
     yield* planKey(scope, record.key);
   }
   if (!keepsVersions(bucket)) return;
   lastKey = '';
-  for await (const { record } of scanRecords(parts.context.kv, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
+  for await (const { record } of scanRecords(kv, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
     const isCurrent = record.key !== lastKey;
     lastKey = record.key;
     if (!isCurrent || !record.isDeleteMarker || record.modifiedAtMs < sinceMs) continue;
-    const { entries } = await parts.context.kv.range({ ...keptOf(bucket.id, record.key), limit: 1 }, scope);
+    const { entries } = await kv.range({ ...keptOf(bucket.id, record.key), limit: 1 }, scope);
     if (entries.length === 0) yield* planKey(scope, record.key);
   }
 }
@@ -137,12 +137,7 @@ function isUndoneMarker({ isDeleteMarker, modifiedAtMs }: VersionRecord, sinceMs
 async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
   let [current, base, replaceable]: (VersionRecord | undefined)[] = [];
   const originals = new Set<string>();
-  for await (const { record } of scanRecords(
-    scope.parts.context.kv,
-    versionCodec,
-    versionsOf(scope.bucket.id, key),
-    scope,
-  )) {
+  for await (const { record } of scanRecords(scope.kv, versionCodec, versionsOf(scope.bucket.id, key), scope)) {
     current ??= record;
     if (!isUndoneMarker(record, scope.sinceMs)) base ??= record;
     if (record.isNull && !record.isDeleteMarker) replaceable ??= record;
@@ -153,7 +148,7 @@ async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
 
 /** Yields the versions of the key that were removed in the time of the undo, newest first. */
 async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionRecord> {
-  for await (const { record } of scanRecords(scope.parts.context.kv, versionCodec, keptOf(scope.bucket.id, key), scope))
+  for await (const { record } of scanRecords(scope.kv, versionCodec, keptOf(scope.bucket.id, key), scope))
     if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
 }
 

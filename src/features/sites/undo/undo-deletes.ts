@@ -17,6 +17,7 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionCodec } from '../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
@@ -66,7 +67,8 @@ async function* undoDeletes(
     notes.push(`${error.message}.`);
   });
   const { record: bucket } = await findBucket(parts.context.kv, name, options);
-  const scope = { parts, bucket, prefix, sinceMs, signal: options.signal };
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const scope = { kv, bucket, prefix, sinceMs, signal: options.signal };
 
   const passOf = passChooser(bucket);
   const passes = new Set<Pass>();

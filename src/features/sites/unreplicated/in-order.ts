@@ -17,6 +17,8 @@ export const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDelete
 
 /** The catalog is sorted by key, not by time. Each pass over it finds the next writes, up to this many. */
 const defaultWindow = 100_000;
+/** Sorting a few writes into a sorted list is a merge, which does not hold the thread for long. */
+const writesPerSort = 2_000;
 
 /** Whether the marker stands for the removal of the version whose id it has. A rejoin makes such markers. */
 export function isLostRemoval(version: Sorted): boolean {
@@ -31,9 +33,13 @@ export async function* inOrder(
 ): AsyncGenerator<VersionName> {
   for (let after: Sorted | undefined; ; ) {
     let oldest: Sorted[] = [];
+    let sorted = 0;
     for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
-      if (after === undefined || compare(record, after) > 0) oldest.push(record);
-      if (oldest.length >= 2 * window) oldest = oldest.sort(compare).slice(0, window);
+      if (after !== undefined && compare(record, after) <= 0) continue;
+      if (sorted === window && compare(record, oldest[window - 1] as Sorted) > 0) continue;
+      if (oldest.push(record) < sorted + Math.min(window, writesPerSort)) continue;
+      oldest = oldest.sort(compare).slice(0, window);
+      sorted = oldest.length;
     }
     oldest = oldest.sort(compare).slice(0, window);
     yield* oldest;
@@ -44,7 +50,7 @@ export async function* inOrder(
 
 /** Sorts writes oldest first. Of two versions with the same stamp, the version with the lower `site` is newer. */
 export function compare(left: Sorted, right: Sorted): number {
-  const byKey = Number(left.key > right.key) - Number(left.key < right.key);
   const byKind = Number(isLostRemoval(left)) - Number(isLostRemoval(right));
-  return byKind || left.stamp - right.stamp || right.site - left.site || byKey;
+  const byTime = left.stamp - right.stamp || right.site - left.site;
+  return byKind || byTime || Number(left.key > right.key) - Number(left.key < right.key);
 }

@@ -20,6 +20,7 @@ import {
   versionsOf,
 } from '../../../store/catalog/records/version.ts';
 import { readRecord, type Stored, scanRecords } from '../../../store/catalog/stored.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import type { Restoration } from '../undo/plan-undo.ts';
 import { catchUpWithHome, perBatch, sendToHome, type UndoParts } from '../undo/undo-deletes.ts';
 import { removeHeld } from './holding-buckets.ts';
@@ -42,7 +43,7 @@ export function describeWrite(bucket: string, write: VersionRecord, outcome: Out
 /** Says what a restore would do. It calls no other site. */
 export async function* previewRestore(scope: Scope): AsyncGenerator<UnreplicatedWrite> {
   const judge = new Judge(scope);
-  for await (const name of inOrder(scope.context.kv, scope.holder, scope)) {
+  for await (const name of heldInOrder(scope)) {
     const held = await readHeld(scope, name);
     if (held === undefined) continue;
     const verdict = await judge.judge(held.record, { isDryRun: true });
@@ -71,7 +72,7 @@ export class Restore {
 
   async *run(): AsyncGenerator<UnreplicatedWrite> {
     const scope = this.#scope;
-    for await (const name of inOrder(scope.context.kv, scope.holder, scope)) {
+    for await (const name of heldInOrder(scope)) {
       this.#queue.push(name);
       while (this.#queue.length >= perBatch.versions) yield* await this.#step();
     }
@@ -140,6 +141,10 @@ export class Restore {
     const reason = 'it was restored, but its lock has changed since, so its copy stays set aside';
     return describeWrite(scope.original.name, record, isGone ? { outcome: 'restored' } : { outcome: 'failed', reason });
   }
+}
+
+function heldInOrder(scope: Scope): AsyncGenerator<VersionName> {
+  return inOrder(withRetriedReads(scope.context.kv, scope.context.clock), scope.holder, scope);
 }
 
 function readHeld(scope: Scope, name: VersionName): Promise<Held | undefined> {

@@ -14,6 +14,7 @@ import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../../../store/catalog/records/version.ts';
 import { mayLackVersions } from '../../../store/catalog/replicated.ts';
 import { type Stored, scanRecords } from '../../../store/catalog/stored.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import { catchUpWithHome, type UndoParts } from '../undo/undo-deletes.ts';
 import { findHoldings, type Holding, removeHeld, removeIfEmpty } from './holding-buckets.ts';
 import { describeWrite, previewRestore, Restore } from './restore.ts';
@@ -116,5 +117,6 @@ async function refuseToDiscard(tasks: readonly Task[]): Promise<void> {
 }
 
 function scanHeld({ parts, holder, prefix, signal }: Task) {
-  return scanRecords(parts.context.kv, versionCodec, versionsIn(holder.id, prefix), { signal });
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  return scanRecords(kv, versionCodec, versionsIn(holder.id, prefix), { signal });
 }

@@ -68,12 +68,10 @@ export class Comparison {
     if (problem !== undefined) throw new CopysetError('site.refused', problem.replace(/\.$/, ''));
   }
 
-  /** Runs step 1. It calls `onCompared` with the number of this site's versions in each range of the first level. */
-  async *search(onCompared: (versions: number) => void): AsyncGenerator<VersionName> {
-    for await (const range of this.local.ranges({}, rangeSizes[0])) {
-      yield* this.#searchIn([range], 0);
-      onCompared(range.versions);
-    }
+  /** Runs step 1 for the versions after a catalog key. It yields the ranges of the first level with their suspects. */
+  async *search(after: Uint8Array | undefined) {
+    for await (const range of this.local.ranges({ after }, rangeSizes[0]))
+      yield { ...range, suspects: this.#searchIn([range], 0) };
   }
 
   async *#searchIn(ranges: readonly DigestedRange[], level: number): AsyncGenerator<VersionName> {
@@ -92,9 +90,9 @@ export class Comparison {
   async *#compareLists(bounds: Bounds): AsyncGenerator<VersionName> {
     const keyOf = (name: VersionName) => versionKey(this.run.bucket.id, name);
     for (let { after } = bounds; ; ) {
-      const { copies } = await this.ask(listRange, { after, last: bounds.last });
+      const { copies, isLast } = await this.ask(listRange, { after, last: bounds.last });
       const homes = new Map(copies.map((copy) => [hex(keyOf(copy.record as VersionRecord)), copy]));
-      const end = copies.at(-1)?.record;
+      const end = isLast ? undefined : copies.at(-1)?.record;
       for await (const page of this.local.pages({ after, last: end === undefined ? bounds.last : keyOf(end) })) {
         for (const own of page) {
           if (kindsOf({ own, home: homes.get(hex(own.key)) ?? absent }).length > 0) yield nameOf(own.record);

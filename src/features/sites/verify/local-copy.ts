@@ -18,7 +18,8 @@ import {
 } from '../../../store/catalog/records/version.ts';
 import { findRepair } from '../../../store/catalog/repair-queue.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
-import type { Entry } from '../../../store/kv/kv.ts';
+import type { Entry, Kv } from '../../../store/kv/kv.ts';
+import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import { decodeNode, walkContent } from '../../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../../store/replica/block-store.ts';
 import { rangeAfter } from '../link/serve-links.ts';
@@ -34,19 +35,21 @@ const checksAtOnce = 16;
 
 export class LocalCopy {
   readonly #parts: SiteParts;
+  readonly #kv: Kv;
   readonly #bucket: BucketId;
   readonly #call: CallOptions;
   #hasQueue: Promise<boolean> | undefined;
 
   constructor(parts: SiteParts, bucket: BucketId, { signal }: CallOptions) {
     this.#parts = parts;
+    this.#kv = withRetriedReads(parts.context.kv, parts.context.clock);
     this.#bucket = bucket;
     this.#call = { signal };
   }
 
   /** Yields the first `limit` versions within the bounds, in key order. */
   async *pages({ after, last }: Bounds, limit = Number.POSITIVE_INFINITY): AsyncGenerator<readonly Listed[]> {
-    const { kv } = this.#parts.context;
+    const kv = this.#kv;
     const all = rangeAfter(versionsIn(this.#bucket), after);
     const to = last === undefined || compareBytes(last, all.to) >= 0 ? all.to : successor(last);
     for (let [from, left] = [all.from, limit]; left > 0 && compareBytes(from, to) < 0; ) {
@@ -92,7 +95,7 @@ export class LocalCopy {
 
   /** The version is read before the tombstone, because a removal in between replaces the former with the latter. */
   async inspect(name: VersionName): Promise<VersionCopy> {
-    const { kv } = this.#parts.context;
+    const kv = this.#kv;
     const record = (await readRecord(kv, versionCodec, versionKey(this.#bucket, name), this.#call))?.record;
     if (record !== undefined) return { record, isRemoved: false, hasLostBlocks: await this.#hasLostBlocks(record) };
     const isRemoved = (await kv.get(tombstoneKey(this.#bucket, name), this.#call)) !== undefined;
@@ -141,7 +144,7 @@ export class LocalCopy {
 
   /** Whether the block awaits repair. A damaged block is queued before any node knows that it has no good copy. */
   async #isQueued(block: BlockLocation): Promise<boolean> {
-    const { kv } = this.#parts.context;
+    const kv = this.#kv;
     this.#hasQueue ??= kv.range({ ...allRepairs, limit: 1 }, this.#call).then(({ entries }) => entries.length > 0);
     return (await this.#hasQueue) && (await findRepair(kv, block, this.#call)) !== undefined;
   }

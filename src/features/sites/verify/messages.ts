@@ -42,11 +42,11 @@ const copyFields = {
 export type VersionCopy = RecordOf<typeof copyFields>;
 const copiesField = listField(recordField(defineRecord('copy of a version', 1, copyFields)));
 
-/** Returns the first versions within the bounds. An empty page means that there are no more. */
+/** Returns the first versions within the bounds. */
 export const listRange = question(
   'verify-list',
   { ...bucketFields, ...boundsFields },
-  { copies: required(1, copiesField) },
+  { copies: required(1, copiesField), isLast: required(2, flagField) },
 );
 
 /** Describes the named versions. If they are large, the answer has only the first ones. */

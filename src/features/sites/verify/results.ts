@@ -3,13 +3,14 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { LastVerification, Verification } from '../../../clients/admin/verification.ts';
 import {
+  type VerificationPosition,
   type VerificationRecord,
   verificationCodec,
   verificationKey,
   verificationsOf,
 } from '../../../store/catalog/records/verification.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import { absent, asRead, readRecord, scanRecords, transact } from '../../../store/catalog/stored.ts';
+import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { SiteParts } from '../parts.ts';
 
 /** A verification that has failed is tried again after this time, or after a period if that is shorter. */
@@ -38,6 +39,21 @@ export function storeResult(parts: SiteParts, bucket: ReplicatedBucket, outcome:
     return { commit: { expect: [asRead(key, stored)], put }, value: undefined };
   };
   return transact(kv, attempt, options);
+}
+
+/** Returns where the scheduled verification continues, and a function that stores how far it has come. */
+export async function openPosition({ context: { kv } }: SiteParts, { id, sites }: ReplicatedBucket, call: CallOptions) {
+  const { self, home, epoch } = sites;
+  const read = () => readRecord(kv, verificationCodec, verificationKey(id, self), call);
+  const { position, sinceMs } = (await read())?.record ?? {};
+  const save = async (reached: Omit<VerificationPosition, 'home' | 'epoch'>) => {
+    const stored = await read();
+    // A verification on request may have ended the period.
+    if (stored === undefined || stored.record.sinceMs !== sinceMs) return;
+    const value = verificationCodec.encode({ ...stored.record, position: { ...reached, home, epoch } });
+    await kv.commit({ expect: [unchanged(stored)], put: [{ key: stored.key, value }] }, call);
+  };
+  return { start: position?.home === home && position.epoch === epoch ? position : undefined, save };
 }
 
 function firstRecord({ wallMs }: SiteParts, replica: string): VerificationRecord {

@@ -61,8 +61,13 @@ export function serveVerification(parts: SiteParts): PeerMethod[] {
       return { areEqual };
     }),
     serving(listRange, async (bounds, { local }) => {
-      const pages = await Array.fromAsync(local.pages(bounds, versionsPerList));
-      return { copies: firstThatFit(pages.flat()) };
+      const copies: VersionCopy[] = [];
+      for await (const page of local.pages(bounds, versionsPerList)) {
+        copies.push(...page);
+        const fitting = firstThatFit(copies);
+        if (fitting.length < copies.length) return { copies: fitting, isLast: false };
+      }
+      return { copies, isLast: copies.length < versionsPerList };
     }),
     serving(inspectVersions, async ({ versions }, { local }) => ({
       copies: firstThatFit(await local.inspectAll(versions)),

@@ -1,9 +1,8 @@
 /** Connects verification to a site. Most of its code is loaded only when it first runs. */
 
 import { present } from '../../../base/assert.ts';
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
+import type { ProgressOptions } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { PeerMethod } from '../peers.ts';
 import { keepSchedule } from './results.ts';
@@ -37,9 +36,9 @@ export function verificationMethods(parts: SiteParts): PeerMethod[] {
 }
 
 /** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
-export async function verifyWhatIsDue(parts: SiteParts, options: CallOptions): Promise<void> {
-  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
+export async function verifyWhatIsDue(parts: SiteParts, options: ProgressOptions): Promise<void> {
+  for (const bucket of await parts.context.buckets.where(isReplicated, options)) {
     if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
-    await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false });
+    await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false, isScheduled: true });
   }
 }

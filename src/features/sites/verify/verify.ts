@@ -8,15 +8,14 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { Difference, Verification } from '../../../clients/admin/verification.ts';
-import { findBucket, listBuckets } from '../../../store/catalog/buckets.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../store/catalog/stamps.ts';
 import { Candidates } from '../bases/candidates.ts';
 import { idOf } from '../core/merge.ts';
 import { Inbound, LinkRun } from '../link/link-run.ts';
-import type { ProgressOptions } from '../long-calls.ts';
-import { askLong } from '../long-calls.ts';
+import { askLong, type ProgressOptions } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { VerifyRequest } from '../replication.ts';
 import type { Partner } from '../roles/agree.ts';
@@ -24,9 +23,10 @@ import { Comparison, inBatches } from './compare.ts';
 import { compareSettings, describePair, kindsOf, type Pair } from './differences.ts';
 import { compareRanges, type Outcome, reportVerification, runVerification } from './messages.ts';
 import { repairSettings, repairVersion } from './repair.ts';
-import { storeResult } from './results.ts';
+import { openPosition, storeResult } from './results.ts';
 
-type VerifyOptions = ProgressOptions & { readonly repair: boolean };
+/** Only a scheduled verification continues an earlier one, because a command must list all differences. */
+type VerifyOptions = ProgressOptions & { readonly repair: boolean; readonly isScheduled?: boolean };
 
 const suspectsAtOnce = 256;
 const copiesAtOnce = 8;
@@ -72,7 +72,8 @@ async function chooseReplicas({ context, readGroup }: SiteParts, { site, bucket 
     throw new CopysetError('request.invalid', `This is site ${site}. Name the site to compare it with`);
   if (site !== undefined && !sites.some(({ name }) => name === site))
     throw new CopysetError('not_found', `The group has no site ${site}; \`copyset site ls\` lists its sites`);
-  const buckets = bucket === undefined ? await listBuckets(kv, call) : [(await findBucket(kv, bucket, call)).record];
+  const buckets =
+    bucket === undefined ? await context.buckets.all(call) : [(await findBucket(kv, bucket, call)).record];
   const chosen = buckets
     .filter(isReplicated)
     .filter((each) => site === undefined || sitesOf(each.sites).includes(site))
@@ -115,21 +116,34 @@ export async function verifyOwnCopy(parts: SiteParts, bucket: ReplicatedBucket, 
   return outcome;
 }
 
-async function compare(home: Partner, tally: Tally, { repair, signal, onProgress }: VerifyOptions): Promise<undefined> {
+async function compare(home: Partner, tally: Tally, options: VerifyOptions): Promise<undefined> {
+  const { parts, bucket } = home;
+  const { repair, isScheduled = false, signal, onProgress } = options;
   // The first call fails at once if the home is unreachable or too old.
   await askLong(home, compareRanges, { ranges: [] }, { signal });
   const comparison = new Comparison(await runBeside(home, { signal }));
   await comparison.settle();
-  await verifySettings(comparison, tally, repair);
-  const suspects = comparison.search((versions) => {
+  const position = isScheduled ? await openPosition(parts, bucket, { signal }) : undefined;
+  if (position?.start === undefined) await verifySettings(comparison, tally, repair);
+  else tally.continueFrom(position.start);
+  using job = parts.jobs?.show({
+    kind: 'site-verify',
+    bucket: bucket.name,
+    unit: 'records',
+    inBackground: isScheduled,
+  });
+  job?.advance(tally.versions);
+  for await (const { suspects, versions, last } of comparison.search(position?.start?.after)) {
+    for await (const names of inBatches(suspects, suspectsAtOnce)) {
+      if (repair) await comparison.run.confirmSource();
+      const pairs = await comparison.confirm(names);
+      const differences = repair ? await repairAll(comparison, pairs) : pairs.map((pair) => differenceOf(pair, bucket));
+      for (const difference of differences) tally.add(difference);
+    }
     tally.versions += versions;
     onProgress?.(tally.versions);
-  });
-  for await (const names of inBatches(suspects, suspectsAtOnce)) {
-    if (repair) await comparison.run.confirmSource();
-    const pairs = await comparison.confirm(names);
-    const describe = (pair: Pair) => differenceOf(pair, home.bucket);
-    for (const difference of repair ? await repairAll(comparison, pairs) : pairs.map(describe)) tally.add(difference);
+    job?.advance(versions);
+    if (last !== undefined) await position?.save({ ...tally.outcome(), after: last }).catch(throwIfBug);
   }
   // The link may have stopped meanwhile.
   await comparison.settle();
@@ -164,6 +178,11 @@ class Tally {
   versions = 0;
   readonly #left = { count: 0, listed: [] as Difference[] };
   readonly #repaired = { count: 0, listed: [] as Difference[] };
+
+  continueFrom({ versions, found }: Pick<Outcome, 'versions' | 'found'>): void {
+    this.versions = versions;
+    this.#left.count = found;
+  }
 
   add(difference: Difference): void {
     const group = difference.isRepaired ? this.#repaired : this.#left;

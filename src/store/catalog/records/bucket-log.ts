@@ -73,6 +73,11 @@ export function logHeadKey(bucket: BucketId): Uint8Array {
 
 export const allLogHeads = rangeOf('logHead');
 
+const appendCodec = defineRecord('append to a log', 1, {
+  bucket: required(1, idField<BucketId>()),
+  number: required(2, uintField),
+});
+
 /** Every cursor begins with a revision (cursor.ts). The catalog keeps its change log after that revision. */
 const cursorFields = {
   /** All changes up to this revision are logged. Invariant: within a generation, the cursor never moves back. */
@@ -83,6 +88,8 @@ const cursorFields = {
   generation: required(3, idField<string>()),
   /** Everything that was committed before this time is logged. */
   coveredMs: required(4, uintField),
+  /** The logs that have grown most recently, each with the number of its last append, in ascending order. */
+  recent: optional(5, listField(recordField(appendCodec))),
 };
 
 /** How far the writer of the bucket logs has read the catalog's change log. */

@@ -53,3 +53,16 @@ export function membersOf(edgeId: string): KeyRange {
 export function readMembers(kv: Kv, edgeId: string, options: CallOptions): Promise<MemberRecord[]> {
   return collectRecords(kv, memberCodec, membersOf(edgeId), options);
 }
+
+/** Returns the ids of the edges that have members. */
+export async function findFleets(kv: Kv, options: CallOptions): Promise<string[]> {
+  const all = rangeOf('edge', textKey('m'));
+  const ids: string[] = [];
+  for (let { from } = all; ; ) {
+    const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
+    if (first === undefined) return ids;
+    const [id = ''] = Buffer.from(first.key.subarray(all.from.byteLength)).toString().split('/');
+    ids.push(id);
+    from = membersOf(id).to;
+  }
+}

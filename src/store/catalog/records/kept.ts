@@ -58,6 +58,8 @@ const tallyFields = {
   /** The number and the size of the kept versions. */
   versions: required(2, uintField),
   bytes: required(3, uintField),
+  /** The space that their records take in the catalog. */
+  recordBytes: required(8, uintField),
   /** No kept version was removed before this time. */
   oldestMs: optional(4, uintField),
   /** When a version was last given up early, or not kept at all, for lack of space. */
@@ -77,3 +79,7 @@ export function tallyKey(bucket: BucketId): Uint8Array {
 }
 
 export const allTallies = rangeOf('undo', tallyPart);
+
+export function recordBytesOf({ key, value }: Put): number {
+  return key.byteLength + value.byteLength;
+}

@@ -32,6 +32,10 @@ const scanFields = {
   /** The next two fields estimate what the phase `add` still has to compare. */
   leftVersions: required(4, uintField),
   leftBytes: required(5, uintField),
+  /** The copy was empty when the scan began. Such a scan may follow the log before the replay, up to `seen`. */
+  isFirst: optional(6, flagField),
+  /** The phase `check` has counted the source's versions up to this catalog key. */
+  countedTo: optional(7, bytesField),
 };
 
 export type ScanState = RecordOf<typeof scanFields>;
@@ -54,7 +58,7 @@ const linkFields = {
   applied: optional(2, logPositionField),
   /**
    * How many changes of the batch after `applied` are applied, too. A batch can need several commits. Invariant: the
-   * number is 0 if the link has no position, and during a scan until the replay.
+   * number is 0 if the link has no position, and until the replay of a scan that is not the first.
    */
   appliedOfNext: required(3, uintField),
   /**

@@ -11,6 +11,8 @@ const fields = {
   changes: required(3, uintField),
   removals: required(4, uintField),
   bytes: required(5, uintField),
+  /** The running total of the space that the batches take in the catalog. It is an estimate. */
+  recordBytes: required(6, uintField),
 };
 
 export type LogPosition = RecordOf<typeof fields>;

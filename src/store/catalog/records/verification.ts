@@ -3,9 +3,22 @@
  * features/sites/verify/results.ts.
  */
 import type { BucketId } from '../../../base/ids.ts';
-import { textField, uintField } from '../codec/fields.ts';
+import { bytesField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const positionFields = {
+  /** The catalog key of the last version that was compared. */
+  after: required(1, bytesField),
+  /** The versions and the differences up to there. */
+  versions: required(2, uintField),
+  found: required(3, uintField),
+  /** The position counts only for this home and epoch. */
+  home: required(4, textField),
+  epoch: required(5, uintField),
+};
+
+export type VerificationPosition = RecordOf<typeof positionFields>;
 
 const fields = {
   replica: required(1, textField),
@@ -19,6 +32,8 @@ const fields = {
   /** The next two fields describe a later one that has failed. */
   failedAtMs: optional(7, uintField),
   error: optional(8, textField),
+  /** In the replica, how far the scheduled verification of this period has come. */
+  position: optional(9, recordField(defineRecord('position of a verification', 1, positionFields))),
 };
 
 export type VerificationRecord = RecordOf<typeof fields>;
