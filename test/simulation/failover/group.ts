@@ -16,7 +16,7 @@ import type { ObjectStore } from '../../../src/store/object/store.ts';
 import type { Running, SimSite } from '../sites/site.ts';
 import { bucket, World, type WorldOptions } from '../sites/world.ts';
 import { Tally } from '../tally.ts';
-import { Ledger } from './ledger.ts';
+import { identityOf, Ledger } from './ledger.ts';
 import { Membership } from './membership.ts';
 import type { Request } from './risks.ts';
 
@@ -116,7 +116,7 @@ export class Group {
   async send<T>(request: Request, work: (store: ObjectStore, options: CallOptions) => Promise<T>, maxMs?: number) {
     const send = (node: Replication, options: CallOptions, { context }: Running) => {
       const kv = withCommit(context.kv, (commit, call) => {
-        this.ledger.requests.set(commit, request);
+        this.ledger.requests.set(identityOf(commit), request);
         return context.kv.commit(commit, call);
       });
       return work(node.guard(createObjectStore({ ...context, kv })), options);

@@ -64,7 +64,8 @@ export class Ledger {
   wasChangeForced = false;
   isInGroupOf: (site: string, other: string) => boolean = () => true;
   isForcedOut: (site: string) => boolean = () => false;
-  readonly requests = new WeakMap<Commit, Request>();
+  /** The keys are those of `identityOf`. */
+  readonly requests = new WeakMap<object, Request>();
   readonly written = new WeakMap<Request, Version>();
   readonly #versions = new Map<string, Version>();
   readonly #sites = new Map<string, Holdings>();
@@ -113,7 +114,7 @@ export class Ledger {
   }
 
   onCommit(site: string, commit: Commit): void {
-    const request = this.requests.get(commit);
+    const request = this.requests.get(identityOf(commit));
     const setAside = new Set<string>();
     for (const put of commit.put ?? []) {
       const id = this.holdingsOf(site).bucket?.id;
@@ -310,4 +311,9 @@ function nameOf({ key, stamp, site }: VersionRecord): string {
 /** Makes the ids in a trace short. */
 function shorten(_field: string, value: unknown): unknown {
   return typeof value === 'string' && /^[0-9a-f]{16}$/.test(value) ? value.slice(0, 4) : value;
+}
+
+/** A wrapper of the catalog may copy a commit to add records, but it keeps the first one. */
+export function identityOf(commit: Commit): object {
+  return commit.put?.[0] ?? commit;
 }
