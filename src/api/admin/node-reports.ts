@@ -14,16 +14,7 @@ import type { ServiceParts } from './service-parts.ts';
 const maxReportedBlocks = 5_000;
 
 export function ownReport(parts: ServiceParts): NodeReport {
-  const {
-    jobs,
-    positions,
-    garbageObstacle,
-    observations,
-    storage,
-    cluster,
-    directory,
-    memoryBytes: budgetBytes,
-  } = parts;
+  const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = parts;
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
