@@ -1,6 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
-import { type Clock, deadline, settlesWithin, systemClock } from './clock.ts';
+import { SimTime } from '../../test/support/sim-clock.ts';
+import { type Clock, deadline, idleDeadline, settlesWithin, systemClock } from './clock.ts';
 
 /** The timer runs when the test calls `tick`. */
 function stoppedClock(): Clock & { tick(): void } {
@@ -72,4 +73,21 @@ test('a finished sleep leaves no listener; an aborted signal ends it at once', a
   await expect(systemClock.sleep(60_000, { signal: AbortSignal.abort() })).rejects.toMatchObject({
     code: 'request.aborted',
   });
+});
+
+test('an idle deadline passes only when it is no longer renewed', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  using limit = idleDeadline(clock, 100, 'reading');
+  const isOverAfter = (ms: number) =>
+    time.run(
+      clock.sleep(ms).then(() => limit.signal.aborted),
+      10_000,
+      'the pause',
+    );
+  for (let step = 0; step < 3; step++) {
+    expect(await isOverAfter(90)).toBe(false);
+    limit.renew();
+  }
+  expect(await isOverAfter(110)).toBe(true);
 });

@@ -104,3 +104,20 @@ export function deadline(clock: Clock, ms: number, what: string, { signal }: Cal
   const expired = new LinkedAbort(signal, cancel);
   return expired;
 }
+
+/** Works like `deadline`, but each call of `renew` starts the time again. */
+export function idleDeadline(
+  clock: Clock,
+  ms: number,
+  what: string,
+  { signal }: CallOptions = {},
+): Deadline & { readonly renew: () => void } {
+  const expire = () => expired.abort(new CopysetError('timeout', `${what} made no progress for ${ms} ms`));
+  let cancel = clock.timer(ms, expire);
+  const expired = new LinkedAbort(signal, () => cancel());
+  const renew = () => {
+    cancel();
+    if (!expired.signal.aborted) cancel = clock.timer(ms, expire);
+  };
+  return Object.assign(expired, { renew });
+}

@@ -22,6 +22,7 @@ const storageJobs: readonly JobKind[] = [
   'repair',
   'move',
   'cut-tensors',
+  'quota-count',
   'hub-cleanup',
   'drain',
   'retire',

@@ -9,9 +9,10 @@ import type { BucketService, BucketStatus } from '../../clients/admin/contract.t
 import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
-import { setQuota } from '../../store/catalog/quotas.ts';
+import { requestQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
+import { countForQuota } from '../../store/maintenance/pending-quotas.ts';
 import { changeBucket } from '../../store/object/buckets.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
@@ -82,7 +83,8 @@ export function bucketService(
     setQuota: async ({ bucket, bytes }, options) => {
       if (bytes !== undefined && !(Number.isSafeInteger(bytes) && bytes >= 0))
         throw new CopysetError('request.invalid', `A quota is a whole number of bytes, not ${bytes}`);
-      await setQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
+      const state = await requestQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
+      if (state === 'pending') await countForQuota(storage.context, parts.jobs, bucket, options ?? {});
       return read(bucket, options);
     },
     listHubNamespaces: async ({ bucket }, options) =>

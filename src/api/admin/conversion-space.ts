@@ -9,6 +9,7 @@ import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.t
 import { allMoves, moveCodec } from '../../store/catalog/records/move.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { collectRecords, scanRecords } from '../../store/catalog/stored.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type ClassLayout, printClass } from '../../store/layout/layout.ts';
 import { slotsNeeded } from '../../store/replica/core/spare.ts';
 import { clientReserveOf } from '../../store/replica/nearly-full.ts';
@@ -85,7 +86,9 @@ async function runningConversions({ context: { kv } }: Storage, call: CallOption
 async function countBacklog({ context }: Storage, conversion: Conversion, call: CallOptions): Promise<Backlog> {
   const bytesByClass = new Map<number, number>();
   let largestBytes = 0;
-  for await (const { record } of scanRecords(context.kv, versionCodec, versionsIn(conversion.id), call)) {
+  const kv = withRetriedReads(context.kv, context.clock);
+  const decoder = versionCodec.only('isDeleteMarker', 'classId', 'bytes');
+  for await (const { record } of scanRecords(kv, decoder, versionsIn(conversion.id), call)) {
     if (record.isDeleteMarker || record.classId === conversion.classId) continue;
     bytesByClass.set(record.classId, (bytesByClass.get(record.classId) ?? 0) + record.bytes);
     largestBytes = Math.max(largestBytes, record.bytes);

@@ -5,6 +5,7 @@ export type JobKind =
   | 'repair'
   | 'move'
   | 'cut-tensors'
+  | 'quota-count'
   | 'hub-cleanup'
   | 'drain'
   | 'retire'

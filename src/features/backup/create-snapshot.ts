@@ -4,21 +4,21 @@
  *
  * 1. It copies the catalog's records to a scratch file. A *base* scans all records, and then applies the changes that
  *    were made meanwhile. An *increment* reads only the changes since the last snapshot. Then it copies the blocks that
- *    the repository lacks. Some may have been collected by now; that does not matter yet.
+ *    the repository lacks. Some may have been collected by now; that does not matter yet. All the while it follows
+ *    the change log. If the round was long, it is repeated for what has changed meanwhile.
  * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
  *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
  *
  * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
- * document.
+ * document. It leaves a cursor in the change log for the next increment.
  */
 
-import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
-import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
@@ -26,30 +26,47 @@ import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { isRestored } from '../../store/catalog/copy-catalog.ts';
 import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
-import { type KeyRange, scanRecords } from '../../store/catalog/stored.ts';
+import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
-import { NeededKeys } from './needed-keys.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
+import { measure, vanished } from './totals.ts';
 import { type Source, takeWriteAccess, type WriteAccess, type WriteAccessOptions } from './write-access.ts';
 
 export type CreateOptions = WorkOptions &
   WriteAccessOptions & {
     readonly scope: Snapshot['scope'];
+    /** Only tests set this. */
+    readonly limits?: Partial<typeof defaultLimits>;
   };
 
-/** A restore applies all increments since the base, so a new base is made at these limits. */
-const maxIncrements = 200;
+const defaultLimits = {
+  /**
+   * A restore applies all increments since the base. So a new base is made when they have as many segments as the base,
+   * and at least this many. The cost of bases is then in proportion to that of the increments.
+   */
+  addedSegments: 200,
+  /** From this size on, increments leave the checks of the whole catalog and the whole index to bases and pruning. */
+  largeVersions: 100_000,
+  /** An increment reads this much of the segments that it builds on, and another part each time. */
+  checkedBytes: 16 * MiB,
+  followEveryMs: 10_000,
+};
+/** Round 1 is repeated while it takes longer than this, so that round 2 is short. */
+const repeats = { aboveMs: 60_000, max: 5 };
+/** Beyond this many revisions for each segment, a scan is cheaper than the change log. */
+const maxLagPerSegment = 10_000;
+const maxRetriedVersions = 1_000;
 const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
 const recordsPerPage = 1_000;
 const segmentBytes = MiB;
 const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
 /** If a block of this size is in the page cache, reading it at once costs far less than using the thread pool. */
 const maxSyncReadBytes = 32 * KiB;
-const cursorName = 'backup';
 const storeKinds = ['bucket', 'accessKey', 'object'] as const;
 const sizeDecoder = versionCodec.only('bytes');
 
@@ -64,7 +81,7 @@ const undated: Dates = { laterMs: 0, earlierMs: 0 };
  */
 export async function createSnapshot(
   repository: Repository,
-  source: Source,
+  store: Source,
   options: CreateOptions,
 ): Promise<{
   readonly snapshot: Snapshot;
@@ -72,19 +89,21 @@ export async function createSnapshot(
   readonly unreadable: readonly Damage[];
 }> {
   const call = { signal: options.signal };
-  const access = await takeWriteAccess(repository, source, options);
+  const source = { ...store, kv: withRetriedReads(store.kv, repository.clock) };
+  const { largeVersions } = { ...defaultLimits, ...options.limits };
+  const isLarge = (snapshot: Snapshot | undefined) => snapshot !== undefined && snapshot.versions >= largeVersions;
+  const access = await takeWriteAccess(repository, source, { ...options, isQuickAfter: isLarge });
   if (options.scope === 'store') await repository.keepReserve(call);
   const confirm = await beginReads(source.kv, call);
-  using run = new Run(repository, source, options);
+  await using run = new Run(repository, source, options);
   try {
     await run.begin(access);
-    await run.copyBlocks();
-    await run.surveyCatalog();
+    await run.copyMostBlocks();
     const endWrite = source.writes.begin();
     try {
       run.records.round += 1;
       await run.advance();
-      await run.copyBlocks();
+      await run.copyBlocks({ followsLog: false });
     } finally {
       endWrite();
     }
@@ -92,11 +111,13 @@ export async function createSnapshot(
     await run.writer.settled();
   }
   const { snapshot, moment, unreadable } = await run.describe(access);
-  // A snapshot that lacks records would let pruning delete those that have them. The increments of a catalog's copy
-  // are too frequent to confirm, and drop only the records that the change log names.
-  if (options.scope === 'store' || snapshot.increments === 0) await confirm();
+  // A snapshot that lacks records would let pruning delete those that have them. An increment drops only the
+  // records that the change log names, so it is confirmed only where that is cheap and rare.
+  if (snapshot.increments === 0 || (options.scope === 'store' && !isLarge(snapshot))) {
+    await confirm();
+    await repository.index.verify(() => repository.pause(call));
+  }
   const name = `snapshots/${snapshot.id}`;
-  await repository.index.verify(() => repository.pause(call));
   await requireFiles(repository, snapshot, call);
   await access.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
@@ -107,20 +128,19 @@ export async function createSnapshot(
       if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
       throw error;
     });
+  await run.leaveCursor(snapshot);
   return { snapshot, earlier: access.snapshots, unreadable };
 }
 
 /** Rejects with `format.damaged` if something without write access has deleted files while the backup was running. */
-async function requireFiles({ files, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
+async function requireFiles(repository: Repository, { segments }: Snapshot, options: CallOptions) {
+  const { packs, documents } = repository;
   const stored = await documents.list('catalog', options);
   const lost = [
     ...segments.map((id) => `catalog/${id}`).filter((name) => !stored.has(name)),
     ...(await packs.findVanished(options)),
   ];
-  if (lost.length === 0) return;
-  throw new CopysetError('format.damaged', `${lost[0]} disappeared from ${files.url} during the backup`, {
-    details: { hint: 'check that no other store and no lifecycle rule deletes files there' },
-  });
+  if (lost[0] !== undefined) throw vanished(repository, lost[0]);
 }
 
 class Run {
@@ -129,18 +149,24 @@ class Run {
   readonly #repository: Repository;
   readonly #source: Source;
   readonly #options: CreateOptions;
+  readonly #limits: typeof defaultLimits;
+  readonly #cursor: string;
   readonly #call: CallOptions;
   readonly #progress = { done: 0, total: 0 };
   /** The snapshot to which the records are an increment. */
   #parent: Snapshot | undefined;
-  /** What `surveyCatalog` has found. */
-  #surveyed: Survey | undefined;
+  /** Whether the cursor belongs to this run. During an increment it stays at the parent, in case the run fails. */
+  #ownsCursor = false;
+  #followedAtMs: number;
   #moment: Moment = { revision: 0, incarnation: '', dates: undated };
 
   constructor(repository: Repository, source: Source, options: CreateOptions) {
     this.#repository = repository;
     this.#source = source;
     this.#options = options;
+    this.#limits = { ...defaultLimits, ...options.limits };
+    this.#cursor = `backup ${repository.files.url}`;
+    this.#followedAtMs = repository.clock.monotonicMs();
     this.#call = { signal: options.signal };
     this.records = new Records(repository);
     this.writer = repository.packs.writer(this.#call);
@@ -149,23 +175,35 @@ class Run {
   async begin({ snapshots, last }: WriteAccess): Promise<void> {
     const parent = snapshots.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
-    const hasSamePacks = last.packs === this.#repository.packs.digest();
+    const hasSamePacks = this.#repository.packs.stillHas(last.packs);
     if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
     this.#parent = parent;
     this.#moment = { revision, incarnation, dates: undated };
+    for (const key of parent.unreadableKeys ?? []) {
+      const version = await this.#source.kv.get(key, this.#call);
+      if (version !== undefined) await this.#apply([version]);
+    }
     await this.advance();
   }
 
   /** An increment trusts that the repository has everything that its parent needs. */
-  async #canBuildOn({ scope, unreadable, increments, baseAtMs, segments }: Snapshot): Promise<boolean> {
+  async #canBuildOn(parent: Snapshot): Promise<boolean> {
+    const { scope, unreadable, unreadableKeys = [], baseAtMs, segments, baseSegments = segments.length } = parent;
     const { documents } = this.#repository;
-    if (scope !== this.#options.scope || unreadable > 0) return false;
-    if (increments >= maxIncrements || Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
+    if (scope !== this.#options.scope || unreadable > unreadableKeys.length) return false;
+    if (segments.length - baseSegments >= Math.max(this.#limits.addedSegments, baseSegments)) return false;
+    if (Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
     const stored = await documents.list('catalog', this.#call);
     if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
     // A copy of the catalog is made every minute, which is too often to read the previous one.
-    for (const id of scope === 'store' ? segments : [])
-      if ((await documents.read(`catalog/${id}`, this.#call)).content === undefined) return false;
+    if (scope !== 'store') return true;
+    const { checkedBytes } = this.#limits;
+    const first = parent.increments * Math.ceil(checkedBytes / segmentBytes);
+    for (let [at, bytes] = [0, 0]; at < segments.length && bytes < checkedBytes; at++) {
+      const { content } = await documents.read(`catalog/${segments[(first + at) % segments.length]}`, this.#call);
+      if (content === undefined) return false;
+      bytes += content.byteLength;
+    }
     return true;
   }
 
@@ -182,22 +220,48 @@ class Run {
   async #scan(): Promise<void> {
     const { kv } = this.#source;
     const ranges = this.#options.scope === 'store' ? storeKinds.map((kind) => rangeOf(kind)) : [everything];
-    const reader = `${cursorName} ${this.#repository.files.url}`;
-    try {
-      do {
-        this.records.clear();
-        this.#parent = undefined;
-        const { incarnation } = await kv.status(this.#call);
-        this.#moment = { revision: await openCursor(kv, reader, this.#call), incarnation, dates: undated };
-        for (const range of ranges) for await (const page of pagesOf(kv, range, this.#call)) this.#apply(page);
-      } while (!(await this.#applyChanges()));
-    } finally {
-      await removeCursor(kv, reader).catch(throwIfBug);
-    }
+    this.#ownsCursor = true;
+    do {
+      this.records.clear();
+      this.#parent = undefined;
+      const { incarnation } = await kv.status(this.#call);
+      this.#moment = { revision: await openCursor(kv, this.#cursor, this.#call), incarnation, dates: undated };
+      for (const range of ranges) {
+        for await (const page of pagesOf(kv, range, this.#call)) {
+          await this.#apply(page);
+          if (this.#isFollowDue()) await this.#followLog(this.records.round);
+        }
+      }
+    } while (!(await this.#applyChanges()));
+  }
+
+  #isFollowDue(): boolean {
+    return this.#repository.clock.monotonicMs() - this.#followedAtMs >= this.#limits.followEveryMs;
+  }
+
+  /** Reads the log before it is trimmed. If that is no longer possible, the next `#applyChanges` notices it too. */
+  async #followLog(round: number): Promise<void> {
+    await this.#applyChanges(round).catch((error: unknown) => {
+      if (!isCopysetError(error, 'kv.compacted')) throw error;
+    });
+    if (this.#ownsCursor) await this.#moveCursor({});
+    this.#followedAtMs = this.#repository.clock.monotonicMs();
+    this.#options.onProgress?.({ ...this.#progress });
+  }
+
+  async leaveCursor({ segments }: Snapshot): Promise<void> {
+    this.#ownsCursor = false;
+    await this.#moveCursor({ maxLag: maxLagPerSegment * segments.length });
+  }
+
+  /** A cursor that could not be moved only keeps more of the log. */
+  async #moveCursor(rules: { readonly maxLag?: number }): Promise<void> {
+    const options = { ...this.#call, ...rules, from: this.#moment.revision };
+    await openCursor(this.#source.kv, this.#cursor, options).catch(throwIfBug);
   }
 
   /** Resolves with false if the catalog may have lost revisions. */
-  async #applyChanges(): Promise<boolean> {
+  async #applyChanges(round = this.records.round): Promise<boolean> {
     const { kv, stamps } = this.#source;
     const dates = { laterMs: stamps.nowMs(), earlierMs: stamps.passedMs() };
     const { revision: end, incarnation } = await kv.status(this.#call);
@@ -205,19 +269,33 @@ class Run {
     if (incarnation !== this.#moment.incarnation || end < revision) return false;
     while (revision < end) {
       const changes = await kv.changes(revision, recordsPerPage, this.#call);
-      this.#apply(changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key }))]));
+      const records = changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key }))]);
+      await this.#apply(records, round);
       revision = changes.at(-1)?.revision ?? end;
     }
     this.#moment = { revision, incarnation, dates };
     return (await kv.status(this.#call)).incarnation === incarnation;
   }
 
-  #apply(records: readonly ChangedRecord[]): void {
-    this.records.apply(records.filter(({ key }) => isInScope(key, this.#options.scope)));
+  #apply(records: readonly ChangedRecord[], round = this.records.round): Promise<void> {
+    const inScope = records.filter(({ key }) => isInScope(key, this.#options.scope));
+    return this.records.apply(inScope, this.#call, round);
   }
 
-  /** Copies the blocks of this round's versions. A version that cannot be read moves to the next round. */
-  async copyBlocks(): Promise<void> {
+  /** Round 1, with its repetitions. */
+  async copyMostBlocks(): Promise<void> {
+    const { clock } = this.#repository;
+    for (;;) {
+      const beganMs = clock.monotonicMs();
+      await this.copyBlocks({ followsLog: true });
+      if (clock.monotonicMs() - beganMs <= repeats.aboveMs || this.records.round === repeats.max) return;
+      this.records.round += 1;
+      await this.advance();
+    }
+  }
+
+  /** Copies the blocks of this round's versions. A version that changes or cannot be read moves to the next round. */
+  async copyBlocks({ followsLog }: { readonly followsLog: boolean }): Promise<void> {
     if (this.#options.scope !== 'store') return;
     const { packs } = this.#repository;
     const inRound = { ...this.#call, round: this.records.round };
@@ -236,16 +314,19 @@ class Run {
       this.#options.onProgress?.({ ...this.#progress });
     };
     const bounds = { ...copyBounds, bytesOf: ({ block }: Needed) => block.bytes };
-    await eachBounded(this.#neededBy(this.records.existing(allVersions, inRound)), bounds, copy, this.#call);
+    const needed = this.#neededBy(this.records.existing(allVersions, inRound), followsLog);
+    await eachBounded(needed, bounds, copy, this.#call);
     await this.writer.flush();
   }
 
-  async *#neededBy(versions: AsyncIterable<Put>): AsyncGenerator<Needed> {
+  async *#neededBy(versions: AsyncIterable<Put>, followsLog: boolean): AsyncGenerator<Needed> {
     for await (const version of versions) {
       const content = contentDecoder.decode(version.value);
       const { classId } = content;
-      for await (const block of blocksOf(content, (name) => this.#read({ name, classId })))
+      for await (const block of blocksOf(content, (name) => this.#read({ name, classId }))) {
         yield { version, classId, block };
+        if (followsLog && this.#isFollowDue()) await this.#followLog(this.records.round + 1);
+      }
     }
   }
 
@@ -268,15 +349,19 @@ class Run {
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
-  async describe({ snapshots }: WriteAccess) {
+  async describe({ snapshots, last, commit }: WriteAccess) {
     const { storeId, account, kv } = this.#source;
     const { scope } = this.#options;
     const parent = this.#parent;
     const damage = new DamageList();
+    const unreadableKeys: Uint8Array[] = [];
     const names = new Map((await listBuckets(kv, this.#call)).map(({ id, name }) => [id, name]));
-    for await (const version of this.records.existing(allVersions, { ...this.#call, round: this.records.round + 1 }))
+    for await (const version of this.records.existing(allVersions, { ...this.#call, round: this.records.round + 1 })) {
       damage.add(version, names, 'the store cannot read its data');
-    const { segments, bytes } = await this.#writeSegments();
+      if (unreadableKeys.length < maxRetriedVersions) unreadableKeys.push(version.key);
+    }
+    const written = await this.#writeSegments();
+    const segments = [...(parent?.segments ?? []), ...written.segments];
     const { revision, incarnation } = this.#moment;
     const dates = datesAfter(snapshots.at(-1), this.#moment.dates);
     const snapshot: Snapshot = {
@@ -285,12 +370,14 @@ class Run {
       storeId,
       scope,
       account,
-      ...(await this.#measure()),
-      segments: [...(parent?.segments ?? []), ...segments],
+      ...(await this.#measure(segments, () => commit({ snapshot: last.snapshot }))),
+      segments,
+      ...(parent && { baseSegments: parent.baseSegments ?? parent.segments.length }),
       baseAtMs: parent?.baseAtMs ?? dates.atMs,
       increments: parent === undefined ? 0 : parent.increments + 1,
-      addedBytes: this.writer.writtenBytes + bytes,
+      addedBytes: this.writer.writtenBytes + written.bytes,
       unreadable: damage.count,
+      ...(damage.count > 0 && { unreadableKeys }),
       ...(scope === 'catalog' && { incarnation, revision }),
     };
     return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
@@ -317,37 +404,21 @@ class Run {
     return written;
   }
 
-  /**
-   * An increment has only the records that have changed, so it learns about the others from the catalog. That must
-   * happen before round 2: a version that changes afterwards is among the records, so no needed key is missed.
-   */
-  async surveyCatalog(): Promise<void> {
-    if (this.#options.scope !== 'store' || this.#parent === undefined) return;
-    this.#surveyed = await survey(scanRecords(this.#source.kv, { decode: () => ({}) }, allVersions, this.#call));
-  }
-
-  async #measure(): Promise<Pick<Snapshot, 'versions' | 'bytes' | 'neededKeys'>> {
+  /** If a segment of the parent turns out to be lost, the next snapshot must be a base. */
+  async #measure(segments: readonly string[], forgetParent: () => Promise<void>) {
     if (this.#options.scope !== 'store') return { versions: 0, bytes: 0 };
-    const own = await survey(this.records.existing(allVersions, this.#call));
-    const { versions, bytes, keys } = this.#parent === undefined ? own : present(this.#surveyed, 'the survey');
-    return { versions, bytes, neededKeys: new NeededKeys([...keys.list, ...own.keys.list]).list };
+    try {
+      return await measure(this.#repository, segments, this.#call);
+    } catch (error) {
+      if (isCopysetError(error, 'format.damaged')) await forgetParent();
+      throw error;
+    }
   }
 
-  [Symbol.dispose](): void {
+  async [Symbol.asyncDispose](): Promise<void> {
     this.records[Symbol.dispose]();
+    if (this.#ownsCursor) await removeCursor(this.#source.kv, this.#cursor).catch(throwIfBug);
   }
-}
-
-type Survey = { versions: number; bytes: number; readonly keys: NeededKeys };
-
-async function survey(versions: AsyncIterable<{ readonly value: Uint8Array }>): Promise<Survey> {
-  const found = { versions: 0, bytes: 0, keys: new NeededKeys() };
-  for await (const { value } of versions) {
-    found.versions += 1;
-    found.bytes += sizeDecoder.decode(value).bytes;
-    found.keys.addVersion(value);
-  }
-  return found;
 }
 
 type Needed = { readonly version: Put; readonly classId: number; readonly block: NeededBlock };

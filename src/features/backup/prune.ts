@@ -19,7 +19,7 @@ import type { Put } from '../../store/kv/kv.ts';
 import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, Records } from './records.ts';
 import type { Location, Pack } from './repository/block-index.ts';
-import { openScratch } from './repository/local-database.ts';
+import { closeScratch, openScratch } from './repository/local-database.ts';
 import type { BlockReader } from './repository/packs.ts';
 import { tagBytes } from './repository/seal.ts';
 import type { Repository, WorkOptions } from './repository.ts';
@@ -50,7 +50,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const access = dryRun === true ? undefined : await takeWriteAccess(repository, source, { signal });
   const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
   if (access === undefined) await packs.refresh({ signal });
-  const hadSamePacks = last.packs === packs.digest();
+  const hadSamePacks = packs.stillHas(last.packs);
   const kept = chooseKept(snapshots, keep, nowMs);
   const removed = snapshots.filter((snapshot) => !kept.has(snapshot));
   using needed = new NeededBlocks(repository);
@@ -256,6 +256,6 @@ class NeededBlocks {
   }
 
   [Symbol.dispose](): void {
-    this.#database.close();
+    closeScratch(this.#database);
   }
 }

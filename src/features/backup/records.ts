@@ -1,6 +1,7 @@
 /** Holds catalog records in a scratch file, while a snapshot is made or read. */
 import type { DatabaseSync } from 'node:sqlite';
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { Steps } from '../../base/async/steps.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -13,7 +14,7 @@ import type { KeyRange } from '../../store/catalog/stored.ts';
 import { verifiedValue, withChecksum } from '../../store/kv/checksum.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { decodeNode } from '../../store/object/content/manifest.ts';
-import { inTransaction, openScratch } from './repository/local-database.ts';
+import { closeScratch, inTransaction, openScratch } from './repository/local-database.ts';
 import type { Repository } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, shortId } from './snapshot.ts';
 
@@ -25,23 +26,29 @@ const schema = `
 const recordsPerPage = 500;
 export const everything: KeyRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
+export type LoadOptions = CallOptions & { readonly checksAll?: boolean; readonly onSegment?: () => void };
+
 export class Records {
   /** Each record remembers in which round it last changed. The caller starts a round by raising this number. */
   round = 0;
   readonly #repository: Repository;
-  readonly #database: DatabaseSync;
+  #database: DatabaseSync;
 
   constructor(repository: Repository) {
     this.#repository = repository;
     this.#database = openScratch(repository.workDir, schema);
   }
 
-  apply(records: readonly ChangedRecord[]): void {
+  async apply(records: readonly ChangedRecord[], options: CallOptions, round = this.round): Promise<void> {
     const put = this.#database.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)');
-    inTransaction(this.#database, () => {
-      for (const { key, value } of records)
-        put.run(key, value === undefined ? null : withChecksum(key, value), this.round);
-    });
+    const steps = new Steps(this.#repository.clock);
+    for (let at = 0; at < records.length; at += recordsPerPage) {
+      if (steps.isPauseDue()) await steps.pause(options);
+      inTransaction(this.#database, () => {
+        for (const { key, value } of records.slice(at, at + recordsPerPage))
+          put.run(key, value === undefined ? null : withChecksum(key, value), round);
+      });
+    }
   }
 
   /** Moves the record to the next round. */
@@ -50,7 +57,9 @@ export class Records {
   }
 
   clear(): void {
-    this.#database.exec('DELETE FROM records');
+    const former = this.#database;
+    this.#database = openScratch(this.#repository.workDir, schema);
+    closeScratch(former);
   }
 
   /** Yields the records of the range in key order, including deleted ones. With `round`, only those of that round. */
@@ -61,11 +70,14 @@ export class Records {
       `SELECT key, value, round FROM ${source} key >= ? AND key < ? ORDER BY key LIMIT ?`,
     );
     page.setReturnArrays(true);
-    for (let { from } = range; ; await this.#repository.pause(options)) {
+    const steps = new Steps(this.#repository.clock);
+    for (let { from } = range; ; throwIfAborted(options.signal)) {
       const rows = page.all(from, range.to, recordsPerPage) as unknown as [Uint8Array, Uint8Array | null, number][];
-      for (const [key, value, round] of rows)
+      for (const [key, value, round] of rows) {
+        if (steps.isPauseDue()) await steps.pause(options);
         if (round === (options.round ?? round))
           yield { key, value: value === null ? undefined : verifiedValue(key, value) };
+      }
       const last = rows[recordsPerPage - 1];
       if (last === undefined) return;
       from = successor(last[0]);
@@ -80,7 +92,7 @@ export class Records {
   /** Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. */
   async load(
     { id: snapshot, segments }: Pick<Snapshot, 'id' | 'segments'>,
-    options: CallOptions & { readonly checksAll?: boolean },
+    { onSegment, ...options }: LoadOptions,
   ): Promise<string[]> {
     const { documents, files } = this.#repository;
     const damagedFiles: string[] = [];
@@ -96,7 +108,8 @@ export class Records {
           },
         });
       }
-      this.apply(segmentCodec.decode(content).records);
+      await this.apply(segmentCodec.decode(content).records, options);
+      onSegment?.();
     }
     return damagedFiles;
   }
@@ -109,7 +122,7 @@ export class Records {
   }
 
   [Symbol.dispose](): void {
-    this.#database.close();
+    closeScratch(this.#database);
   }
 }
 
@@ -118,7 +131,7 @@ export async function* readRecords(
   repository: Repository,
   snapshot: Snapshot,
   kinds?: readonly RecordKind[],
-  options: CallOptions = {},
+  options: LoadOptions = {},
 ): AsyncGenerator<Put> {
   using records = new Records(repository);
   await records.load(snapshot, options);

@@ -51,6 +51,8 @@ export class Repository {
   readonly index: BlockIndex;
   readonly packs: Packs;
   readonly isInVolume: boolean;
+  /** This is part of the names of the caches in `workDir`. */
+  readonly cacheName: string;
 
   constructor({ files, secret, random, clock, workDir, packBytes = 16 * MiB, isInVolume = false }: RepositoryOptions) {
     this.isInVolume = isInVolume;
@@ -60,8 +62,8 @@ export class Repository {
     this.random = random;
     this.workDir = workDir;
     this.documents = new Documents(files, keys);
-    const name = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
-    this.index = new BlockIndex(workDir, `index-${name}.db`);
+    this.cacheName = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
+    this.index = new BlockIndex(workDir, `index-${this.cacheName}.db`);
     const { documents, index } = this;
     const pause = (options: CallOptions) => this.pause(options);
     this.packs = new Packs({ files, keys, documents, index, packBytes, pause, newId: () => this.newId() });

@@ -3,6 +3,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { Records } from './records.ts';
 import type { Repository } from './repository.ts';
@@ -50,9 +51,10 @@ export type RestoreReport = {
 export async function restoreObjects(
   repository: Repository,
   snapshot: Snapshot,
-  context: ObjectContext,
+  store: ObjectContext,
   options: RestoreOptions,
 ): Promise<RestoreReport> {
+  const context = { ...store, kv: withRetriedReads(store.kv, store.clock) };
   const { prefix = '', into } = options;
   const call = { signal: options.signal };
   if (snapshot.scope !== 'store')

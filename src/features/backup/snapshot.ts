@@ -34,7 +34,7 @@ const fields = {
   /** The time of that base, and the number of snapshots since. */
   baseAtMs: required(6, uintField),
   increments: required(7, uintField),
-  /** The next two fields give the size of a store. An increment counts them a moment before `atMs`. */
+  /** The next two fields give the size of a store. */
   versions: required(8, uintField),
   bytes: required(9, uintField),
   /** The bytes that this snapshot has written to the repository. */
@@ -50,6 +50,10 @@ const fields = {
   /** For the scope `catalog`: the database that was copied, and its revision. A recovery ranks copies by them. */
   incarnation: optional(16, textField),
   revision: optional(17, uintField),
+  /** In an increment: how many of the segments belong to its base. */
+  baseSegments: optional(18, uintField),
+  /** The catalog keys of the first unreadable versions, which the next increment tries again. */
+  unreadableKeys: optional(19, listField(bytesField)),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;

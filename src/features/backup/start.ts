@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
+import { dayMs } from '../../base/units.ts';
 import type { BackupService } from '../../clients/admin/backup-service.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
 import { Backups } from './service/backups.ts';
@@ -39,6 +40,9 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
     cluster.onSettings((each) => followAccountId(parts, each));
     await followAccountId(parts, call);
   }
+  host.runner.every('removal of backup caches', { on: 'every-node', withOldCatalog: 'run', pauseMs: dayMs }, () =>
+    parts.repositories.removeUnused(systemClock.wallMs()),
+  );
   const backups = new Backups(parts, host.runner);
   stack.defer(() => backups.stop());
   return {

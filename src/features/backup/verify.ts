@@ -5,9 +5,14 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
+import { Steps } from '../../base/async/steps.ts';
 import type { BlockName } from '../../base/block-name.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
+import { textField } from '../../store/catalog/codec/fields.ts';
+import { defineRecord, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import type { JobPosition } from '../../store/catalog/job-positions.ts';
 import { allVersions, contentDecoder, type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
 import { type KeyCheck, keyOf, NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, Records } from './records.ts';
@@ -25,7 +30,13 @@ export type VerifyOptions = WorkOptions & {
   readonly round?: number | undefined;
   /** Without this, no key is tried. */
   readonly keys?: KeyCheck | undefined;
+  /** With this, an interrupted check of the same share and round does not read its intact packs again. */
+  readonly position?: JobPosition<RecordOf<typeof positionFields>> | undefined;
 };
+
+/** `choice` identifies the packs that are to be read. Those up to the id `after` were intact. */
+const positionFields = { choice: required(1, textField), after: required(2, textField) };
+export const drillPositionCodec = defineRecord('position of a drill', 1, positionFields);
 
 export type Verification = {
   /** The versions that cannot be restored. At most 10,000 are named; `damagedVersions` counts all. */
@@ -40,6 +51,7 @@ export type Verification = {
   readonly readBytes: number;
 };
 
+const packsPerStep = 64;
 const readBounds = { atOnce: 4, maxBytes: 64 * MiB, bytesOf: ({ bytes }: Pack) => bytes };
 
 /** Rejects with `format.damaged` if some of the snapshot's records are lost. */
@@ -68,26 +80,19 @@ export async function verifySnapshot(
       readBytes: 0,
     };
   const used = new Set<Pack>();
-  const damagedCopies = new Set<string>();
+  const damagedCopies = new Map<Pack, LostBlocks>();
   const hasCopy = (name: BlockName) => {
-    const intact = index.find(name).filter(({ pack }) => !damagedCopies.has(`${pack.id} ${name}`));
+    const intact = index.find(name).filter(({ pack }) => damagedCopies.get(pack)?.has(name) !== true);
     // A retired pack does not matter for a block that has been stored again.
     const current = intact.filter(({ pack }) => !packs.retired.has(pack.id));
     for (const { pack } of current.length > 0 ? current : intact) used.add(pack);
     return intact.length > 0;
   };
   let found = await findDamage(repository, records, hasCopy, call);
-  // A retired pack is always read, or a check of a small share would pass a snapshot whose damage is already known.
-  const chosen = [...used].filter((pack) => packs.retired.has(pack.id) || isChosen(pack, options));
-  const progress = { done: 0, total: chosen.reduce((sum, { bytes }) => sum + bytes, 0) };
-  const check = async (pack: Pack) => {
-    const { isIntact, lost } = await checkPack(repository, pack, call);
-    if (!isIntact) damagedFiles.push(`packs/${pack.id}`);
-    for (const name of lost) damagedCopies.add(`${pack.id} ${name}`);
-    progress.done += pack.bytes;
-    options.onProgress?.({ ...progress });
-  };
-  await eachBounded(chosen, readBounds, check, call);
+  const readBytes = await checkPacks(repository, used, options, (pack, lost) => {
+    damagedFiles.push(`packs/${pack.id}`);
+    if (lost !== undefined) damagedCopies.set(pack, lost);
+  });
   if (damagedCopies.size > 0) found = await findDamage(repository, records, hasCopy, call);
   const { damage, versions } = found;
   const keys = await checkKeys(records, options);
@@ -97,8 +102,42 @@ export async function verifySnapshot(
     damagedFiles,
     ...keys,
     versions,
-    readBytes: progress.done,
+    readBytes,
   };
+}
+
+/** Reads the chosen share of the packs, and resolves with their size. */
+async function checkPacks(
+  repository: Repository,
+  used: ReadonlySet<Pack>,
+  options: VerifyOptions,
+  onDamage: (pack: Pack, lost: LostBlocks | undefined) => void,
+): Promise<number> {
+  const { position, share, round } = options;
+  const call = { signal: options.signal };
+  const choice = `${repository.cacheName} ${share} ${round}`;
+  const last = await position?.read(call);
+  const after = last?.choice === choice ? last.after : '';
+  // A retired pack is always read, or a check of a small share would pass a snapshot whose damage is already known.
+  const chosen = [...used]
+    .filter((pack) => repository.packs.retired.has(pack.id) || (pack.id > after && isChosen(pack, options)))
+    .sort((left, right) => (left.id < right.id ? -1 : 1));
+  const progress = { done: 0, total: chosen.reduce((sum, { bytes }) => sum + bytes, 0) };
+  let areIntact = true;
+  const check = async (pack: Pack) => {
+    const { isIntact, lost } = await checkPack(repository, pack, call);
+    if (!isIntact) onDamage(pack, lost);
+    areIntact &&= isIntact;
+    progress.done += pack.bytes;
+    options.onProgress?.({ ...progress });
+  };
+  for (let at = 0; at < chosen.length; at += packsPerStep) {
+    const step = chosen.slice(at, at + packsPerStep);
+    await eachBounded(step, readBounds, check, call);
+    if (areIntact) await position?.advance({ choice, after: step.at(-1)?.id ?? after }, call);
+  }
+  await position?.clear(call).catch(throwIfBug);
+  return progress.done;
 }
 
 const keyUseDecoder = versionCodec.only('encryption', 'stamp');
@@ -145,17 +184,25 @@ async function findDamage(
 
 export const lostInBackup = 'some of its data is damaged or missing in the backup';
 
-async function checkPack({ packs, index }: Repository, { id, bytes }: Pack, options: CallOptions) {
+type LostBlocks = Pick<ReadonlySet<BlockName>, 'has'>;
+const allBlocks: LostBlocks = { has: () => true };
+
+async function checkPack({ packs, clock }: Repository, { id, bytes }: Pack, options: CallOptions) {
   const { key, read } = packs.file(id, bytes);
   const whole = await read(0, bytes, options);
   const file = { key, bytes, read: async (from: number, to: number) => whole.subarray(from, to) };
   const [first, last] = [await readIndex(file, 'first', options), await readIndex(file, 'last', options)];
   const { start = 0, entries } = first ?? last ?? {};
-  const isLost = (entry: NonNullable<typeof entries>[number]) =>
-    openBlock(key, entry, whole.subarray(start + entry.at, start + entry.at + entry.bytes)) === undefined;
   // Without an index, the pack is useless to a restore on another machine.
-  const lost = entries?.filter(isLost).map(({ name }) => name) ?? index.namesIn(id);
-  return { isIntact: first !== undefined && last !== undefined && lost.length === 0, lost };
+  if (entries === undefined) return { isIntact: false, lost: allBlocks };
+  const lost = new Set<BlockName>();
+  const steps = new Steps(clock);
+  for (const entry of entries) {
+    if (steps.isPauseDue()) await steps.pause(options);
+    const sealed = whole.subarray(start + entry.at, start + entry.at + entry.bytes);
+    if (openBlock(key, entry, sealed) === undefined) lost.add(entry.name);
+  }
+  return lost.size > 0 ? { isIntact: false, lost } : { isIntact: first !== undefined && last !== undefined };
 }
 
 /**

@@ -90,7 +90,7 @@ function belongsToOther(url: string, { other, own, snapshots }: Dispute): Copyse
 export async function takeWriteAccess(
   repository: Repository,
   source: Source,
-  options: WriteAccessOptions,
+  options: WriteAccessOptions & { readonly isQuickAfter?: (newest: Snapshot | undefined) => boolean },
 ): Promise<WriteAccess> {
   const { kv } = source;
   const { adopts = false, signal } = options;
@@ -110,7 +110,7 @@ export async function takeWriteAccess(
   if (jobFile === undefined && !repository.isInVolume) throw fencedOut();
   // The previous job could change the repository until now.
   const { snapshots, damaged } = await inspect(repository, source, options);
-  await repository.packs.refresh({ signal });
+  await repository.packs.refresh({ signal, isQuick: options.isQuickAfter?.(snapshots.at(-1)) === true });
   let record: RepositoryRecord = first;
   const commit: WriteAccess['commit'] = async (last = record) => {
     if (jobFile !== undefined && !(await hasJobFile(repository, jobFile, { signal }))) throw fencedOut();

@@ -56,6 +56,7 @@ const travel = {
   lockTerm: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   isRootOnly: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
   sites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  pendingQuotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   pausedUntilMs: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   setAsideFrom: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   restore: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },

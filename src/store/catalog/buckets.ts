@@ -112,7 +112,7 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
   );
   // The bucket is already gone. Garbage collection removes the uploads that this cleanup leaves.
   await removeUploadsOf(kv, id, { ...options, limit: maxRemovedUploads }).catch(throwIfBug);
-  // The further pages of a quota do not fit into the commit. Nothing uses those that stay.
+  // The further pages of a quota do not fit into the commit. A background job removes those that stay.
   if (quotaBytes !== undefined)
     await deleteRange(kv, quotaSharesOf(id), [absent(quotaShareKeys(id)[0] as Uint8Array)], options).catch(throwIfBug);
 }

@@ -6,14 +6,15 @@
  * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they
  * were read. The quota is therefore never exceeded. quota-pages.ts chooses the shares.
  *
- * The usage of buckets without a quota is not tracked. While the objects are being counted for a new quota, the bucket
- * refuses writes with `busy`.
+ * The usage of buckets without a quota is not tracked. So a first quota is *pending* until quota-count.ts has counted
+ * the versions. While the shares are written, the bucket refuses writes with `busy`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
+import { objectsIn, planNote, QuotaCount, removeNotes } from './quota-count.ts';
 import {
   addPages,
   chooseShares,
@@ -26,13 +27,14 @@ import {
   sharePut,
   wantedPages,
 } from './quota-pages.ts';
-import { type BucketRecord, bucketCodec } from './records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
+import { quotaCountKey } from './records/quota-count.ts';
 import { type QuotaShare, quotaShareCount, quotaShareKeys } from './records/quota-share.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
-import { type CountedVersion, countedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
-import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
+import type { VersionRecord } from './records/version.ts';
+import { planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
-import { type Stored, scanRecords, unchanged } from './stored.ts';
+import { type Stored, scanRecords, transact, unchanged } from './stored.ts';
 import { listParts, totalPartBytes } from './uploads.ts';
 
 export type Usage = { readonly bytes: number; readonly objects: number };
@@ -64,6 +66,8 @@ export async function planUsage(
   { added = [], removed = [], partBytes = 0, stamps, isReceived = false }: UsageChange,
   options: CallOptions = {},
 ): Promise<QuotaUpdate> {
+  if (bucket.pendingQuotaBytes !== undefined && added.length + removed.length > 0)
+    return planNote(kv, bucket, { added, removed, stamps }, options);
   if (bucket.quotaBytes === undefined) return noUpdate;
   const { bytes, ...counts } = await planCharge(kv, bucket.id, { added, removed }, options);
   const change = { bytes: bytes + partBytes, objects: objectsIn(added) - objectsIn(removed) };
@@ -88,10 +92,6 @@ export async function planUsage(
 
 function roomIn(all: Shares): number {
   return Math.max(0, freeBytesOf(all) - excessBytesOf(all));
-}
-
-function objectsIn(versions: readonly CountedVersion[]): number {
-  return versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
 }
 
 /** Applies a change that does not fit into the quota: it takes all free space, and the rest is recorded as excess. */
@@ -218,24 +218,79 @@ function resumed(bucket: BucketRecord): BucketRecord {
   return { ...bucket, pausedUntilMs: undefined };
 }
 
-/**
- * Sets or removes the quota. The new quota may be lower than the current usage. If the bucket had no quota before, its
- * objects are counted first. Writes pause until all pages are written. `clock` must have the date that writes pass to
- * `endPause`.
- */
+/** `clock` must have the date that writes pass to `endPause`. */
+type QuotaOptions = CallOptions & { readonly clock: Pick<Clock, 'wallMs'> };
+
+/** Sets or removes the quota. The new quota may be lower than the current usage. */
 export async function setQuota(
   kv: Kv,
   name: string,
   quotaBytes: number | undefined,
-  { clock, signal }: CallOptions & { readonly clock: Pick<Clock, 'wallMs'> },
+  options: QuotaOptions,
 ): Promise<void> {
-  const paused = (record: BucketRecord) => ({ ...record, pausedUntilMs: Math.floor(clock.wallMs()) + pauseMs });
-  await changeBucket(kv, name, paused, { signal });
-  let bucket = await findBucket(kv, name, { signal });
-  const { id } = bucket.record;
+  if ((await requestQuota(kv, name, quotaBytes, options)) === 'pending') await finishPendingQuota(kv, name, options);
+}
+
+/** Works like `setQuota`, but leaves a first quota pending. */
+export async function requestQuota(
+  kv: Kv,
+  name: string,
+  quotaBytes: number | undefined,
+  { clock, signal }: QuotaOptions,
+): Promise<'set' | 'pending'> {
+  const attempt = async () => {
+    const stored = await findBucket(kv, name, { signal });
+    const isPending = quotaBytes !== undefined && (await quotaUsage(kv, stored.record, { signal })) === undefined;
+    const record: BucketRecord = isPending
+      ? { ...stored.record, quotaBytes: undefined, pendingQuotaBytes: quotaBytes }
+      : paused({ ...stored.record, pendingQuotaBytes: undefined }, clock);
+    const changed = { key: stored.key, value: bucketCodec.encode(record) };
+    // A subtotal is valid only if the writers have left notes ever since.
+    const outdated = isPending && stored.record.pendingQuotaBytes !== undefined ? [] : [quotaCountKey(record.id)];
+    return { commit: { expect: [unchanged(stored)], put: [changed], delete: outdated }, value: { ...changed, record } };
+  };
+  const bucket = await transact(kv, attempt, { signal });
+  if (bucket.record.pendingQuotaBytes !== undefined) return 'pending';
+  await writeShares(kv, bucket, { quotaBytes }, { clock, signal });
+  return 'set';
+}
+
+/** Counts the bucket and puts its pending quota into force, if it has one. It continues an interrupted count. */
+export async function finishPendingQuota(
+  kv: Kv,
+  name: string,
+  { clock, signal, onProgress }: QuotaOptions & { readonly onProgress?: (versions: number) => void },
+): Promise<void> {
+  const count = await QuotaCount.takeOver(kv, name, { signal });
+  if (count === undefined) return;
+  await count.scan(onProgress);
+  // This leaves only a moment of the log to be read during the pause.
+  await count.catchUp();
+  const pause = (now: BucketRecord) => {
+    if (now.pendingQuotaBytes === undefined) throw changedDuringCount(name);
+    return paused(now, clock);
+  };
+  const record = await changeBucket(kv, name, pause, { signal });
+  const bucket = { key: bucketKey(name), value: bucketCodec.encode(record), record };
+  await writeShares(kv, bucket, { quotaBytes: record.pendingQuotaBytes, count }, { clock, signal });
+}
+
+function paused(bucket: BucketRecord, clock: QuotaOptions['clock']): BucketRecord {
+  return { ...bucket, pausedUntilMs: Math.floor(clock.wallMs()) + pauseMs };
+}
+
+/** Ends the pause of the bucket's writes when all pages are written. */
+async function writeShares(
+  kv: Kv,
+  pausedBucket: Stored<BucketRecord>,
+  { quotaBytes, count }: { readonly quotaBytes: number | undefined; readonly count?: QuotaCount },
+  { clock, signal }: QuotaOptions,
+): Promise<void> {
+  let bucket = pausedBucket;
+  const { id, name } = bucket.record;
   const onPage = async () => {
     if ((bucket.record.pausedUntilMs ?? 0) - clock.wallMs() > pauseMs / 2) return;
-    bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record) }, { signal });
+    bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record, clock) }, { signal });
   };
   const commit = async (change: Commit) => {
     await onPage();
@@ -244,21 +299,27 @@ export async function setQuota(
   };
   const before = bucket.record.quotaBytes === undefined ? [] : await mergePages(kv, id, { commit, signal });
   let usage = usageIn(before, bucket.record);
-  if (quotaBytes !== undefined && usage === undefined) {
-    usage = await countVersions(kv, bucket.record, { onPage, commit }, { signal });
+  if (count !== undefined) {
+    usage = await count.catchUp();
     usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
   }
   const keys = quotaShareKeys(id);
   const shares = quotaBytes === undefined || usage === undefined ? [] : divide(quotaBytes, usage);
   const put = shares.map((share, at) => sharePut({ key: keys[at] as Uint8Array }, share));
   const pages = quotaBytes === undefined ? 1 : await wantedPages(kv, { signal });
-  const record = { ...(pages === 1 ? resumed(bucket.record) : bucket.record), quotaBytes };
-  const replacement = { record, expect: before.map(unchanged), put, delete: keys.slice(shares.length) };
+  const record = {
+    ...(pages === 1 ? resumed(bucket.record) : bucket.record),
+    quotaBytes,
+    pendingQuotaBytes: undefined,
+  };
+  const expect = count === undefined ? before.map(unchanged) : [count.expectation];
+  const replacement = { record, expect, put, delete: [...keys.slice(shares.length), quotaCountKey(id)] };
   bucket = await replaceBucket(kv, bucket, replacement, { signal });
   if (pages > 1) {
     await addPages(kv, id, pages, { commit, signal });
     await replaceBucket(kv, bucket, { record: resumed(bucket.record) }, { signal });
   }
+  if (before.length === 0) await removeNotes(kv, record, { signal });
   // Counts that stay are not used, and the next quota removes them.
   if (quotaBytes === undefined)
     await removeContentCounts(kv, id, (change) => commitWhileUnchanged(kv, bucket, change, { signal }), { signal });
@@ -280,35 +341,6 @@ async function countPartBytes(
     await onPage();
   }
   return bytes;
-}
-
-/** `onPage` extends the pause of writes. `commit` rejects if the pause has ended. */
-type Counting = { readonly onPage: () => Promise<void>; readonly commit: (change: Commit) => Promise<boolean> };
-
-/** Also writes the counts of shared content anew. */
-async function countVersions(
-  kv: Kv,
-  { id }: BucketRecord,
-  { onPage, commit }: Counting,
-  options: CallOptions,
-): Promise<Usage> {
-  await removeContentCounts(kv, id, commit, options);
-  const maxShared = Math.floor((kv.limits.maxOpsPerCommit - 1) / operationsPerContent);
-  let [bytes, objects, shared] = [0, 0, 0];
-  const added: CountedVersion[] = [];
-  const flush = async () => {
-    objects += objectsIn(added);
-    const { bytes: charged, ...counts } = await planCharge(kv, id, { added: added.splice(0) }, options);
-    await (shared === 0 ? onPage() : commit(counts));
-    bytes = bytes + charged;
-    shared = 0;
-  };
-  for await (const { record } of scanRecords(kv, countedVersionDecoder, versionsIn(id), options)) {
-    if (record.contentId !== undefined) shared += 1;
-    if (added.push(record) === 1000 || shared === maxShared) await flush();
-  }
-  await flush();
-  return { bytes, objects };
 }
 
 type BucketCommit = Commit & { readonly record: BucketRecord };

@@ -56,7 +56,7 @@ export async function removeContentCounts(
   options: CallOptions,
 ): Promise<void> {
   for (;;) {
-    const { entries } = await kv.range({ ...contentCountsOf(bucket), limit: kv.limits.maxOpsPerCommit - 1 }, options);
+    const { entries } = await kv.range({ ...contentCountsOf(bucket), limit: kv.limits.maxOpsPerCommit - 2 }, options);
     if (entries.length === 0 || !(await commit({ delete: entries.map(({ key }) => key) }))) return;
   }
 }

@@ -13,7 +13,16 @@ import {
 } from './records/finished-upload.ts';
 import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
-import { collectRecords, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+import {
+  collectRecords,
+  commitEach,
+  readRecord,
+  type Stored,
+  scanPages,
+  scanRecords,
+  transact,
+  unchanged,
+} from './stored.ts';
 
 /** Returns false if the bucket was changed or deleted since it was read. */
 export async function addUpload(
@@ -135,7 +144,9 @@ export function finishedUploadPut(finished: FinishedUploadRecord): Put {
 }
 
 export async function expireFinishedUploads(kv: Kv, beforeMs: number, options: CallOptions = {}): Promise<void> {
-  for await (const { key, record } of scanRecords(kv, finishedUploadCodec, allFinishedUploads, options)) {
-    if (record.finishedAtMs < beforeMs) await kv.commit({ delete: [key] }, options);
+  for await (const page of scanPages(kv, allFinishedUploads, options)) {
+    const expired = page.filter(({ value }) => finishedUploadCodec.decode(value).finishedAtMs < beforeMs);
+    const deletions = expired.map(({ key }) => ({ delete: [key] }));
+    await commitEach(kv, deletions, options);
   }
 }

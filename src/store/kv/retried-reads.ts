@@ -7,11 +7,18 @@ import type { Kv } from './kv.ts';
 
 /** The pauses between attempts add up to about a minute, which outlasts the failover of a database. */
 const pausesMs = [100, 200, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
+/** Each confirmation costs a pass over the catalog, and none succeeds for the reads before a lossy failover. */
+const confirmationPausesMs = [1_000, 5_000];
 const unanswered = ['kv.unreachable', 'kv.unknown_outcome', 'timeout', 'busy', 'not_serving'] as const;
 
 /** Repeats a call while the database does not answer. The call must be harmless if it takes effect twice. */
-export async function untilAnswered<T>(call: () => Promise<T>, clock: Clock, { signal }: CallOptions = {}): Promise<T> {
-  for (const pauseMs of pausesMs) {
+export async function untilAnswered<T>(
+  call: () => Promise<T>,
+  clock: Clock,
+  { signal }: CallOptions = {},
+  pauses = pausesMs,
+): Promise<T> {
+  for (const pauseMs of pauses) {
     try {
       return await call();
     } catch (error) {
@@ -27,10 +34,17 @@ export function withRetriedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
   const retried = <T>(read: () => Promise<T>, options?: CallOptions) => untilAnswered(read, clock, options);
   return {
     limits: kv.limits,
-    commit: kv.commit.bind(kv),
+    commit: (commit, options) => kv.commit(commit, options),
     trim: kv.trim.bind(kv),
     verify: kv.verify.bind(kv),
-    confirmReads: kv.confirmReads.bind(kv),
+    confirmReads: (since, options) => {
+      const confirm = async () => {
+        // This cheap read waits for the end of an outage.
+        await retried(() => kv.status(options), options);
+        await kv.confirmReads(since, options);
+      };
+      return untilAnswered(confirm, clock, options, confirmationPausesMs);
+    },
     close: kv.close.bind(kv),
     get: (key, options) => retried(() => kv.get(key, options), options),
     range: (query, options) => retried(() => kv.range(query, options), options),

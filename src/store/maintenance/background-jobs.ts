@@ -9,9 +9,8 @@ import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
-import { removeOrphanPositions } from '../catalog/job-positions.ts';
+import { AbandonedCursors } from '../catalog/cursors.ts';
 import { LockExpiry } from '../object/app-locks.ts';
-import { AbandonedCursors } from '../object/collect/collector-cursors.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
 import type { Comparison } from '../replica/compare-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
@@ -29,6 +28,8 @@ import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 import { moveRound } from './move-buckets.ts';
+import { removeOrphanRecords } from './orphan-records.ts';
+import { PendingQuotas } from './pending-quotas.ts';
 import { repairRound } from './repair.ts';
 import { continueComparison, scrub, suggestsDamage } from './scrubber.ts';
 import { SharedDisks } from './shared-disks.ts';
@@ -261,7 +262,13 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
     cursors.round({ signal }),
   );
   runner.every('removal of orphan records', { ...expiring, pauseMs: hourMs, firstPauseMs: retryMs }, (call) =>
-    removeOrphanPositions(catalog.kv, call),
+    removeOrphanRecords(catalog.kv, call),
+  );
+  const quotas = new PendingQuotas(storage.context, jobs);
+  runner.every(
+    'count for quotas',
+    { ...expiring, pauseMs: PendingQuotas.pauseMs, advancedAtMs: () => jobs.advancedAtMs('quota-count') },
+    (call) => quotas.round(call),
   );
   // The other nodes only note the revisions, in case they become the coordinator.
   const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });

@@ -75,6 +75,8 @@ export class Collection {
   readonly #noPass: Pass;
   #recorded = { count: 1, atMs: Number.NEGATIVE_INFINITY };
   #own: readonly Slice[] = [];
+  /** What the last complete pass has read. It serves as the estimate for the next one. */
+  #recordsPerPass = 0;
   #running: Promise<void> | undefined;
   #isSpaceNeeded = false;
 
@@ -154,14 +156,20 @@ export class Collection {
     };
     const work = async (job: JobControl) => {
       const pass = { signal: job.signal, slice, isSpaceNeeded: () => this.#isSpaceNeeded, onLeftOut };
-      const { trashed, purged } = await storage.collector.collect({ ...pass, onProgress: () => job.advance(0) });
-      job.advance(purged);
+      let seen = 0;
+      const onProgress = (records: number) => {
+        seen += records;
+        job.advance(records);
+        if (this.#recordsPerPass > 0) job.expect(Math.max(0, this.#recordsPerPass - seen));
+      };
+      const { trashed, purged } = await storage.collector.collect({ ...pass, onProgress });
+      this.#recordsPerPass = seen;
       const tookMs = Math.round(clock.monotonicMs() - beganMs);
       if (purged > 0) log.info('Garbage was collected.', { deletedBlocks: purged, tookMs });
       wasUseful = trashed + purged > 0;
     };
     try {
-      await jobs.finished(jobs.start({ kind: 'collect', unit: 'blocks' }, work));
+      await jobs.finished(jobs.start({ kind: 'collect', unit: 'records' }, work));
     } catch (error) {
       failure = { error: toCopysetError(error), isRepeated: this.#lastPassOf(slice).failure !== undefined };
       obstacle = `Garbage collection failed and will be repeated: ${failure.error.message}`;
@@ -181,6 +189,8 @@ export class Collection {
     const isLow = this.#options.storage.registry.holding().some(({ isLowOnSpace }) => isLowOnSpace);
     const need = isLow || this.#isSpaceNeeded || failure !== undefined ? (wasUseful ? 'urgent' : 'watchful') : 'normal';
     const { storage, collectPeriodMs } = this.#options;
-    return storage.repair.clock.monotonicMs() - endedMs >= pauseAfterPass(need, tookMs, collectPeriodMs);
+    // A single failure is usually an accident, and must not cost hours.
+    const pauseMs = pauseAfterPass(need, failure?.isRepeated === false ? 0 : tookMs, collectPeriodMs);
+    return storage.repair.clock.monotonicMs() - endedMs >= pauseMs;
   }
 }

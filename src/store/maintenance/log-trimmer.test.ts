@@ -1,13 +1,14 @@
 import { beforeEach, expect, test } from 'vitest';
-import { utf8 } from '../../base/bytes.ts';
+import { totalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
+import { openCursor } from '../catalog/cursors.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 
 const { signal } = new AbortController();
 const retained = { atLeast: 5, whenFull: 2, afterStart: 80 };
-const quotaBytes = 1000;
+const quotaBytes = 1_000_000;
 
 let kv: MemoryKv;
 let state: { nowMs: number; wallMs: number; isCoordinator: boolean; isFull: boolean; usedBytes: number };
@@ -92,4 +93,23 @@ test('a long log is trimmed in steps, so that no call of the database runs into 
   await start('a').round(signal);
   expect(status.trimmedTo).toBe(status.revision - retained.afterStart);
   expect(Math.max(...steps)).toBeLessThanOrEqual(50_000);
+});
+
+test('the log has a limit in bytes, which overrides the hour and every cursor', async () => {
+  await openCursor(kv, 'a reader that never returns');
+  for (let at = 0; at < 50; at++) await kv.commit({ put: [{ key: utf8('Z'), value: new Uint8Array(10_000) }] });
+  await run(start('a'), 2);
+  const kept = await kv.changes((await kv.status()).trimmedTo, 100);
+  const bytes = totalBytes(kept.flatMap(({ puts }) => puts.map(({ value }) => value)));
+  expect(bytes).toBeLessThanOrEqual(quotaBytes / 8);
+  expect(bytes).toBeGreaterThan(quotaBytes / 16);
+});
+
+test('a waiting reader keeps the log until a scan is cheaper, or the space is needed', async () => {
+  const trimmer = start(undefined);
+  await openCursor(kv, 'backup', { maxLag: 20 });
+  expect([await run(trimmer, 19), await run(trimmer, 1)]).toEqual([20, retained.atLeast]);
+  await openCursor(kv, 'backup', { maxLag: 20 });
+  state.usedBytes = 0.7 * quotaBytes;
+  expect(await run(trimmer, 10)).toBe(retained.atLeast);
 });

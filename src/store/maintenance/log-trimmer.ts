@@ -1,14 +1,15 @@
 /**
  * Decides how much of the change log is kept. A node that restarts reads the log to check only what has changed
  * meanwhile, and in a large site heartbeats alone use 100,000 revisions in about a minute. So a site keeps the last
- * hour.
+ * hour. A limit in bytes overrides that hour and all cursors.
  *
  * Revisions have no dates, and a wall clock can jump. Each node therefore notes the revision in every round, with its
  * monotonic clock, so that it knows the revision of an hour ago if it is the coordinator.
  */
 import type { Clock } from '../../base/clock.ts';
+import { GiB } from '../../base/units.ts';
 import { trimChanges } from '../catalog/cursors.ts';
-import type { Revision } from '../kv/kv.ts';
+import type { KvStatus, Revision } from '../kv/kv.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { Duties } from './duties.ts';
 
@@ -29,6 +30,11 @@ const retainedRevisions = {
 };
 /** From this share of etcd's quota on, the hour is given up, so that the log never causes a warning about space. */
 const maxShareOfQuota = 0.25;
+/** From this share on, the log is no longer kept for the next backup. */
+const tightShareOfQuota = 0.7;
+const maxLog = { bytes: 4 * GiB, shareOfQuota: 1 / 8 };
+/** This size is assumed while a driver cannot tell the size of its log. */
+const usualRevisionBytes = 512;
 
 export class LogTrimmer {
   static readonly pauseMs = 60_000;
@@ -42,26 +48,40 @@ export class LogTrimmer {
 
   async round(signal: AbortSignal): Promise<void> {
     const { catalog, duties, retained = retainedRevisions } = this.#options;
-    // On one machine, nothing is committed while the process is down, so a restart needs no long log.
-    const hourAgo = duties.node === undefined ? undefined : await this.#revisionAnHourAgo(retained.afterStart, signal);
+    const status = await catalog.kv.status({ signal });
+    const hourAgo = this.#revisionAnHourAgo(status.revision) ?? status.revision - retained.afterStart;
     if (!duties.isCoordinator()) return;
-    if (catalog.isFull()) return trimChanges(catalog.kv, retained.whenFull, { signal });
-    await trimChanges(catalog.kv, retained.atLeast, { signal, keepAfter: hourAgo });
+    const { space } = await catalog.status();
+    const usedShare = space === undefined ? 0 : space.usedBytes / space.quotaBytes;
+    // In the first round, the database may not have been asked yet.
+    const isSpaceUnknown = space === undefined && catalog.hasQuota === true && this.#noted.length > 1;
+    const isFull = catalog.isFull();
+    // On one machine, nothing is committed while the process is down, so a restart needs no long log.
+    const keepsHour = duties.node !== undefined && !isFull && !isSpaceUnknown && usedShare < maxShareOfQuota;
+    const maxBytes = Math.min(maxLog.bytes, maxLog.shareOfQuota * (space?.quotaBytes ?? Number.POSITIVE_INFINITY));
+    await trimChanges(catalog.kv, isFull ? retained.whenFull : retained.atLeast, {
+      signal,
+      keepAfter: keepsHour ? hourAgo : undefined,
+      dropUpTo: startWithin(maxBytes, status),
+      isSpaceNeeded: isFull || isSpaceUnknown || usedShare >= tightShareOfQuota,
+    });
   }
 
-  /** Returns undefined if the catalog may have no space for the changes of an hour. */
-  async #revisionAnHourAgo(keptAfterStart: number, signal: AbortSignal): Promise<Revision | undefined> {
-    const { catalog, clock, duties } = this.#options;
-    const { revision } = await catalog.kv.status({ signal });
+  /** Notes the current revision. Returns undefined in the first hour. */
+  #revisionAnHourAgo(revision: Revision): Revision | undefined {
+    const { clock } = this.#options;
     // The time is taken after the read, so that a slow read cannot make the revision seem older than it is.
     const nowMs = clock.monotonicMs();
     const oldAt = this.#noted.findLastIndex(({ atMs }) => nowMs - atMs >= retainedMs);
     const old = this.#noted[oldAt];
     this.#noted = [...this.#noted.slice(Math.max(0, oldAt)), { revision, atMs: nowMs }];
-    const space = duties.isCoordinator() ? (await catalog.status()).space : undefined;
-    if (space !== undefined && space.usedBytes >= maxShareOfQuota * space.quotaBytes) return undefined;
-    // In the first round, the database may not have been asked yet.
-    if (space === undefined && catalog.hasQuota === true && this.#noted.length > 1) return undefined;
-    return old?.revision ?? revision - keptAfterStart;
+    return old?.revision;
   }
+}
+
+/** Returns where a log of this size would begin. Revisions differ in size, so the next rounds may have to trim more. */
+function startWithin(maxBytes: number, { revision, trimmedTo, logBytes }: KvStatus): Revision | undefined {
+  const revisions = revision - trimmedTo;
+  const bytes = logBytes ?? revisions * usualRevisionBytes;
+  return bytes <= maxBytes ? undefined : revision - Math.floor((revisions * maxBytes) / bytes);
 }

@@ -1,14 +1,17 @@
 import { beforeEach, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { withFailingCalls } from '../../../test/support/failing-calls.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
+import { present } from '../../base/assert.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { placeBucket } from '../catalog/buckets.ts';
+import { allJobPositions } from '../catalog/records/job-position.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
 import { allVersions, versionCodec } from '../catalog/records/version.ts';
-import { collectRecords, scanRecords } from '../catalog/stored.ts';
+import { collectRecords, firstRecord, scanRecords } from '../catalog/stored.ts';
 import { changeVolumes, classWithRule } from '../replica/change-volumes.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { moveObjects } from './move-objects.ts';
@@ -106,4 +109,24 @@ test('an object stays where it is until all its new copies can be written', asyn
   volume.fail(undefined);
   expect(await moveAll()).toBe(0);
   expect(await classes()).not.toContain(3);
+});
+
+test('a move survives a failed page, and continues where it stopped without reading the bucket again', async () => {
+  const classId = await placeOnHdfs();
+  const move = present(await firstRecord(storage.kv, moveCodec, allMoves), 'the move');
+  const progress = { expect: () => undefined, onObject: async () => undefined, onFull: () => undefined };
+  let asked = 0;
+  const { kv } = withFailingCalls(storage.kv, (method, number) => method === 'range' && number === 1);
+  await moveObjects({ ...storage.context, kv }, move, { ...progress, mustWait: async () => ++asked > 2 });
+  expect(await classes()).toEqual(new Set([3, classId]));
+
+  let scanned = 0;
+  const range: typeof kv.range = async (query) => {
+    const page = await kv.range(query);
+    if (query.from[0] === allVersions.from[0]) scanned += page.entries.length;
+    return page;
+  };
+  await moveObjects({ ...storage.context, kv: { ...kv, range } }, move, progress);
+  expect([await classes(), scanned]).toEqual([new Set([classId]), 1]);
+  expect((await kv.range({ ...allJobPositions, limit: 1 })).entries).toEqual([]);
 });

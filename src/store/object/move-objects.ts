@@ -10,12 +10,13 @@ import { type CopysetError, isCopysetError, throwIfBug } from '../../base/errors
 import { findBucket } from '../catalog/buckets.ts';
 import { type BucketRecord, classOf, fullQuorumOf } from '../catalog/records/bucket.ts';
 import type { MoveRecord } from '../catalog/records/move.ts';
-import { type VersionRecord, versionCodec, versionsIn } from '../catalog/records/version.ts';
-import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
+import type { VersionRecord } from '../catalog/records/version.ts';
+import { type Stored, unchanged } from '../catalog/stored.ts';
 import { changeContent } from '../catalog/versions.ts';
 import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { moveContent } from './copies.ts';
+import { MisplacedVersions } from './misplaced-versions.ts';
 
 const largeBytes = 8 * 2 ** 20;
 
@@ -59,7 +60,9 @@ export async function moveObjects(
 ): Promise<MoveResult> {
   const bucket = await bucketOf(context, move.record, options);
   const result =
-    bucket === undefined ? { left: 0, unreadable: 0, problems: [] } : await moveAll(context, bucket, progress, options);
+    bucket === undefined
+      ? { left: 0, unreadable: 0, problems: [] }
+      : await moveAll(context, { bucket, stamp: move.record.stamp }, progress, options);
   // If another object has been added to the old class in the meantime, the bucket's move record has changed. This
   // commit then fails, and the record remains for the next call.
   if (result.left + result.unreadable === 0)
@@ -69,22 +72,23 @@ export async function moveObjects(
 
 async function moveAll(
   context: ObjectContext,
-  bucket: BucketRecord,
+  { bucket, stamp }: { readonly bucket: BucketRecord; readonly stamp: number },
   progress: MoveProgress,
   options: CallOptions,
 ): Promise<MoveResult> {
   let [left, unreadable] = [0, 0];
   const problems: { key: string; problem: string }[] = [];
   if (await progress.mustWait?.(classOf(bucket))) return { left: 1, unreadable, problems };
-  let bytes = 0;
-  for await (const { record } of scanMisplacedVersions(context, bucket, options)) bytes += record.bytes;
-  progress.expect(bytes);
+  const misplaced = new MisplacedVersions(context, bucket, stamp, options);
+  progress.expect(await misplaced.begin());
   let isReplaced = false;
   const work = async (version: Stored<VersionRecord>) => {
     const outcome = await moveVersion(context, bucket, version, options);
     isReplaced ||= outcome === 'replaced';
-    if (outcome === true) await progress.onObject(version.record.bytes);
-    else if (outcome === false || outcome === 'replaced') left += 1;
+    if (outcome === true) {
+      misplaced.noteMoved(version);
+      await progress.onObject(version.record.bytes);
+    } else if (outcome === false || outcome === 'replaced') left += 1;
     else if (outcome.code === 'disk.full') {
       left += 1;
       progress.onFull(outcome);
@@ -94,7 +98,7 @@ async function moveAll(
     }
   };
   const untilStopped = async function* () {
-    for await (const version of scanMisplacedVersions(context, bucket, options)) {
+    for await (const version of misplaced.scan()) {
       if (isReplaced || (await progress.mustWait?.(classOf(bucket)))) {
         left += 1;
         return;
@@ -104,6 +108,7 @@ async function moveAll(
   };
   const maxBytes = progress.wasFull?.() ? largeBytes : bounds.maxBytes;
   await eachBounded(untilStopped(), { ...bounds, maxBytes }, work, options);
+  await misplaced.end({ isComplete: left + unreadable === 0 });
   return { left, unreadable, problems };
 }
 
@@ -119,16 +124,6 @@ async function bucketOf(
   } catch (error) {
     if (!isCopysetError(error, 'not_found')) throw error;
     return undefined;
-  }
-}
-
-async function* scanMisplacedVersions(
-  { kv }: ObjectContext,
-  bucket: BucketRecord,
-  options: CallOptions,
-): AsyncGenerator<Stored<VersionRecord>> {
-  for await (const version of scanRecords(kv, versionCodec, versionsIn(bucket.id), options)) {
-    if (!version.record.isDeleteMarker && version.record.classId !== classOf(bucket)) yield version;
   }
 }
 

@@ -61,6 +61,8 @@ const maxPauseMs = 5_000;
 const busyPauseMs = 100;
 /** A copy is verified and updated this often even if the catalog is unchanged, which replaces a lost copy. */
 const refreshMs = 60 * 60_000;
+/** A large copy is verified less often, so that verifying takes at most a hundredth of the time. */
+const pausePerVerifyTime = 100;
 /** A few earlier snapshots stay, in case the newest is damaged. */
 const keptPeriods = 5;
 const overduePeriods = 5;
@@ -72,7 +74,7 @@ export class CatalogCopies {
   /** One job for each copy, so that an engine that hangs delays no other. */
   readonly #jobs: JobRunner;
   readonly #running = new Set<VolumeId>();
-  readonly #verifiedAtMs = new Map<VolumeId, number>();
+  readonly #verifyAtMs = new Map<VolumeId, number>();
   readonly #startedAtMs: number;
 
   constructor(options: CatalogCopiesOptions) {
@@ -185,14 +187,15 @@ export class CatalogCopies {
     const newest = await readNewestMark(source.kv, call);
     const rootSecret = this.#options.rootSecret();
     const [mark, rootKeyId] = [`${newest?.writer} ${newest?.count}`, rootKeyIdOf(rootSecret)];
-    const verifiedAtMs = this.#verifiedAtMs.get(id) ?? Number.NEGATIVE_INFINITY;
-    const verifies = find !== undefined || clock.monotonicMs() - verifiedAtMs >= refreshMs;
+    const beganMs = clock.monotonicMs();
+    const verifies = find !== undefined || beganMs >= (this.#verifyAtMs.get(id) ?? beganMs);
     if (last?.mark === mark && last.rootKeyId === rootKeyId && !verifies) return {};
     // A full disk needs its remaining space for compaction.
     if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
     const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
       const damaged = verifies ? await findDamagedFiles(repository, call) : [];
+      const pauseMs = Math.min(dayMs, Math.max(refreshMs, pausePerVerifyTime * (clock.monotonicMs() - beganMs)));
       if (damaged.length > 0) {
         log.warn('A copy of the catalog is damaged. Writing it anew.', { volume: id, file: damaged[0] });
         find?.({ where: path, problem: `its copy of the catalog is written anew, because ${damaged[0]} is damaged` });
@@ -202,10 +205,10 @@ export class CatalogCopies {
       await confirmCatalog(call);
       const keep = { allForMs: damaged.length > 0 ? 0 : keptPeriods * periodMs, daily: 0, weekly: 0 };
       await prune(repository, source, { ...call, keep, nowMs: source.stamps.nowMs() });
+      if (verifies) this.#verifyAtMs.set(id, clock.monotonicMs() + pauseMs);
     } finally {
       await repository.close();
     }
-    if (verifies) this.#verifiedAtMs.set(id, clock.monotonicMs());
     const replaced = last?.rootKeyId === rootKeyId ? undefined : last?.rootKeyId;
     // A root key that cannot decrypt the data key may be a mistake, so the copy of the previous key stays then.
     if (replaced !== undefined && (await readDataKey(source.kv, rootSecret, call)) !== undefined)

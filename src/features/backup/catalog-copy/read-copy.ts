@@ -1,9 +1,8 @@
 /** Reads the copy of the catalog that a volume keeps. It writes nothing there. */
-import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
 import type { Put } from '../../../store/kv/kv.ts';
-import { readRecords } from '../records.ts';
+import { type LoadOptions, readRecords } from '../records.ts';
 import { type CopyPlace, openCopy } from './location.ts';
 
 /** `skipped` counts the newer snapshots that are damaged. `records` are in key order, and can be read once. */
@@ -23,7 +22,7 @@ type FoundCopy = {
 export async function withNewestCopy<T>(
   place: CopyPlace,
   use: (copy: FoundCopy) => Promise<T>,
-  call: CallOptions = {},
+  call: LoadOptions = {},
 ): Promise<T> {
   await using stack = new AsyncDisposableStack();
   const repository = stack.adopt(await openCopy(place), (opened) => opened.close());

@@ -1,7 +1,8 @@
 /**
  * Says in which packs a block is. It is only a local cache of the packs' own indexes, and can always be rebuilt. A lost
  * row would let pruning delete a needed block, so each pack has a checksum over all its rows. A job verifies them when
- * it begins, and again before it publishes or deletes anything.
+ * it begins, and again before it publishes or deletes anything. Only an increment of a large store does not. A lost
+ * row makes it store a block twice, and each row that it finds has a checksum of its own.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
@@ -13,7 +14,8 @@ import type { PackEntry, PackIndex } from './pack.ts';
 
 const schema = `
   CREATE TABLE IF NOT EXISTS packs (number INTEGER PRIMARY KEY AUTOINCREMENT, id TEXT, bytes INT, start INT, sum INT);
-  CREATE TABLE IF NOT EXISTS blocks (name BLOB, pack INT, at INT, bytes INT, PRIMARY KEY (name, pack)) WITHOUT ROWID;
+  CREATE TABLE IF NOT EXISTS blocks (name BLOB, pack INT, at INT, bytes INT, sum INT, PRIMARY KEY (name, pack))
+    WITHOUT ROWID;
 `;
 
 /** `bytes` is the size of the file, and `start` the position of its first block. */
@@ -22,9 +24,12 @@ export type Pack = { readonly id: string; readonly bytes: number; readonly start
 export type Location = PackEntry & { readonly pack: Pack };
 
 type BlockRow = [name: Uint8Array, pack: number, at: number, bytes: number];
+type FoundRow = { pack: number; at: number; bytes: number; sum: number };
 type Pause = () => Promise<void>;
 
 const rowsPerStep = 2_000;
+/** In a large index, each insert changes another page. */
+const insertsPerStep = 500;
 /** These are SQLite's codes for a locked file and a full disk, which say nothing about the content. */
 const transientCodes: readonly unknown[] = [5, 13];
 
@@ -50,41 +55,48 @@ export class BlockIndex {
     }
   }
 
+  /** The packs are in the order in which they were added. */
   get packs(): Pack[] {
     return [...this.#packs.values()];
   }
 
   find(name: BlockName): Location[] {
-    return this.#use(() => this.#find.all(encodeBlockName(name))).flatMap(({ pack: number, at, bytes }) => {
-      const pack = this.#packs.get(number as number);
-      return pack === undefined ? [] : { name, pack, at: at as number, bytes: bytes as number };
+    const rows = this.#use(() => this.#find.all(encodeBlockName(name))) as FoundRow[];
+    return rows.flatMap(({ pack: number, at, bytes, sum }) => {
+      const pack = this.#packs.get(number);
+      if (pack === undefined) return [];
+      if (sum !== checksumOfBlock(pack, { name, at, bytes })) throw this.#damaged();
+      return { name, pack, at, bytes };
     });
   }
 
-  /** Reads the whole index, so it is slow. */
-  namesIn(id: string): BlockName[] {
-    const select = this.#database.prepare('SELECT name FROM blocks WHERE pack = ?');
-    const rows = this.#use(() => select.all(this.#numbers.get(id) ?? 0));
-    return rows.map(({ name }) => decodeBlockName(name as Uint8Array));
-  }
-
-  add(id: string, bytes: number, { start, entries }: PackIndex): void {
+  /** The row of the pack comes last, so an interrupted call leaves only rows that do not count. */
+  async add(id: string, bytes: number, { start, entries }: PackIndex, pause: Pause): Promise<void> {
     if (this.#numbers.has(id)) return;
     const database = this.#database;
     const pack = { id, bytes, start };
     let [number, sum] = [0, checksumOfPack(pack)];
-    const insert = () => {
-      const addPack = database.prepare('INSERT INTO packs (id, bytes, start) VALUES (?, ?, ?)');
-      number = Number(addPack.run(id, bytes, start).lastInsertRowid);
-      const addBlock = database.prepare('INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?)');
-      for (const entry of entries) {
-        const row: BlockRow = [encodeBlockName(entry.name), number, entry.at, entry.bytes];
-        addBlock.run(...row);
-        sum += checksumOfBlock(row);
-      }
-      database.prepare('UPDATE packs SET sum = ? WHERE number = ?').run(sum, number);
+    const reserveNumber = () => {
+      number = Number(database.prepare('INSERT INTO packs DEFAULT VALUES').run().lastInsertRowid);
+      database.prepare('DELETE FROM packs WHERE number = ?').run(number);
     };
-    this.#use(() => inTransaction(database, insert));
+    const insert = (batch: readonly PackEntry[]) => {
+      const addBlock = database.prepare('INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?)');
+      for (const entry of batch) {
+        const checksum = checksumOfBlock(pack, entry);
+        addBlock.run(encodeBlockName(entry.name), number, entry.at, entry.bytes, checksum);
+        sum += checksum;
+      }
+    };
+    this.#use(() => inTransaction(database, reserveNumber));
+    // Neighboring names share pages, so sorted batches write fewer of them.
+    const sorted = entries.toSorted((left, right) => (left.name < right.name ? -1 : 1));
+    for (let at = 0; at < sorted.length; at += insertsPerStep) {
+      if (at > 0) await pause();
+      this.#use(() => inTransaction(database, () => insert(sorted.slice(at, at + insertsPerStep))));
+    }
+    if (this.#numbers.has(id)) return;
+    this.#use(() => database.prepare('INSERT INTO packs VALUES (?, ?, ?, ?, ?)').run(number, id, bytes, start, sum));
     this.#remember(number, pack, sum);
   }
 
@@ -99,7 +111,9 @@ export class BlockIndex {
 
   /** Reads the whole index. Rejects with `disk.io` if it is damaged, so that its earlier answers may be wrong. */
   async verify(pause: Pause): Promise<void> {
-    const sums = new Map([...this.#packs].map(([number, pack]) => [number, checksumOfPack(pack)]));
+    const sums = new Map<number, number>();
+    for (const [number, pack] of this.#packs)
+      if (sums.set(number, checksumOfPack(pack)).size % rowsPerStep === 0) await pause();
     let last: BlockRow = [Uint8Array.of(0), 0, 0, 0];
     const step = () => {
       const page = this.#database.prepare(
@@ -108,11 +122,12 @@ export class BlockIndex {
       page.setReturnArrays(true);
       const rows = page.all(last[0], last[1], rowsPerStep) as unknown as BlockRow[];
       for (const row of rows) {
-        const [name, number] = row;
+        const [name, number, at, bytes] = row;
         // Even the row of a forgotten pack misleads a search if it is out of order.
         if ((Buffer.compare(name, last[0]) || number - last[1]) <= 0) this.#isDamaged = true;
-        const sum = sums.get(number);
-        if (sum !== undefined) sums.set(number, sum + checksumOfBlock(row));
+        const pack = this.#packs.get(number);
+        if (pack !== undefined)
+          sums.set(number, (sums.get(number) ?? 0) + checksumOfBlock(pack, { name: decodeBlockName(name), at, bytes }));
         last = row;
       }
       return rows.length;
@@ -121,8 +136,9 @@ export class BlockIndex {
     if (this.#isDamaged || [...sums].some(([number, sum]) => sum !== this.#sums.get(number))) throw this.#damaged();
   }
 
-  /** Forgets all packs if the index is damaged. */
-  async clearIfDamaged(pause: Pause): Promise<void> {
+  /** Forgets all packs if the index is damaged. With `isQuick`, it does not look for damage that is not known yet. */
+  async clearIfDamaged(pause: Pause, { isQuick }: { readonly isQuick: boolean }): Promise<void> {
+    if (isQuick && !this.#isDamaged) return;
     await this.verify(pause).catch((error: unknown) => {
       if (!this.#isDamaged) throw error;
       this.#beginEmpty();
@@ -149,7 +165,7 @@ export class BlockIndex {
 
   #open(): void {
     this.#database = openCache(this.#directory, this.#name, schema);
-    this.#find = this.#database.prepare('SELECT pack, at, bytes FROM blocks WHERE name = ?');
+    this.#find = this.#database.prepare('SELECT pack, at, bytes, sum FROM blocks WHERE name = ?');
     const packs = this.#database.prepare('SELECT number, id, bytes, start, sum FROM packs');
     for (const { number, sum, ...pack } of packs.iterate())
       this.#remember(number as number, pack as Pack, sum as number);
@@ -193,6 +209,6 @@ function checksumOfPack({ id, bytes, start }: Pack): number {
   return crc32c(utf8(`${id} ${bytes} ${start}`));
 }
 
-function checksumOfBlock([name, , at, bytes]: BlockRow): number {
-  return crc32c(utf8(`${decodeBlockName(name)} ${at} ${bytes}`));
+function checksumOfBlock({ id }: Pack, { name, at, bytes }: PackEntry): number {
+  return crc32c(utf8(`${id} ${name} ${at} ${bytes}`));
 }

@@ -4,13 +4,12 @@ import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
-import { emptyBytes, fromUtf8, hex, totalBytes, utf8 } from '../../../base/bytes.ts';
+import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
 import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
-import type { BlockIndex, Location } from './block-index.ts';
+import type { BlockIndex, Location, Pack } from './block-index.ts';
 import type { Documents } from './documents.ts';
 import { openBlock, PackBuilder, type PackFile, readIndex } from './pack.ts';
 import type { FileKey, Keys } from './seal.ts';
@@ -49,10 +48,10 @@ export class Packs {
     this.#parts = parts;
   }
 
-  /** Brings the index up to date with the repository. */
-  async refresh(options: CallOptions): Promise<void> {
+  /** Brings the index up to date with the repository. With `isQuick`, the index is not verified. */
+  async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<void> {
     const { files, index, pause } = this.#parts;
-    await index.clearIfDamaged(() => pause(options));
+    await index.clearIfDamaged(() => pause(options), { isQuick });
     // The retired packs are read first, because their list is deleted after them.
     await this.#readRetired(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));
@@ -61,7 +60,10 @@ export class Packs {
       if (known.get(file.name) === file.bytes) known.delete(file.name);
       else if (/^[0-9a-f]{32}$/.test(file.name)) added.push(file);
     }
-    for (const id of known.keys()) index.forget(id);
+    for (const id of known.keys()) {
+      index.forget(id);
+      await pause(options);
+    }
     this.#readable.clear();
     const unreadable: string[] = [];
     await mapBounded(added, indexReadsAtOnce, async ({ name, bytes }) => {
@@ -70,7 +72,7 @@ export class Packs {
       if (found === undefined) return void unreadable.push(name);
       // A pack that was cut off still has its first blocks.
       const entries = found.entries.filter((entry) => found.start + entry.at + entry.bytes <= bytes);
-      index.add(name, bytes, { start: found.start, entries });
+      await index.add(name, bytes, { start: found.start, entries }, () => pause(options));
     });
     this.unreadable = unreadable;
   }
@@ -107,8 +109,12 @@ export class Packs {
 
   /** Returns a text that changes whenever a pack appears, disappears or changes its size. */
   digest(): string {
-    const lines = this.#parts.index.packs.map(({ id, bytes }) => `${id} ${bytes}`);
-    return hex(sha256(utf8(lines.sort().join())));
+    return digestOf(this.#parts.index.packs);
+  }
+
+  /** Whether the packs that had this digest are known to be unchanged. An interrupted job may have added others. */
+  stillHas(digest: string | undefined): boolean {
+    return digest !== undefined && digest === digestOf(this.#parts.index.packs.slice(0, Number.parseInt(digest, 10)));
   }
 
   /** Whether a new snapshot can rely on the block. */
@@ -148,6 +154,15 @@ export class Packs {
   writer(options: CallOptions): PackWriter {
     return new PackWriter(this.#parts, options);
   }
+}
+
+/** The ids are random, so their sum is as good as a hash, and needs no sorting. */
+function digestOf(packs: readonly Pack[]): string {
+  const sum = packs.reduce(
+    (total, { id, bytes }) => (total + Number.parseInt(id.slice(0, 12), 16) + bytes) % 2 ** 48,
+    0,
+  );
+  return `${packs.length} ${sum}`;
 }
 
 export class BlockReader {
@@ -266,7 +281,7 @@ export class PackWriter {
       using _ = await permit;
       const { pieces, index } = builder.finish();
       await this.#parts.files.put(`packs/${id}`, pieces, this.#options);
-      this.#parts.index.add(id, totalBytes(pieces), index);
+      await this.#parts.index.add(id, totalBytes(pieces), index, () => this.#parts.pause(this.#options));
       this.writtenBytes += totalBytes(pieces);
       for (const piece of pieces) this.#buffers.give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);

@@ -18,7 +18,7 @@ import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts';
-import { drillDueMs, isBackupDue, withoutFutureDates } from './schedule.ts';
+import { drillDueMs, isBackupDue, isPruningDue, withoutFutureDates } from './schedule.ts';
 import { listSnapshots } from './snapshots.ts';
 
 /** A scheduled drill reads this percentage of the data, and chooses a different part each time. */
@@ -47,6 +47,7 @@ export class Backups {
   readonly #running = new Map<Kind, StartedJob & { readonly request: string }>();
   readonly #stopping = new AbortController();
   readonly #scheduler: BackgroundJob | undefined;
+  #hasTriedBackup = false;
 
   constructor(parts: BackupParts, runner: JobRunner) {
     const { settings, jobs } = parts;
@@ -132,17 +133,21 @@ export class Backups {
     if (backup === undefined || lastDrill === undefined || !parts.isCoordinator()) return;
     const nowMs = context.stamps.nowMs();
     const isDrillDue = (drillDueMs(settings.drillSchedule, lastDrill, backup) ?? Infinity) <= nowMs;
-    if (!isDrillDue && !isBackupDue(settings.backupSchedule, backup, nowMs)) return;
+    const needsBackup = isBackupDue(settings.backupSchedule, backup, nowMs);
+    if (!isDrillDue && !needsBackup) return;
     // An incomplete state must not become the newest snapshot by itself.
     if ((await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
     // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.
-    if (isDrillDue) {
+    // After a start it does not, or restarts that keep interrupting a long drill would prevent all backups.
+    if (isDrillDue && (this.#hasTriedBackup || !needsBackup)) {
       await this.#logged(this.service.verifyBackup({ percent: drillPercent }, options));
       return;
     }
     const { result, errorCode } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
+    this.#hasTriedBackup = true;
+    const isDue = result !== undefined && isPruningDue(await readRun(parts, 'prune', options), context.stamps.nowMs());
     // After any other failure, the packs of the failed backup are kept for the next attempt.
-    if (result !== undefined || errorCode === 'disk.full') await this.#logged(this.service.pruneBackups({}, options));
+    if (isDue || errorCode === 'disk.full') await this.#logged(this.service.pruneBackups({}, options));
   }
 
   /**

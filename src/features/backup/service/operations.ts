@@ -4,6 +4,7 @@ import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import { describeKeys, type SnapshotChoice } from '../../../clients/admin/backup-service.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
+import { JobPosition } from '../../../store/catalog/job-positions.ts';
 import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';
 import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-run.ts';
 import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
@@ -15,7 +16,7 @@ import { prune } from '../prune.ts';
 import { removeSnapshots } from '../remove-snapshots.ts';
 import type { Repository } from '../repository.ts';
 import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
-import { noteDamage } from '../verify.ts';
+import { drillPositionCodec, noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
@@ -137,7 +138,12 @@ export async function drill(parts: BackupParts, request: Drill, job: BackupJob):
     isRecorded = chosen.isNewest;
     if (isRecorded) await requireOwnBackups(parts, repository, job);
     try {
-      const check = { ...chosen, percent: request.percent, round, keys: parts.context.keys ?? {} };
+      // A check of everything promises that it has read all packs of this very snapshot.
+      const isSample = isRecorded && request.percent < 100;
+      const position = isSample
+        ? new JobPosition(parts.context, { job: 'drill', codec: drillPositionCodec })
+        : undefined;
+      const check = { ...chosen, percent: request.percent, round, position, keys: parts.context.keys ?? {} };
       found = await checkSnapshot(repository, check, job);
       failIfUnrestorable(found);
     } catch (error) {

@@ -1,13 +1,18 @@
 /** Opens repositories, each with a local directory for its scratch files and its index. */
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { existsSync, statSync } from 'node:fs';
+import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { dayMs } from '../../../base/units.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
+import { removeCache } from '../repository/local-database.ts';
 import { Repository } from '../repository.ts';
 
 export type Location = { readonly url: string; readonly secret: string };
+
+const unusedAfterMs = 14 * dayMs;
 
 type Work<T> = (repository: Repository) => Promise<T>;
 
@@ -48,10 +53,25 @@ export class Repositories {
 
   /** Readers can run beside each other and beside the writer. The first one removes what a crash has left. */
   async read<T>(location: Location, work: Work<T>): Promise<T> {
-    this.#cleared ??= rm(this.#readers, { recursive: true, force: true });
-    await this.#cleared;
+    await this.#clearReaders();
     await mkdir(this.#readers, { recursive: true, mode: 0o700 });
     return readRepository(location, work, this.#readers);
+  }
+
+  /** Removes what a crash has left, and the caches of repositories to which this node has stopped writing. */
+  async removeUnused(nowMs: number): Promise<void> {
+    if (!existsSync(this.#directory)) return;
+    await this.#clearReaders();
+    for (const name of (await readdir(this.#directory)).filter((each) => each.endsWith('.db'))) {
+      const isInUse = this.#writer !== undefined && name.includes(this.#writer.repository.cacheName);
+      const { mtimeMs = nowMs } = statSync(join(this.#directory, name), { throwIfNoEntry: false }) ?? {};
+      if (nowMs - mtimeMs > unusedAfterMs && !isInUse) await removeCache(this.#directory, name);
+    }
+  }
+
+  #clearReaders(): Promise<void> {
+    this.#cleared ??= rm(this.#readers, { recursive: true, force: true });
+    return this.#cleared;
   }
 
   async close(): Promise<void> {

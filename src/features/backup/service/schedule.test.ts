@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { backupOptions } from '../../../base/config/backup-options.ts';
-import { backupDueMs, drillDueMs, isBackupDue, isOverdue, withoutFutureDates } from './schedule.ts';
+import { backupDueMs, drillDueMs, isBackupDue, isOverdue, isPruningDue, withoutFutureDates } from './schedule.ts';
 
 const at = (time: string) => Date.parse(`2026-12-${time}Z`);
 const [hourly, weekly] = ['0 * * * *', '30 3 * * 0'];
@@ -61,4 +61,9 @@ test('after a date in the future, a run is due at once, and the last good one do
 
 test.for(['hourly', '61 * * * *', '0 0 30 2 *', '2030-01-01T10:00:00', ''])('"%s" is not a schedule', (text) => {
   expect(backupOptions.backupSchedule.type.read(text)).toBeUndefined();
+});
+
+test('pruning follows every backup, unless it takes long', () => {
+  expect(isPruningDue({ ...good, endedAtMs: good.goodAtMs + 30_000 }, at('02T10:01'))).toBe(true);
+  expect(['02T14:00', '02T15:00'].map((time) => isPruningDue(good, at(time)))).toEqual([false, true]);
 });

@@ -10,6 +10,8 @@ const minuteMs = 60_000;
 /** Clocks that are synchronized differ by less than this. */
 const usualSkewMs = 5_000;
 const retryMs = 10 * minuteMs;
+const pausePerPruningTime = 50;
+const maxPruningPauseMs = 7 * 24 * 60 * minuteMs;
 const [minGraceMs, maxGraceMs] = [10 * minuteMs, 24 * 60 * minuteMs];
 
 /**
@@ -57,6 +59,14 @@ export function drillDueMs(schedule: string, drill: BackupRun, { goodAtMs }: Bac
   if (endedAtMs === undefined) return goodAtMs;
   if (unreadable === 0) return backupDueMs(schedule, drill);
   return goodAtMs >= endedAtMs ? goodAtMs : nextInSchedule(schedule, endedAtMs);
+}
+
+/** Pruning reads all kept snapshots. If that takes long, it follows only some backups, but at least one each week. */
+export function isPruningDue(last: BackupRun | undefined, nowMs: number): boolean {
+  if (last?.goodAtMs === undefined || last.endedAtMs === undefined || last.error !== undefined) return true;
+  const tookMs = last.endedAtMs - last.goodAtMs;
+  if (tookMs < minuteMs || nowMs < last.endedAtMs) return true;
+  return nowMs - last.endedAtMs >= Math.min(maxPruningPauseMs, pausePerPruningTime * tookMs);
 }
 
 /** Whether a run was due and has not succeeded within one more period, which counts as 10 minutes to one day. */

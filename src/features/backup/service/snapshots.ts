@@ -14,7 +14,7 @@ import { KeyCheck } from '../needed-keys.ts';
 import type { Repository } from '../repository.ts';
 import { type Damage, describeSnapshot, printTime, type Snapshot } from '../snapshot.ts';
 import { byDate, snapshotsAt } from '../snapshot-dates.ts';
-import { type Verification, verifySnapshot } from '../verify.ts';
+import { type Verification, type VerifyOptions, verifySnapshot } from '../verify.ts';
 import { type BackupJob, nameOf, progressOf, reportDamage } from './backup-job.ts';
 
 /** Leaves out the secrets that a snapshot contains. */
@@ -65,6 +65,7 @@ export async function chooseSnapshot(
 type Check = Chosen & {
   readonly percent: number;
   readonly round: number;
+  readonly position?: VerifyOptions['position'];
   /** The keys with which objects would be read. Without them, the result only names the keys that are needed. */
   readonly keys: KeySources | undefined;
 };
@@ -74,9 +75,10 @@ export type Checked = Verification & { readonly missingKeys: string };
 
 /** Reports every damaged object and file as a finding. */
 export async function checkSnapshot(repository: Repository, check: Check, job: BackupJob): Promise<Checked> {
-  const { snapshot, percent, round } = check;
+  const { snapshot, percent, round, position } = check;
   const keys = check.keys && new KeyCheck(check.keys, { signal: job.signal });
-  const found = await verifySnapshot(repository, snapshot, { share: percent / 100, round, keys, ...progressOf(job) });
+  const options = { share: percent / 100, round, keys, position, ...progressOf(job) };
+  const found = await verifySnapshot(repository, snapshot, options);
   const damagedFiles = [...check.damaged, ...found.damagedFiles];
   for (const where of damagedFiles) job.find({ where, problem: 'the file is damaged or missing' });
   reportDamage(job, found.damage);

@@ -11,7 +11,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { type EarlyContent, hasArrivedEarly, planTakingEarlyParts } from '../../../store/catalog/early-parts.ts';
-import { classOf } from '../../../store/catalog/records/bucket.ts';
+import { classOf, tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
@@ -69,7 +69,7 @@ function endsOverwrite(before: Step | undefined, { change: { removed } }: Step):
 /** Cuts the steps into units. A large version begins a new unit, so that it does not delay the changes before it. */
 function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> {
   const { parts, bucket } = run;
-  const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
+  const reserved = reservedOperations.always + (tracksUsage(bucket) ? reservedOperations.forQuota : 0);
   const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
   let unit: Step[] = [];
   let operations = 0;
@@ -255,12 +255,12 @@ class Pipeline {
     const { classId } = this.#fetcher;
     const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
     const { link } = steps.at(-1) as Step;
-    const { quotaBytes } = run.bucket;
+    const hadQuota = tracksUsage(run.bucket);
     const ids = new Set(steps.flatMap(({ change: { version } }) => (version === undefined ? [] : idOf(version))));
     return present(session, 'the session of the unit').commit(async (guard) => {
       const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
       for (let tries = 0; tries < maxTries; tries++) {
-        if (classOf(run.bucket) !== classId || run.bucket.quotaBytes !== quotaBytes)
+        if (classOf(run.bucket) !== classId || tracksUsage(run.bucket) !== hadQuota)
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
         const plan = await planChanges(run, arrival);

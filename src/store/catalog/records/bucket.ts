@@ -102,6 +102,8 @@ const fields = {
   quotaBytes: optional(15, uintField),
   /** Writes are refused until this time, because the objects are being counted for a new quota. */
   pausedUntilMs: optional(16, uintField),
+  /** The first quota, while the versions are being counted for it. See ../quota-count.ts. */
+  pendingQuotaBytes: optional(82, uintField),
   /** The placement class of the bucket. It is set only if the bucket has a placement rule or an erasure code. */
   classId: optional(17, uintField),
   /** The classes in which the bucket had data when its placement last changed. See catalog/used-classes.ts. */
@@ -156,3 +158,8 @@ export function bucketKey(name: string): Uint8Array {
 }
 
 export const bucketRange = rangeOf('bucket');
+
+/** Whether commits that change the bucket's versions need further operations for a quota. */
+export function tracksUsage({ quotaBytes, pendingQuotaBytes }: BucketRecord): boolean {
+  return (quotaBytes ?? pendingQuotaBytes) !== undefined;
+}

@@ -2,9 +2,14 @@
 import { utf8 } from '../../../base/bytes.ts';
 import { uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, required } from '../codec/record.ts';
+import { defineRecord, optional, required } from '../codec/record.ts';
 
-const fields = { revision: required(1, uintField) };
+/** The cursor of the bucket logs uses the tags in between. */
+const fields = {
+  revision: required(1, uintField),
+  /** A reader sets this between its runs. If it falls behind by more revisions, a scan is cheaper than the log. */
+  maxLag: optional(10, uintField),
+};
 
 export const cursorCodec = defineRecord('cursor', 1, fields);
 

@@ -5,7 +5,7 @@ import { cp, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { deadline, systemClock } from '../../../base/clock.ts';
+import { deadline, idleDeadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { shellWord } from '../../../base/shell-word.ts';
@@ -57,7 +57,7 @@ type Copy = CatalogContent & { readonly incarnation: string | undefined; readonl
 export type CopyReader = <T>(
   place: { readonly url: string; readonly workDir: string },
   use: (copy: Copy) => Promise<T>,
-  call: CallOptions,
+  call: CallOptions & { readonly onSegment?: () => void },
 ) => Promise<T>;
 
 type Participant = {
@@ -70,7 +70,8 @@ type Step = Participant & { readonly workDir: string };
 
 /** This is long enough for a client to pass two voters that hang. */
 const quorumTimeoutMs = 6_000;
-const copyTimeoutMs = 10 * 60_000;
+/** This limit applies to each segment of a copy, so only a disk that hangs reaches it. */
+const segmentTimeoutMs = 10 * 60_000;
 
 export function answerRecoveries(participant: Participant): void {
   const { node } = participant;
@@ -161,9 +162,12 @@ async function findCopies({ node, withCopy, workDir }: Step, call: CallOptions) 
   const copies: Source[] = [];
   const problems: string[] = [];
   for (const { path } of store?.volumes ?? []) {
-    using limit = deadline(systemClock, copyTimeoutMs, 'reading the copy', call);
+    using limit = idleDeadline(systemClock, segmentTimeoutMs, 'reading the copy', call);
     try {
-      const reading = withCopy({ url: path, workDir }, async (copy) => copy, limit);
+      const reading = withCopy({ url: path, workDir }, async (copy) => copy, {
+        signal: limit.signal,
+        onSegment: limit.renew,
+      });
       const { storeId, incarnation: cluster = '', revision = 0, atMs } = await raceAbort(reading, limit.signal);
       if (storeId === store?.storeId) copies.push({ node: node.self.name, cluster, revision, copy: { path, atMs } });
     } catch (error) {

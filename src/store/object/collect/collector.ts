@@ -28,6 +28,7 @@ import { type Stored, scanRecords } from '../../catalog/stored.ts';
 import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
+import { withRetriedReads } from '../../kv/retried-reads.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
@@ -63,8 +64,8 @@ type CollectOptions = CallOptions & {
   readonly isSpaceNeeded?: () => boolean;
   /** Called at the end of the pass for each volume that stopped answering, and so may have kept its garbage. */
   readonly onLeftOut?: (id: VolumeId, error: CopysetError) => void;
-  /** The pass calls this function regularly while it marks or sweeps. */
-  readonly onProgress?: () => void;
+  /** The pass calls this function regularly, with the number of further records and blocks that it has seen. */
+  readonly onProgress?: (records: number) => void;
 };
 
 export type CollectionReport = { readonly trashed: number; readonly purged: number; readonly rescued: number };
@@ -100,7 +101,7 @@ export class Collector {
   #blocks = 0;
 
   constructor(options: CollectorOptions) {
-    this.#options = options;
+    this.#options = { ...options, kv: withRetriedReads(options.kv, options.clock) };
   }
 
   /** The size of a bucket as of the last pass. Undefined before the first pass, or if the bucket had no objects. */

@@ -39,12 +39,13 @@ import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import type { Change, Kv, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { walkContent } from '../content/manifest.ts';
-import { cursorNameOf } from './collector-cursors.ts';
 import type { LiveSet } from './live-set.ts';
+import { cursorNameOf } from './slices.ts';
 
 const changesPageSize = 500;
 /** The scan runs for this long. Then the change log is read, for at most as long. */
 const turnMs = 10_000;
+const recordsPerReport = 500;
 const manifestsAtOnce = 64;
 const maxQueuedManifests = 1_000;
 const rememberedManifests = 10_000;
@@ -62,7 +63,7 @@ type MarkingParts = {
   readonly kv: Kv;
   readonly blocks: BlockStore;
   readonly clock: Clock;
-  readonly onProgress?: (() => void) | undefined;
+  readonly onProgress?: ((records: number) => void) | undefined;
 };
 
 /** One run of the mark phase. */
@@ -80,6 +81,7 @@ export class Marking {
   /** The changes up to this revision are marked or queued. */
   #followed: Revision = 0;
   #followAtMs: number;
+  #visited = 0;
 
   constructor(parts: MarkingParts, liveSet: LiveSet, call: CallOptions = {}) {
     this.#parts = parts;
@@ -103,18 +105,22 @@ export class Marking {
     const [{ kv }, call] = [this.#parts, this.#call];
     const cursor = cursorNameOf(this.#liveSet.slice);
     const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
+    const { trimmedTo, incarnation } = await kv.status(call);
+    // Changes that were trimmed will never be logged, so no replica asks for their blocks.
+    const from = logged && Math.max(logged.record.revision, trimmedTo);
     try {
-      this.#followed = await openCursor(kv, cursor, { ...call, from: logged?.record.revision });
+      this.#followed = await openCursor(kv, cursor, { ...call, from });
       const usage = await this.#scan();
       // Stop at a fixed revision, because a busy store never runs out of changes.
       const { revision: end } = await kv.status(call);
       while (this.#followed < end) await this.#follow(end);
       await this.#readManifests();
-      await removeCursor(kv, cursor, call);
+      // Reads are repeated across a failover, after which the same revisions may stand for other changes.
+      if ((await kv.status(call)).incarnation !== incarnation)
+        throw new CopysetError('kv.compacted', 'the catalog may have lost changes while it was being scanned');
       return usage;
-    } catch (error) {
+    } finally {
       await removeCursor(kv, cursor, call).catch(throwIfBug);
-      throw error;
     }
   }
 
@@ -131,6 +137,7 @@ export class Marking {
   /** Returns a promise only if there is something to wait for, because most records need no I/O. */
   #visit(reference: Reference): Promise<void> | undefined {
     const isFull = this.#take(reference);
+    if (++this.#visited % recordsPerReport === 0) this.#parts.onProgress?.(recordsPerReport);
     if (this.#parts.clock.monotonicMs() >= this.#followAtMs) return this.#catchUp();
     return isFull ? this.#readManifests() : undefined;
   }
@@ -153,7 +160,7 @@ export class Marking {
   /** Reads the changes up to `end`, or as many as it can in one turn. Then it moves the cursor. */
   async #follow(end: Revision): Promise<void> {
     const { kv, clock, onProgress } = this.#parts;
-    onProgress?.();
+    onProgress?.(0);
     for (const untilMs = clock.monotonicMs() + turnMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
       const changes = await kv.changes(this.#followed, changesPageSize, this.#call);
       for (const reference of changes.flatMap(({ puts }) => puts.flatMap(referencesOf)))
@@ -161,7 +168,8 @@ export class Marking {
       this.#followed = changes.at(-1)?.revision ?? end;
     }
     if (clock.monotonicMs() < this.#followAtMs) return;
-    await openCursor(kv, cursorNameOf(this.#liveSet.slice), { ...this.#call, from: this.#followed });
+    // A cursor that could not be moved only keeps more of the log.
+    await openCursor(kv, cursorNameOf(this.#liveSet.slice), { ...this.#call, from: this.#followed }).catch(throwIfBug);
   }
 
   #readManifests(): Promise<void> {

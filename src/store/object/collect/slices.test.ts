@@ -1,6 +1,7 @@
 /** Tests garbage collection in a large site: with slices, long scans, and volumes that do not answer. */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
+import { withFailingCalls } from '../../../../test/support/failing-calls.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { listBlocks, noHeaders } from '../../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
@@ -11,7 +12,7 @@ import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { openCursor, trimChanges } from '../../catalog/cursors.ts';
+import { AbandonedCursors, openCursor, trimChanges } from '../../catalog/cursors.ts';
 import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
 import { allKept } from '../../catalog/records/kept.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
@@ -19,12 +20,13 @@ import { allVersions } from '../../catalog/records/version.ts';
 import { enqueueRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import { readTrash, trashBlocks } from '../../catalog/trash.ts';
+import type { Kv } from '../../kv/kv.ts';
 import { volumeTimeoutMs } from '../../replica/volume-registry.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
-import { AbandonedCursors, cursorNameOf } from './collector-cursors.ts';
-import { allBlocks, sliceOf } from './slices.ts';
+import { Collector } from './collector.ts';
+import { allBlocks, cursorNameOf, sliceOf } from './slices.ts';
 
 const hourMs = 3_600_000;
 const blockBytes = 1024;
@@ -40,7 +42,7 @@ let volumes: Volume[];
 let before: (call: Call, volume: number, options?: CallOptions) => Promise<unknown> | undefined;
 
 function live(work: () => Promise<void>): Promise<void> {
-  return time.run(work(), 24 * hourMs, 'a test of collection');
+  return time.run(work(), 72 * hourMs, 'a test of collection');
 }
 
 beforeEach(() => {
@@ -319,7 +321,7 @@ describe('the change log', () => {
       const [crashed, running] = [cursorNameOf(sliceOf(1, 4)), cursorNameOf(sliceOf(0, 4))];
       const expiry = new AbandonedCursors(kv, clock);
       await openCursor(kv, crashed);
-      await openCursor(kv, 'backup');
+      await openCursor(kv, 'backup', { maxLag: 1000 });
       const counts: number[] = [];
       for (let hour = 0; hour < 5; hour++) {
         await openCursor(kv, running, { from: 1 });
@@ -329,5 +331,47 @@ describe('the change log', () => {
       }
       expect(counts).toEqual([3, 3, 3, 2, 2]);
       expect(await kv.get(cursorKey(crashed))).toBeUndefined();
+      await sleep(48 * hourMs);
+      await expiry.round();
+      expect(await cursors()).toEqual([]);
+    }));
+});
+
+describe('with an unreliable catalog', () => {
+  const collectorOn = (kv: Kv) =>
+    new Collector({ ...storage.context, inventory: storage.repair.inventory, kv, graceMs: 0 });
+
+  test('a pass survives failed pages and a failed confirmation, and reports its progress', () =>
+    live(async () => {
+      await put('kept', content(1));
+      await leaveGarbage(20);
+      await collect();
+      const { kv } = withFailingCalls(storage.kv, (method, number) => method !== 'commit' && number % 2 === 1);
+      let seen = 0;
+      const onProgress = (records: number) => {
+        seen += records;
+      };
+      expect(await collectorOn(kv).collect({ onProgress })).toMatchObject({ purged: 20 });
+      expect([seen, await has('kept', content(1))]).toEqual([21, true]);
+    }));
+
+  test('a failed commit costs only its own page of the trash', () =>
+    live(async () => {
+      await leaveGarbage(250);
+      await collect();
+      // The first two commits open and remove the cursor.
+      const { kv } = withFailingCalls(storage.kv, (method, number) => method === 'commit' && number === 3);
+      await expect(collectorOn(kv).collect()).rejects.toMatchObject({ code: 'kv.unreachable' });
+      expect(await trash()).toHaveLength(100);
+    }));
+
+  test('a pass deletes nothing if a failover during its scan may have lost commits', () =>
+    live(async () => {
+      await leaveGarbage(5);
+      await collect();
+      const { kv, calls } = withFailingCalls(storage.kv, () => false);
+      const status = async () => ({ ...(await kv.status()), incarnation: calls.commit === 0 ? 'old' : 'new' });
+      await expect(collectorOn({ ...kv, status }).collect()).rejects.toMatchObject({ code: 'kv.compacted' });
+      expect(await trash()).toHaveLength(5);
     }));
 });

@@ -34,8 +34,13 @@ export function shareOf({ from, to }: Slice): number {
 }
 
 /** The first two bytes of the first name in a partition. */
-export function firstPrefixOf(partition: number): number {
+function firstPrefixOf(partition: number): number {
   return partition * (2 ** 16 / partitionCount);
+}
+
+/** The name depends only on where the slice begins, so the first half of a divided slice replaces its cursor. */
+export function cursorNameOf({ from }: Slice): string {
+  return from === 0 ? 'collector' : `collector ${firstPrefixOf(from).toString(16).padStart(4, '0')}`;
 }
 
 /** The keys of the slice's entries in the trash or in the repair queue. Both begin with the block's name. */

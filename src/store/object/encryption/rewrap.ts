@@ -7,6 +7,8 @@
  * 2. The earlier writes end. A commit without a write session fails instead, and is planned again.
  * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
  * 4. The retiring keys that nothing needs any more are removed from the record.
+ *
+ * A rewrap that is run again keeps the earlier work, but reads all versions: step 4 needs one unbroken scan.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -23,6 +25,7 @@ import { allUploads, uploadCodec } from '../../catalog/records/upload.ts';
 import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
 import { maxAttempts, readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { changeUsedKeys } from '../../catalog/used-keys.ts';
+import { withRetriedReads } from '../../kv/retried-reads.ts';
 import type { ObjectContext } from '../context.ts';
 import type { RaiseBarrier } from '../running-writes.ts';
 import { openContentKey, wrapContentKey } from './content-keys.ts';
@@ -36,7 +39,8 @@ export type RewrapOptions = CallOptions & {
 
 const bounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
 
-export async function rewrapAll(context: ObjectContext, options: RewrapOptions): Promise<void> {
+export async function rewrapAll(store: ObjectContext, options: RewrapOptions): Promise<void> {
+  const context = { ...store, kv: withRetriedReads(store.kv, store.clock) };
   const { kv, keys } = context;
   const call = { signal: options.signal };
   const currentId = keys?.ring && currentKey(await keys.ring.reread()).id;

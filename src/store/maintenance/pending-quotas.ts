@@ -1,0 +1,57 @@
+/** Runs the count for a first quota as a job, and continues the counts whose process has stopped. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BucketId } from '../../base/ids.ts';
+import type { Jobs } from '../../base/jobs/jobs.ts';
+import { finishPendingQuota } from '../catalog/quotas.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { quotaCountKey } from '../catalog/records/quota-count.ts';
+import type { Revision } from '../kv/kv.ts';
+import { withRetriedReads } from '../kv/retried-reads.ts';
+import type { ObjectContext } from '../object/context.ts';
+
+type Context = Pick<ObjectContext, 'kv' | 'clock' | 'stamps' | 'buckets'>;
+
+const isPending = (bucket: BucketRecord) => bucket.pendingQuotaBytes !== undefined;
+
+/** The job goes on if the caller stops waiting. */
+export function countForQuota(
+  { kv, clock, stamps }: Context,
+  jobs: Jobs,
+  bucket: string,
+  call: CallOptions,
+): Promise<void> {
+  const id = jobs.start({ kind: 'quota-count', bucket, unit: 'records' }, (job) =>
+    finishPendingQuota(withRetriedReads(kv, clock), bucket, {
+      signal: job.signal,
+      clock: { wallMs: () => stamps.nowMs() },
+      onProgress: (versions) => job.advance(versions),
+    }),
+  );
+  return jobs.finished(id, call);
+}
+
+export class PendingQuotas {
+  static readonly pauseMs = 30_000;
+  readonly #context: Context;
+  readonly #jobs: Jobs;
+  /** For each pending quota, the commit that had last written its count in the previous round. */
+  #written: ReadonlyMap<BucketId, Revision> = new Map();
+
+  constructor(context: Context, jobs: Jobs) {
+    this.#context = context;
+    this.#jobs = jobs;
+  }
+
+  async round(call: CallOptions): Promise<void> {
+    const { kv, buckets } = this.#context;
+    const written = new Map<BucketId, Revision>();
+    const stopped: string[] = [];
+    for (const record of await buckets.where(isPending, call)) {
+      const revision = (await kv.get(quotaCountKey(record.id), call))?.revision ?? 0;
+      written.set(record.id, revision);
+      if (this.#written.get(record.id) === revision) stopped.push(record.name);
+    }
+    this.#written = written;
+    for (const bucket of stopped) await countForQuota(this.#context, this.#jobs, bucket, call);
+  }
+}

@@ -1,0 +1,168 @@
+/** The cost of backups, and what they do on a store that is large and busy. */
+import { globSync, writeFileSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
+import { expect, test } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
+import { CopysetError } from '../../../src/base/errors.ts';
+import { dayMs } from '../../../src/base/units.ts';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { Repositories } from '../../../src/features/backup/service/repositories.ts';
+import type { Progress } from '../../../src/features/backup/snapshot.ts';
+import { drillPositionCodec, verifySnapshot } from '../../../src/features/backup/verify.ts';
+import { keyOf } from '../../../src/store/catalog/codec/keys.ts';
+import { trimChanges } from '../../../src/store/catalog/cursors.ts';
+import { JobPosition } from '../../../src/store/catalog/job-positions.ts';
+import { allVersions } from '../../../src/store/catalog/records/version.ts';
+import { withFailingCalls } from '../../support/failing-calls.ts';
+import { Backups, stateOf, withHook } from './in-memory.ts';
+
+/** With these limits, every store counts as large. */
+const large = { scope: 'store', limits: { largeVersions: 0, checkedBytes: 1, followEveryMs: 0 } } as const;
+
+async function startWith(objects: number, bytes = 100): Promise<Backups> {
+  const backups = await Backups.start();
+  for (let at = 0; at < objects; at++) await backups.put(`key ${at}`, bytes);
+  return backups;
+}
+
+/** Makes a backup, and counts the versions that it scans and its passes over the whole catalog. */
+async function backUpCounting({ source, repository: own }: Backups, repository = own) {
+  const { kv, calls } = withFailingCalls(source.kv, () => false);
+  let scanned = 0;
+  const range: typeof kv.range = async (query) => {
+    const page = await kv.range(query);
+    if (query.from[0] === allVersions.from[0]) scanned += page.entries.length;
+    return page;
+  };
+  const { snapshot } = await createSnapshot(repository, { ...source, kv: { ...kv, range } }, large);
+  return { ...snapshot, scanned, confirmations: calls.confirmReads };
+}
+
+test('an increment reads only the changes, although the log is trimmed, and has exact totals', async () => {
+  const backups = await startWith(20);
+  let segmentReads = 0;
+  const get: typeof backups.files.get = (name, ...rest) => {
+    if (name.startsWith('catalog/')) segmentReads += 1;
+    return backups.files.get(name, ...rest);
+  };
+  const repository = backups.open({ files: { ...backups.files, get } });
+  await backups.backUp(repository);
+  for (let round = 1; round <= 4; round++) {
+    await backups.put('key 0', 1000);
+    await backups.storage.store.delete('runs', `key ${round}`);
+    await trimChanges(backups.storage.kv, 1);
+    segmentReads = 0;
+    const totals = { versions: 20 - round, bytes: 2900 - 100 * round };
+    expect(await backUpCounting(backups, repository)).toMatchObject({ ...totals, scanned: 0, confirmations: 0 });
+    expect(segmentReads).toBe(2);
+  }
+});
+
+test('the totals are rebuilt if their cache is damaged, or on another node', async () => {
+  const backups = await startWith(3);
+  await backups.backUp();
+  writeFileSync(globSync(`${backups.repository.workDir}/totals-*.db`).join(), 'not a database');
+  await backups.storage.store.delete('runs', 'key 0');
+  for (const repository of [backups.repository, backups.open()])
+    expect(await backUpCounting(backups, repository)).toMatchObject({ versions: 2, bytes: 200, scanned: 0 });
+});
+
+test('neither an interrupted increment nor an unreadable object makes the next backup scan', async () => {
+  const backups = await startWith(1);
+  const { volume } = backups;
+  await backups.backUp();
+  await backups.put('lost', 'content');
+  for (const { address } of await volume.list({ limit: 100 }))
+    await volume.delete(address, { token: await volume.deleteToken() });
+  await backups.backUp();
+  await backups.put('new');
+  let isFailing = true;
+  const files = withHook(backups.files, (_, name) => {
+    if (isFailing && name.startsWith('catalog/')) throw new CopysetError('closed', 'the server is stopping');
+  });
+  const repository = backups.open({ files });
+  await expect(backups.backUp(repository)).rejects.toMatchObject({ code: 'closed' });
+  isFailing = false;
+  expect(await backUpCounting(backups, repository)).toMatchObject({ unreadable: 1, scanned: 0 });
+  await backups.put('the same block', 'content');
+  const healed = await backUpCounting(backups, repository);
+  expect(healed).toMatchObject({ unreadable: 0, scanned: 0 });
+  expect((await backups.restore(healed)).report).toMatchObject({ restored: 4, damage: [] });
+});
+
+test('a first backup survives a failed page, and follows the log while it copies', async () => {
+  const backups = await startWith(40);
+  const { kv, store } = backups.storage;
+  let [scans, turns] = [0, 0];
+  const failing = withFailingCalls(kv, (method, number) => method === 'range' && number === 2).kv;
+  const range: typeof kv.range = (query) => {
+    if (query.from[0] === allVersions.from[0]) scans += 1;
+    return failing.range(query);
+  };
+  const changes: typeof kv.changes = async (after, limit) => {
+    await kv.trim(after);
+    if (++turns < 30) await backups.put(`key ${turns}`);
+    return kv.changes(after, limit);
+  };
+  const { snapshot } = await createSnapshot(
+    backups.repository,
+    { ...backups.source, kv: { ...failing, range, changes } },
+    large,
+  );
+  expect([scans, turns > 30]).toEqual([1, true]);
+  expect((await backups.restore(snapshot)).state).toEqual(await stateOf(store));
+});
+
+test('an increment does not believe a damaged row of the index', async () => {
+  const backups = await startWith(0);
+  await backups.put('key', 'content');
+  await backups.backUp();
+  {
+    using index = new DatabaseSync(globSync(`${backups.repository.workDir}/index-*.db`).join());
+    index.exec('UPDATE blocks SET at = 7');
+  }
+  await backups.put('copy', 'content');
+  await expect(backUpCounting(backups)).rejects.toThrow('The local index');
+  expect(await backUpCounting(backups)).toMatchObject({ versions: 2, scanned: 0 });
+});
+
+test('a copy of the catalog gets a new base only when its increments are as long as the last one', async () => {
+  const backups = await startWith(0);
+  for (let at = 0; at < 7; at++)
+    await backups.storage.kv.commit({
+      put: [{ key: keyOf('event', Uint8Array.of(at)), value: new Uint8Array(400_000) }],
+    });
+  const options = { scope: 'catalog', limits: { addedSegments: 1 } } as const;
+  const increments: number[] = [];
+  for (let copy = 0; copy < 5; copy++) {
+    await backups.put('key');
+    increments.push((await createSnapshot(backups.repository, backups.source, options)).snapshot.increments);
+  }
+  expect(increments).toEqual([0, 1, 2, 3, 0]);
+});
+
+test('the caches of a repository go two weeks after its last backup', async () => {
+  const backups = await startWith(1);
+  await backups.backUp();
+  const { workDir } = backups.repository;
+  const leftAfter = async (days: number) => {
+    await new Repositories(workDir).removeUnused(systemClock.wallMs() + days * dayMs);
+    return globSync(`${workDir}/*.db`).length;
+  };
+  expect([await leftAfter(13), await leftAfter(15)]).toEqual([2, 0]);
+});
+
+test('an interrupted drill continues with the packs that it has not read', async () => {
+  const backups = await startWith(1, 600_000);
+  const snapshot = await backups.backUp();
+  let nowMs = 0;
+  const parts = { kv: backups.storage.kv, clock: { ...systemClock, monotonicMs: () => nowMs } };
+  const options = { share: 1, position: new JobPosition(parts, { job: 'drill', codec: drillPositionCodec }) };
+  const onProgress = ({ done, total }: Progress) => {
+    nowMs += 1000;
+    if (done === total) throw new CopysetError('closed', 'the server is stopping');
+  };
+  await expect(verifySnapshot(backups.repository, snapshot, { ...options, onProgress })).rejects.toThrow('stopping');
+  expect((await verifySnapshot(backups.repository, snapshot, options)).readBytes).toBeLessThan(200_000);
+  expect((await verifySnapshot(backups.repository, snapshot, options)).readBytes).toBeGreaterThan(600_000);
+});
