@@ -39,6 +39,11 @@ export function partitionOf(name: BlockName): number {
   return Number.parseInt(name.slice(0, 3), 16) >> 2;
 }
 
+/** Names are hashes, so a listing in their order has passed about this share of the blocks when it comes to `name`. */
+export function shareOfNamesBefore(name: BlockName): number {
+  return Number.parseInt(name.slice(0, 12), 16) / 2 ** 48;
+}
+
 /** The algorithm of the name; undefined if this version does not know it. */
 export function nameHash(name: BlockName): NameHash | undefined {
   return nameHashOf(Number.parseInt(name.slice(digestBytes * 2), 16));

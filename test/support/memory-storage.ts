@@ -31,6 +31,7 @@ import { VerifiedPlaces } from '../../src/store/replica/cached-copies.ts';
 import { CodingState } from '../../src/store/replica/coded/coding-state.ts';
 import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
+import { QueueSummary } from '../../src/store/replica/queue-summary.ts';
 import { Room } from '../../src/store/replica/room.ts';
 import type { ScrubContext } from '../../src/store/replica/scrub.ts';
 import { VolumeRegistry } from '../../src/store/replica/volume-registry.ts';
@@ -160,7 +161,8 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
   };
-  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory: new BlockInventory(registry, clock) };
+  const inventory = new BlockInventory(registry, clock);
+  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
   return {
     kv,
     clientKv: context.kv,

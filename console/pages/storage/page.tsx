@@ -30,6 +30,7 @@ const storageJobs: readonly JobKind[] = [
   'forget',
   'rebalance',
   'scrub',
+  'compare',
   'journal-scrub',
   'catalog-verify',
   'collect',

@@ -20,6 +20,8 @@ import type { DatabaseMembers } from '../../store/kv/members.ts';
 import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
 import { scrub } from '../../store/maintenance/scrubber.ts';
+import type { Holdings } from '../../store/replica/core/may-fail.ts';
+import { summarizeHoldings } from '../../store/replica/holdings.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
 import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -149,10 +151,10 @@ async function storeStatus(
     volumeStatuses(storage, volumeMonitor, storage.registry.all()),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
-  const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
+  const question = currentQuestion(parts, byNode, await summarizeHoldings(storage, options));
+  const underReplicatedBlocks = await countShortBlocks(storage, question.holdings, { volumes, reports }, options);
   const catalogStatus = withJournalSurvival(await catalog.status(), volumes);
   const buckets = await storage.context.buckets.all(options);
-  const question = await currentQuestion(parts, byNode, options);
   const lost = await losses.current({ ...options, holdings: question.holdings });
   const site = await siteStatus(parts, { volumes, members, question, reports: byNode }, options);
   const measured = { lost, volumes, catalog: catalogStatus, ...site };
@@ -173,7 +175,7 @@ async function storeStatus(
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
   const services = await serviceHealth(parts, { passes, reports: byNode }, options);
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
-  const facts = { ...measured, underReplicatedBlocks, state, classes };
+  const facts = { ...measured, underReplicatedBlocks, repairSummary: question.holdings.backlog, state, classes };
   const isOneDisk = sharesOneDisk(volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
   const copies = possibleCopies(storage, classes);
@@ -248,11 +250,13 @@ async function uploadsAndLocks(storage: Storage, uploads: PartSummary, options: 
 
 async function countShortBlocks(
   storage: Storage,
+  holdings: Holdings,
   { volumes, reports }: { readonly volumes: readonly VolumeStatus[]; readonly reports: readonly NodeReport[] },
   options: CallOptions,
 ): Promise<number> {
   const signal = options.signal ?? new AbortController().signal;
-  const known = (await countUnderReplicated(storage, signal)) + (await missedBlocks(storage, volumes, options));
+  const known =
+    (await countUnderReplicated(storage, holdings, signal)) + (await missedBlocks(storage, volumes, options));
   return reports.reduce((sum, { missing }) => sum + missing, known);
 }
 

@@ -7,11 +7,9 @@ import type { Issue } from '../../clients/admin/issues.ts';
 import { systemDiskIssues } from '../../clients/admin/system-disk.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import { maxReportedBlocks } from '../../store/replica/readability.ts';
 import { maxListedJobs } from './failing-jobs.ts';
 import type { ServiceParts } from './service-parts.ts';
-
-/** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
-const maxReportedBlocks = 5_000;
 
 export function ownReport(parts: ServiceParts): NodeReport {
   const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = parts;

@@ -4,6 +4,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { NodeService, StopCheck } from '../../clients/admin/node-service.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
 import { setMaintenance } from '../../store/catalog/nodes.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import { whyCatalogStops, withCatalog } from './catalog-survival.ts';
 import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
 import { gatherReports } from './node-reports.ts';
@@ -22,7 +23,7 @@ async function surveyWithout(parts: ServiceParts, without: readonly string[], ca
     checkFreeSpace(storage, call),
     ...storage.registry.holding().map((registered) => volumeMonitor.look(registered, signal)),
   ]);
-  const question = { ...(await currentQuestion(parts, reports, call)), without };
+  const question = { ...currentQuestion(parts, reports, await readHoldings(storage, call)), without };
   return { database, question, survival: await siteSurvival(storage, question, call) };
 }
 

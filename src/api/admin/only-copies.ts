@@ -1,20 +1,20 @@
-import type { CallOptions } from '../../base/async/abort.ts';
-import { eachBounded } from '../../base/async/promises.ts';
+import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import { beginReads } from '../../store/catalog/confirm-reads.ts';
-import { allParts, partCodec } from '../../store/catalog/records/part.ts';
-import { allVersions, type Content, versionCodec } from '../../store/catalog/records/version.ts';
-import { findRepair, scanRepairQueue } from '../../store/catalog/repair-queue.ts';
-import { scanRecords } from '../../store/catalog/stored.ts';
-import { blocksIn } from '../../store/maintenance/missing-copies.ts';
+import { findRepair } from '../../store/catalog/repair-queue.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
+import { type ContentCheck, checkAllContents } from '../../store/maintenance/check-contents.ts';
+import { SearchPosition } from '../../store/maintenance/search-position.ts';
+import type { Holdings } from '../../store/replica/core/may-fail.ts';
+import { readHoldings } from '../../store/replica/holdings.ts';
 import { isOnlyOn } from '../../store/replica/readability.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
 /** The maximum number of objects that a job reports. A longer list would not help the operator. */
 const maxFindings = 100;
+const minSavePauseMs = 60_000;
 
 export type Removal = {
   readonly volumes: readonly RegisteredVolume[];
@@ -26,39 +26,70 @@ export type Removal = {
 
 /** Rejects with `precondition_failed` if objects have blocks only on these volumes. They become the job's findings. */
 export async function refuseOnlyCopies(storage: Storage, removal: Removal, job: JobControl): Promise<void> {
-  let found = 0;
-  const onFound = (key: string) => {
-    found += 1;
-    if (found <= maxFindings) job.find({ where: key, problem: `may have its only copy on ${removal.subject}` });
-  };
-  const confirm = await beginReads(storage.repair.kv, job);
-  await findOnlyCopies(storage, removal.volumes, onFound, job);
-  if (found === 0) return await confirm();
+  const { kv, clock } = storage.repair;
+  const ids = removal.volumes.map(({ entry }) => entry.id);
+  const { revision } = await kv.status(job);
+  const confirm = () => kv.confirmReads(revision, { signal: job.signal });
+  const holdings = await readHoldings(storage, job);
+  const facts = [ids, [...holdings.trusted].toSorted(), holdings.layouts.map(({ epoch }) => epoch)];
+  const position = new SearchPosition(storage.repair, { job: 'forget', volume: ids[0], facts });
+  const check = await onlyCopyCheck(storage, removal.volumes, holdings, job);
+  if (check === undefined) return;
+  let [found, records] = [0, 0];
+  let saveAtMs = clock.monotonicMs() + minSavePauseMs;
+  for await (const step of checkAllContents(storage, (await position.resume(job))?.next, check)) {
+    for (const { record } of step.found)
+      if (++found <= maxFindings)
+        job.find({ where: record.key, problem: `may have its only copy on ${removal.subject}` });
+    records += step.records;
+    job.waitFor(`the check of all objects (${counted(records, 'record')} so far)`);
+    const nowMs = clock.monotonicMs();
+    if (found > 0 || nowMs < saveAtMs) continue;
+    // Another process could not confirm these reads. Confirmations take at most a tenth of the time.
+    await confirm();
+    await position.advance(step, job);
+    saveAtMs = clock.monotonicMs() + Math.max(minSavePauseMs, 9 * (clock.monotonicMs() - nowMs));
+  }
+  if (found === 0) await confirm();
+  await position.end(job);
+  job.waitFor(undefined);
+  if (found === 0) return;
   const problem = `${counted(found, 'object has', 'objects have')} blocks that no other volume has`;
   throw new CopysetError('precondition_failed', `${problem}. Delete those objects, or ${removal.remedy}.`);
 }
 
-const bounds = { atOnce: 16, maxBytes: Number.MAX_SAFE_INTEGER, bytesOf: () => 0 };
-
 /**
- * Finds the objects with blocks that exist only on volumes that are about to be removed. This reads the whole catalog.
- * It looks up each block, which is cheap because volumes keep their index in memory.
+ * Returns undefined if the volumes are empty. A volume that does not answer may have blocks of any partition, because
+ * the layouts no longer name it.
  */
-async function findOnlyCopies(
+async function onlyCopyCheck(
   storage: Storage,
   leaving: readonly RegisteredVolume[],
-  onFound: (key: string) => void,
-  options: CallOptions,
-): Promise<void> {
-  const { kv } = storage.repair;
-  const hasQueue = (await scanRepairQueue(kv, options).next()).done !== true;
-  const check = async ({ record }: { readonly record: Content & { readonly key: string } }) => {
-    for await (const address of blocksIn(storage, record, options)) {
-      const queued = hasQueue ? await findRepair(kv, address, options) : undefined;
-      const call = { signal: options.signal, lacking: queued?.volumes ?? [] };
-      if (await isOnlyOn(storage, leaving, address, call)) return onFound(record.key);
-    }
+  { layouts, queued, trusted }: Holdings,
+  job: JobControl,
+): Promise<ContentCheck<true> | undefined> {
+  const { kv, clock, inventory } = storage.repair;
+  const call = { signal: job.signal };
+  const probes = await Promise.all(
+    leaving.map(async ({ volume, isOffline }) =>
+      volume && !isOffline ? inventory.probe(volume, call).catch(throwIfBug) : undefined,
+    ),
+  );
+  const mayHave = (classId: number, partition: number) => probes.some((probe) => probe?.(classId, partition) !== false);
+  const partitions = [...Array(partitionCount).keys()];
+  if (!layouts.some(({ classId }) => partitions.some((partition) => mayHave(classId, partition)))) return undefined;
+  const staying = trusted.difference(new Set(leaving.map(({ entry }) => entry.id)));
+  const doubted = new Set<string>();
+  for (const [classId, { gaps }] of queued)
+    for (const { partition, lacking } of gaps) for (const id of lacking) doubted.add(`${classId} ${partition} ${id}`);
+  const reader = withRetriedReads(kv, clock);
+  return {
+    ...call,
+    isAtRisk: ({ classId, name }) => mayHave(classId, partitionOf(name)),
+    counts: (id, { classId, name }) => staying.has(id) && !doubted.has(`${classId} ${partitionOf(name)} ${id}`),
+    examine: async (block) => {
+      const lacking = (await findRepair(reader, block, call))?.volumes ?? [];
+      return (await isOnlyOn(storage, leaving, block, { ...call, lacking })) || undefined;
+    },
   };
-  await eachBounded(scanRecords(kv, partCodec, allParts, options), bounds, check, options);
-  await eachBounded(scanRecords(kv, versionCodec, allVersions, options), bounds, check, options);
 }

@@ -9,7 +9,15 @@ import { offlineWithNode } from './site-status.ts';
 
 export type SafetyFacts = Pick<
   StoreStatus,
-  'lost' | 'underReplicatedBlocks' | 'volumes' | 'catalog' | 'state' | 'nodes' | 'database' | 'classes'
+  | 'lost'
+  | 'repairSummary'
+  | 'underReplicatedBlocks'
+  | 'volumes'
+  | 'catalog'
+  | 'state'
+  | 'nodes'
+  | 'database'
+  | 'classes'
 > & {
   /** The number of copies that blocks get in each bucket with copies, or in a new bucket if there are no buckets. */
   readonly copies: readonly number[];
@@ -25,9 +33,16 @@ type Judgment = { readonly summary: string; readonly safety: Safety };
 
 export function judgeSafety(facts: SafetyFacts): Judgment {
   const { safety, summary } = judge(facts);
-  if (facts.lost?.ageMs === undefined) return { safety, summary };
-  const age = counted(Math.round(facts.lost.ageMs / 60_000), 'minute');
-  return { safety, summary: `${summary} The last search for lost data began ${age} ago.` };
+  return { safety, summary: [summary, ...describeAges(facts)].join(' ') };
+}
+
+function* describeAges({ lost, repairSummary }: SafetyFacts): Generator<string> {
+  if (lost?.ageMs !== undefined)
+    yield `The last search for lost data began ${counted(Math.round(lost.ageMs / 60_000), 'minute')} ago.`;
+  if (repairSummary === undefined) return;
+  const { readPercent, ageMs } = repairSummary;
+  const state = readPercent < 100 ? `${readPercent} % complete` : `${counted(Math.ceil(ageMs / 1000), 'second')} old`;
+  yield `The summary of the repair queue is ${state}, so more blocks may lack copies.`;
 }
 
 function judge(facts: SafetyFacts): Judgment {

@@ -8,8 +8,13 @@ import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-import { type Placed, weakenedClasses, whenSettled, withoutVolumes } from '../../store/replica/core/may-fail.ts';
-import { readHoldings } from '../../store/replica/holdings.ts';
+import {
+  type Holdings,
+  type Placed,
+  weakenedClasses,
+  whenSettled,
+  withoutVolumes,
+} from '../../store/replica/core/may-fail.ts';
 import { type ServingNode, type SurvivalQuestion, survivalOf, type UsedClass } from '../../store/replica/survival.ts';
 import { namedLevel } from '../../store/startup/failure-domain.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -35,11 +40,11 @@ export function servingNodes(
  * Gathers the current facts. `reports` has the other nodes that have just answered. A node without a report may have
  * failed, so its disks do not count.
  */
-export async function currentQuestion(
+export function currentQuestion(
   parts: ServiceParts,
   reports: ReadonlyMap<string, NodeReport>,
-  call: CallOptions,
-): Promise<SurvivalQuestion> {
+  holdings: Holdings,
+): SurvivalQuestion {
   const { storage, cluster, positions } = parts;
   const disks = disksByNode(storage.registry);
   const silent = silentNodes(parts, reports).flatMap((node) => disks.get(node)?.map(({ entry }) => entry.id) ?? []);
@@ -47,7 +52,7 @@ export async function currentQuestion(
   const restored = [positions, ...reports.values()].flatMap((report) => report.restored);
   return {
     serving: cluster === undefined ? [] : servingNodes(nodeStatuses(cluster, reports, []), cluster.clocks),
-    holdings: withoutVolumes(await readHoldings(storage, call), [...silent, ...restored]),
+    holdings: withoutVolumes(holdings, [...silent, ...restored]),
   };
 }
 

@@ -17,6 +17,7 @@ export type JobKind =
   | 'site-verify'
   | 'target-scan'
   | 'scrub'
+  | 'compare'
   | 'journal-scrub'
   | 'collect'
   | 'backup'

@@ -54,6 +54,9 @@ const followIntervalMs = 500;
 const minMeasuredMs = 3_000;
 /** The number of finished jobs that can still be followed. */
 const maxRemembered = 32;
+/** A failing disk can cause millions of findings. */
+const maxFindings = 10_000;
+const furtherFindings: Finding = { where: 'other places', problem: 'further findings are not listed' };
 
 export class Jobs {
   readonly #clock: Clock;
@@ -128,7 +131,10 @@ export class Jobs {
         update({ done: job.progress.done + units });
         if (units > 0) job.first ??= { atMs: this.#clock.monotonicMs(), done: units };
       },
-      find: (finding) => this.#job(id).findings.push(finding),
+      find: (finding) => {
+        const { findings } = this.#job(id);
+        if (findings.length <= maxFindings) findings.push(findings.length < maxFindings ? finding : furtherFindings);
+      },
       waitFor: (waitsFor) => update({ waitsFor }),
     };
     try {

@@ -146,6 +146,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly nameHash: { readonly names: NameHash; readonly engine: 'native' | 'WASM' };
   /** Blocks known to have fewer than M good copies. */
   readonly underReplicatedBlocks: number;
+  /** This is set while the summary of a long repair queue is incomplete or behind. Nothing may fail until then. */
+  readonly repairSummary?: { readonly readPercent: number; readonly ageMs: number } | undefined;
   /** The data that has no intact copy. Undefined while `safety` is `unknown`. */
   readonly lost?: LostData | undefined;
   readonly openUploads: OpenUploads;

@@ -4,7 +4,8 @@ import type { Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { findLostIn, mayBeAtRisk } from '../../store/maintenance/loss-search.ts';
+import { mayBeAtRisk } from '../../store/maintenance/data-at-risk.ts';
+import { findLostIn } from '../../store/maintenance/loss-search.ts';
 
 /** Rejects with `block.unavailable` if a file of one of these checkpoints is known to be unreadable. */
 export type RequireReadable = (bucket: BucketRecord, paths: Iterable<string>, call: CallOptions) => Promise<void>;

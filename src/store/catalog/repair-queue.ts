@@ -22,7 +22,7 @@ export type RepairEntry = { readonly name: BlockName; readonly classId: number; 
  * count in `status` only if the search for lost objects finds a reference. A writer or reader that queues the block
  * names volumes, and thereby ends this state.
  */
-export function mayBeGarbage({ classId, volumes }: RepairEntry): boolean {
+export function mayBeGarbage({ classId, volumes }: Omit<RepairEntry, 'name'>): boolean {
   return isCodedClass(classId) && volumes.length === 0;
 }
 
@@ -92,7 +92,6 @@ export async function* scanRepairsIn(
   isWanted: (partition: number) => boolean,
   options: CallOptions = {},
 ): AsyncGenerator<Scanned<RepairRecord>> {
-  const startOf = (partition: number) => (partition < partitionCount ? firstRepairKey(partition) : allRepairs.to);
   for (let { from } = allRepairs; ; ) {
     const { entries, more } = await kv.range({ from, to: allRepairs.to, limit: probeEntries }, options);
     for (const entry of entries) yield { ...entry, record: repairCodec.decode(entry.value) };
@@ -101,10 +100,11 @@ export async function* scanRepairsIn(
     const reached = partitionOf(blockOfRepairKey(last.key).name);
     let next = reached;
     while (next < partitionCount && isWanted(next)) next += 1;
-    if (next > reached) yield* scanRecords(kv, repairCodec, { from: successor(last.key), to: startOf(next) }, options);
+    if (next > reached)
+      yield* scanRecords(kv, repairCodec, { from: successor(last.key), to: firstRepairKey(next) }, options);
     while (next < partitionCount && !isWanted(next)) next += 1;
     if (next === partitionCount) return;
-    from = startOf(next);
+    from = firstRepairKey(next);
   }
 }
 
@@ -132,7 +132,8 @@ export async function updateRepair(
   options: CallOptions = {},
 ): Promise<void> {
   if (volumes.toSorted().join() === entry.record.volumes.toSorted().join()) return;
-  await kv.commit({ expect: [unchanged(entry)], put: [putOf({ ...entry.record, volumes })] }, options);
+  const repeats = (entry.record.repeats ?? 0) + 1;
+  await kv.commit({ expect: [unchanged(entry)], put: [putOf({ ...entry.record, volumes, repeats })] }, options);
 }
 
 /** Counts the entries, except those that may be garbage. */

@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { hasCopies } from '../volume/has-copies.ts';
 import type { Volume } from '../volume/volume.ts';
 
 export type RoamingOptions = {
@@ -53,6 +54,7 @@ export function roamingVolume({ id, current, isWorthWaiting, clock, leaseMs }: R
     read: (address, range, options = {}) => onOwner(options, (volume) => volume.read(address, range, options)),
     reportDamage: (address, finding) => current()?.reportDamage?.(address, finding),
     stat: (address, options = {}) => onOwner(options, (volume) => volume.stat(address, options)),
+    hasCopies: (addresses, options) => onOwner(options, (volume) => hasCopies(volume, addresses, options)),
     deleteToken: (options = {}) => onOwner(options, (volume) => volume.deleteToken(options)),
     delete: (address, options) => onOwner(options, (volume) => volume.delete(address, options)),
     list: (query, options = {}) => onOwner(options, (volume) => volume.list(query, options)),

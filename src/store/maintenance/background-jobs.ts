@@ -5,14 +5,13 @@ import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
-import type { JobRunner } from '../../base/jobs/runner.ts';
+import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import { AbandonedCursors } from '../catalog/cursors.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
-import type { Comparison } from '../replica/compare-partitions.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
@@ -23,7 +22,7 @@ import { CatalogScrubber } from './catalog-scrubber.ts';
 import { Collection } from './collection.ts';
 import { cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';
-import { FormerHolders, freeSpaceRound } from './free-space.ts';
+import { FormerHolders, freeSpaceRound, type Listings } from './free-space.ts';
 import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
 import { LogTrimmer } from './log-trimmer.ts';
@@ -31,7 +30,8 @@ import { moveRound } from './move-buckets.ts';
 import { removeOrphanRecords } from './orphan-records.ts';
 import { PendingQuotas } from './pending-quotas.ts';
 import { repairRound } from './repair.ts';
-import { continueComparison, scrub, suggestsDamage } from './scrubber.ts';
+import { ScrubSchedule } from './scrub-schedule.ts';
+import { suggestsDamage } from './scrubber.ts';
 import { SharedDisks } from './shared-disks.ts';
 import { TakeBack } from './take-back.ts';
 import { VolumeMonitor } from './volume-monitor.ts';
@@ -100,13 +100,6 @@ const scrubPauseMs = 1_000;
 const freeSpacePauseMs = 5_000;
 /** How often to check whether the silent holders of a scrub's partitions are back. */
 const compareAgainMs = 10_000;
-/**
- * A scheduled scrub uses a tenth of the time, or a third when there are no requests. A scrub that an operator started
- * does not pause.
- */
-const scrubPace = { restWhenBusy: 9, restWhenIdle: 2, maxRestMs: 5_000 };
-/** Corrupt copies often occur together, so the next scrub starts soon after one is found. */
-const scrubAfterDamageMs = 5_000;
 
 /** The pause after a failed move or scrub. By then, a volume may have returned or have space again. */
 const retryMs = 60_000;
@@ -121,19 +114,14 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const { storage, jobs, catalog, directory, log, places, duties } = options;
   const runner = options.runner.group();
   const volumeMonitor = newVolumeMonitor(options, () => wakeRepair());
-  const positions = new VolumePositions({ storage, catalog, log, duties, onMissing: () => wakeRepair() });
+  const positions = new VolumePositions({ storage, catalog, jobs, log, duties, onMissing: () => wakeRepair() });
   await positions.opened(storage.registry.local(), call);
   const sharedDisks = await startSpreading(options, runner, call);
   const adopting = { storage, directory, positions, places, node: duties.node };
   const monitoringVolumes = runner.every('volume monitor', { ...urgent, pauseMs: monitorPauseMs }, ({ signal }) =>
     monitorVolumes({ ...options, volumeMonitor, positions }, signal),
   );
-  const share = { isOwn: (id: VolumeId) => duties.fills(id), bytesPerSecond: options.repairRate };
-  const repairing = runner.every(
-    'repair',
-    { ...urgent, pauseMs: repairPauseMs, stalledAfterMs: hourMs, advancedAtMs: () => jobs.advancedAtMs('repair') },
-    ({ signal }) => repairRound(storage, jobs, signal, share),
-  );
+  const repairing = startRepairing(options, runner);
   const wakeRepair = () => repairing.wake();
   startCoordinatorJobs(options, runner);
   const collection = startReclaiming(options, runner);
@@ -185,6 +173,18 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
       await recordLast(positions, log);
     },
   };
+}
+
+function startRepairing(options: BackgroundOptions, runner: JobRunner): BackgroundJob {
+  const { storage, jobs, duties } = options;
+  const { queue } = storage.repair;
+  runner.every('summary of repairs', { ...everywhere, pauseMs: () => queue.pauseMs }, (call) => queue.round(call));
+  const share = { isOwn: (id: VolumeId) => duties.fills(id), bytesPerSecond: options.repairRate };
+  return runner.every(
+    'repair',
+    { ...urgent, pauseMs: repairPauseMs, stalledAfterMs: hourMs, advancedAtMs: () => jobs.advancedAtMs('repair') },
+    ({ signal }) => repairRound(storage, jobs, signal, share),
+  );
 }
 
 /** Starts the jobs that keep failure domains and journals in line with the disks. */
@@ -339,50 +339,24 @@ function handleNotices(
   });
 }
 
-/**
- * Starts a scrub once per period, also across restarts, or soon after a corrupt copy was found. Each node scrubs the
- * volumes that it has open, and removes their extra copies after moves.
- */
-function startScrubbing(options: BackgroundOptions, runner: JobRunner): { soon(): void } {
-  const { storage, jobs, scrubPeriodMs, duties } = options;
-  const { clock } = storage.repair;
-  const nowMs = clock.wallMs();
-  const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
-  const scrubbedMs = own.map(({ entry }) => entry.scrubbedAtMs ?? entry.addedAtMs);
-  let dueMs = clock.monotonicMs() + Math.max(0, Math.min(nowMs, ...scrubbedMs) + scrubPeriodMs - nowMs);
-  const verified = new Set<VolumeId>();
-  let comparison: Comparison | undefined;
-  const work = async (job: JobControl) => {
-    comparison = await scrub(storage, scrubPace, { ...job, duties, verified });
-  };
-  runner.every('comparison of silent holders', { ...listing, pauseMs: compareAgainMs }, async ({ signal }) => {
-    if (comparison?.isDone === false) await continueComparison(storage, comparison, { signal });
-  });
+/** Each node scrubs the volumes that it has open, and removes their extra copies after moves. */
+function startScrubbing(options: BackgroundOptions, runner: JobRunner): ScrubSchedule {
+  const { storage, jobs, scrubPeriodMs } = options;
+  const schedule = new ScrubSchedule(options);
+  runner.every('comparison of silent holders', { ...listing, pauseMs: compareAgainMs }, (call) =>
+    schedule.compareSilentHolders(call),
+  );
+  const listings: Listings = new Map();
   const formerHolders = new FormerHolders(storage);
   runner.every('removal of extra copies', { ...listing, pauseMs: freeSpacePauseMs }, ({ signal }) =>
     formerHolders.round(signal),
   );
   runner.every('removal of moved copies', { ...listing, pauseMs: freeSpacePauseMs }, ({ signal }) =>
-    freeSpaceRound(storage, signal),
+    freeSpaceRound(storage, listings, signal),
   );
   const advancedAtMs = () => jobs.advancedAtMs('scrub');
-  let isUnfinished = false;
   // Every attempt lists the volumes, so the pause after a failure may grow to an hour.
-  const pauseMs = () => (isUnfinished ? Math.min(hourMs, scrubPeriodMs) : scrubPauseMs);
-  const rules = { ...listing, pauseMs, advancedAtMs };
-  runner.every('scrubber', rules, async (call) => {
-    if (clock.monotonicMs() >= dueMs) {
-      dueMs = clock.monotonicMs() + scrubPeriodMs;
-      verified.clear();
-      isUnfinished = true;
-    }
-    if (!isUnfinished) return;
-    await jobs.finished(jobs.start({ kind: 'scrub', unit: 'bytes', inBackground: true }, work), call);
-    isUnfinished = false;
-  });
-  return {
-    soon: () => {
-      dueMs = Math.min(dueMs, clock.monotonicMs() + scrubAfterDamageMs);
-    },
-  };
+  const pauseMs = () => (schedule.isUnfinished ? Math.min(hourMs, scrubPeriodMs) : scrubPauseMs);
+  runner.every('scrubber', { ...listing, pauseMs, advancedAtMs }, (call) => schedule.round(call));
+  return schedule;
 }

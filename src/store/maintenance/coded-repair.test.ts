@@ -10,6 +10,7 @@ import { placeBucket } from '../catalog/buckets.ts';
 import { enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
 import { wanted } from '../replica/core/wanted.ts';
+import { readHoldings } from '../replica/holdings.ts';
 import { isOnlyOn, seemsIntact } from '../replica/readability.ts';
 import { scrubsPerFullCheck } from '../replica/scrub-fragments.ts';
 import { sealBlock } from '../volume/stored-form.ts';
@@ -35,6 +36,7 @@ const job: JobControl = {
 };
 
 const lostObjects = async () => (await countLost(site.storage, job)).objects;
+const shortBlocks = async () => countUnderReplicated(site.storage, await readHoldings(site.storage, job), job.signal);
 const idsOf = (letters: string) => letters.split('').map((letter) => site.volume(letter).id);
 
 beforeEach(async () => {
@@ -52,7 +54,7 @@ describe('the fragments of an aborted PUT', () => {
 
   test('hold up no move, do not count in status, and are collected', async () => {
     expect(await site.move()).toBe(true);
-    expect([await countUnderReplicated(site.storage, job.signal), await lostObjects(), findings]).toEqual([0, 0, []]);
+    expect([await shortBlocks(), await lostObjects(), findings]).toEqual([0, 0, []]);
     const afterCollection = async () => {
       await site.storage.collector.collect();
       return [await site.places(), await site.queued()];
@@ -88,9 +90,9 @@ describe('an object', () => {
     );
     site.setState('efgh', 'lost');
     await site.storage.layouts.refresh(block.classId);
-    expect(await countUnderReplicated(site.storage, job.signal)).toBe(1);
+    expect(await shortBlocks()).toBe(1);
     await enqueueRepairs(site.storage.kv, [{ ...block, volumes: idsOf('ef') }], 1);
-    expect(await countUnderReplicated(site.storage, job.signal)).toBe(1);
+    expect(await shortBlocks()).toBe(1);
   });
 
   test('with a wrong fragment is converted after its repair, as the error says', async () => {

@@ -6,6 +6,7 @@ import { partitionOf } from '../../base/block-name.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { allVersions } from '../catalog/records/version.ts';
 import { FormerHolders } from './free-space.ts';
 import { continueComparison, scrub } from './scrubber.ts';
 
@@ -75,10 +76,19 @@ test.each(['offline', 'failing'])('a holder that is %s delays only its own parti
   expect(await site.queued()).toEqual(namesOf(site.blocksOn(0)));
 });
 
-describe('the search for blocks that no volume has', () => {
-  beforeEach(eraseEverywhere);
+test('the coordinator reads no objects after a scrub of disks', async () => {
+  const ranges = vi.spyOn(site.storage.kv, 'range');
+  await scrubOn(0, { isCoordinator: true });
+  expect(ranges.mock.calls.map(([{ from }]) => from[0])).not.toContain(allVersions.from[0]);
+});
 
-  test('leaves out only the partitions of a disk that is down', async () => {
+describe('the search for blocks that no storage engine has', () => {
+  beforeEach(async () => {
+    for (const each of site.storage.registry.all()) each.entry = { ...each.entry, path: `s3://host/${each.entry.id}` };
+    await eraseEverywhere();
+  });
+
+  test('leaves out only the partitions of a volume that is down', async () => {
     site.registered(1).isOffline = true;
     await scrubOn(0, { isCoordinator: true });
     expect(await site.queued()).toEqual(namesOf(site.blocks).difference(namesOf(site.blocksOn(1))));

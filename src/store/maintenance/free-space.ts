@@ -15,8 +15,19 @@ import type { Storage } from '../startup/storage.ts';
 /** Listing a large volume takes long, so a round is followed by a pause of this many times its duration. */
 const rest = { factor: 9, maxMs: 60_000 };
 
+/** While the layouts stay the same, another listing rarely finds anything. It waits this many times its duration. */
+const relistFactor = 200;
+const minLargeVolumeBlocks = 100_000;
+
+/** For each large volume, the epochs of the layouts at its last listing, and when the next one is due anyway. */
+export type Listings = Map<VolumeId, { readonly epochs: string; readonly dueMs: number }>;
+
 /** Each node does this for the volumes that it has open. Its heartbeat tells the others whether they have space. */
-export async function freeSpaceRound({ registry, repair, history }: Storage, signal: AbortSignal): Promise<void> {
+export async function freeSpaceRound(
+  { registry, repair, history }: Storage,
+  listings: Listings,
+  signal: AbortSignal,
+): Promise<void> {
   const { clock } = repair;
   const startedMs = clock.monotonicMs();
   for (const registered of registry.all()) {
@@ -26,8 +37,16 @@ export async function freeSpaceRound({ registry, repair, history }: Storage, sig
     const usage = await withVolumeTimeout(clock, { signal }, (call) => volume.usage(call)).catch(throwIfBug);
     registered.hasSpace = usage === undefined ? undefined : !isNearlyFull(usage);
     registered.isLowOnSpace = usage !== undefined && entry.state === 'active' && isLowOnSpace(usage);
-    if (registered.hasSpace === false && entry.state === 'active' && history?.isOld !== true)
-      await removeMovedCopies(repair, volume, { signal });
+    if (registered.hasSpace !== false || entry.state !== 'active' || history?.isOld === true) continue;
+    const epochs = repair.layouts
+      .allCached()
+      .map(({ epoch }) => epoch)
+      .join();
+    const [last, beganMs] = [listings.get(entry.id), clock.monotonicMs()];
+    if (last?.epochs === epochs && beganMs < last.dueMs) continue;
+    await removeMovedCopies(repair, volume, { signal });
+    if (volume.blocks < minLargeVolumeBlocks) continue;
+    listings.set(entry.id, { epochs, dueMs: beganMs + relistFactor * (clock.monotonicMs() - beganMs) });
   }
   await clock.sleep(Math.min(rest.maxMs, rest.factor * (clock.monotonicMs() - startedMs)), { signal });
 }

@@ -8,91 +8,85 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { emptyBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { LostData, LostObject } from '../../clients/admin/object-data.ts';
-import { listBuckets } from '../catalog/buckets.ts';
-import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
-import { allMoves, moveCodec } from '../catalog/records/move.ts';
-import { allRepairs } from '../catalog/records/repair-entry.ts';
-import { type Content, versionCodec, versionsIn } from '../catalog/records/version.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { bucketOfVersion, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
-import { collectRecords, scanRecords } from '../catalog/stored.ts';
+import type { KeyRange } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
-import type { Holdings } from '../replica/core/may-fail.ts';
-import { readHoldings } from '../replica/holdings.ts';
-import { classesAtRisk, countUnreadable, seemsIntact, volumesAway } from '../replica/readability.ts';
+import { summarizeHoldings } from '../replica/holdings.ts';
+import { seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
-import { blocksIn } from './missing-copies.ts';
+import { type ContentCheck, checkContents } from './check-contents.ts';
+import { findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
+import { SearchPosition } from './search-position.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
+type Step = { readonly records: number; readonly next: Uint8Array; readonly found: readonly LostObjectBlocks[] };
 
 type Search = CallOptions & Partial<Pick<JobControl, 'advance'>>;
 
 export async function* findLostObjects(storage: Storage, options: Search = {}): AsyncGenerator<LostObjectBlocks> {
-  // Reports and passes of the repair replace these sets, and a block must not slip through between two of them.
-  const steady = { ...storage, unreadable: { ...storage.unreadable } };
-  for (const bucket of await bucketsAtRisk(steady, { signal: options.signal }))
-    yield* findLostIn(steady, bucket, options);
-}
-
-/** Looks up every block of the versions in a bucket, or of those whose keys start with `prefix`. */
-export async function* findLostIn(
-  storage: Storage,
-  bucket: BucketRecord,
-  options: Search & { readonly prefix?: string },
-): AsyncGenerator<LostObjectBlocks> {
-  const call = { signal: options.signal };
-  const hasVersions = (bucket.versioning ?? 'never') !== 'never';
-  const range = versionsIn(bucket.id, options.prefix);
-  for await (const { record } of scanRecords(storage.repair.kv, versionCodec, range, call)) {
-    options.advance?.(1);
-    const blocks = await lostBlocksOf(storage, record, call);
-    if (blocks.length === 0) continue;
-    const version = hasVersions ? { versionId: versionIdOf(record) } : {};
-    yield { object: { bucket: bucket.name, key: record.key, ...version, bytes: record.bytes }, blocks };
+  for await (const { records, found } of searchRisk(storage, await findRisk(storage, options), emptyBytes, options)) {
+    options.advance?.(records);
+    yield* found;
   }
 }
 
-async function lostBlocksOf(storage: Storage, content: Content, options: CallOptions): Promise<string[]> {
-  const lost: string[] = [];
-  for await (const address of blocksIn(storage, content, options))
-    if (!(await seemsIntact(storage, address, options))) lost.push(`${address.classId} ${address.name}`);
-  return lost;
-}
-
-/** A caller that has just read the holdings passes them, which saves a pass over the repair queue. */
-type RiskOptions = CallOptions & { readonly holdings?: Holdings };
-
-/**
- * Returns the buckets that may have lost objects. A bucket that is being moved counts regardless of its number of
- * copies, because some of its objects may still have fewer.
- */
-export async function bucketsAtRisk(
+/** Looks up every block of the versions whose keys start with `prefix`. */
+export async function* findLostIn(
   storage: Storage,
-  { holdings, ...options }: RiskOptions,
-): Promise<readonly BucketRecord[]> {
-  if (storage.history?.isOld === true) return listBuckets(storage.repair.kv, options);
-  const away = volumesAway(storage);
-  if (away.length === 0 && countUnreadable(storage) === 0) return [];
-  const { kv } = storage.repair;
-  const moving = new Set((await collectRecords(kv, moveCodec, allMoves, options)).map(({ bucket }) => bucket));
-  const atRisk = classesAtRisk(holdings ?? (await readHoldings(storage, options)), away);
-  return (await listBuckets(kv, options)).filter(
-    (bucket) => countUnreadable(storage) > 0 || moving.has(bucket.name) || atRisk.has(classOf(bucket)),
-  );
+  bucket: BucketRecord,
+  { prefix, signal }: CallOptions & { readonly prefix: string },
+): AsyncGenerator<LostObjectBlocks> {
+  const range = versionsIn(bucket.id, prefix);
+  for await (const { found } of searchBucket(storage, bucket, range, { signal, isAtRisk: () => true })) yield* found;
 }
 
-const maxRepairsRead = 200;
+/** Searches the buckets in the order of their names, and begins at the key `from` if that is in one of them. */
+async function* searchRisk(storage: Storage, risk: Risk, from: Uint8Array, call: CallOptions): AsyncGenerator<Step> {
+  // Reports and passes of the repair replace these sets, and a block must not slip through between two of them.
+  const steady = { ...storage, unreadable: { own: risk.unreadable, elsewhere: new Set<string>() } };
+  const check = { signal: call.signal, isAtRisk: (block: BlockAddress) => isAtRisk(risk, block) };
+  const first = bucketAt(risk, from);
+  for (const bucket of risk.buckets.slice(Math.max(0, first))) {
+    const range = versionsIn(bucket.id);
+    yield* searchBucket(steady, bucket, bucket === risk.buckets[first] ? { ...range, from } : range, check);
+  }
+}
 
-/** The exact answer needs the whole repair queue. If that is long, looking up a few objects' blocks is cheaper. */
-export async function mayBeAtRisk(storage: Storage, bucket: BucketRecord, call: CallOptions): Promise<boolean> {
-  if (countUnreadable(storage) > 0) return true;
-  const isAnyAway = volumesAway(storage).length > 0;
-  if (isAnyAway && (await storage.repair.kv.range({ ...allRepairs, limit: maxRepairsRead }, call)).more) return true;
-  return (await bucketsAtRisk(storage, call)).some(({ id }) => id === bucket.id);
+function bucketAt({ buckets }: Risk, key: Uint8Array): number {
+  const id = bucketOfVersion(key);
+  return buckets.findIndex((bucket) => bucket.id === id);
+}
+
+async function* searchBucket(
+  storage: Storage,
+  bucket: BucketRecord,
+  range: KeyRange,
+  options: Pick<ContentCheck<string>, 'signal' | 'isAtRisk'>,
+): AsyncGenerator<Step> {
+  const { own, elsewhere } = storage.unreadable;
+  const keyOf = ({ classId, name }: BlockAddress) => `${classId} ${name}`;
+  const check: ContentCheck<string> = {
+    ...options,
+    counts: (_, block) => !own.has(keyOf(block)) && !elsewhere.has(keyOf(block)),
+    examine: async (block) => ((await seemsIntact(storage, block, options)) ? undefined : keyOf(block)),
+  };
+  const hasVersions = (bucket.versioning ?? 'never') !== 'never';
+  for await (const step of checkContents(storage, versionCodec, range, check)) {
+    const found = step.found.map(({ record, findings: blocks }) => {
+      const version = hasVersions ? { versionId: versionIdOf(record) } : {};
+      return { object: { bucket: bucket.name, key: record.key, ...version, bytes: record.bytes }, blocks };
+    });
+    yield { ...step, found };
+  }
 }
 
 const nothingLost: LostData = { blocks: 0, objects: 0, examples: [] };
@@ -102,17 +96,18 @@ const maxDistinctBlocks = 200_000;
 
 export async function countLost(storage: Storage, job: Search): Promise<LostData> {
   const distinct = new Set<string>();
-  const examples: LostObject[] = [];
-  let [blocks, objects] = [0, 0];
-  for await (const found of findLostObjects(storage, job)) {
-    objects += 1;
-    if (examples.length < maxExamples) examples.push(found.object);
-    for (const block of found.blocks) {
-      if (!distinct.has(block)) blocks += 1;
-      if (distinct.size < maxDistinctBlocks) distinct.add(block);
-    }
+  let lost = nothingLost;
+  for await (const found of findLostObjects(storage, job)) lost = withObject(lost, found, distinct);
+  return lost;
+}
+
+function withObject(lost: LostData, found: LostObjectBlocks, distinct: Set<string>): LostData {
+  let { blocks } = lost;
+  for (const block of found.blocks) {
+    if (!distinct.has(block)) blocks += 1;
+    if (distinct.size < maxDistinctBlocks) distinct.add(block);
   }
-  return { blocks, objects, examples };
+  return { blocks, objects: lost.objects + 1, examples: [...lost.examples, found.object].slice(0, maxExamples) };
 }
 
 /** How long `status` waits for a search. This is long enough for a small store. */
@@ -124,27 +119,27 @@ const waitMs = 2_000;
 const restFactor = 10;
 const minShownAgeMs = 60_000;
 
-/** The reasons why data may be lost. */
-type Cause = {
-  /** Names the volumes that are unavailable, and whether the catalog is an old copy. */
-  readonly state: string;
-  readonly unreadable: ReadonlySet<string>;
-};
-
-type Result = {
-  readonly lost: LostData;
-  /** The cause when the search began. */
-  readonly cause: Cause;
+/** What a search has found in the records before `next`. It has covered at least `risk` in all of them. */
+type Progress = {
+  readonly risk: Risk;
+  lost: LostData;
+  next: Uint8Array;
+  readonly distinct: Set<string>;
   readonly revision: Revision;
   readonly beganMs: number;
-  readonly validUntilMs: number;
 };
+
+type Result = Progress & { readonly tookMs: number; readonly validUntilMs: number };
 
 /** Caches the result of the last search. If the result is outdated when it is requested, a new search starts. */
 export class LossSearch {
   readonly #storage: Storage;
   readonly #jobs: Jobs;
   #last: Result | undefined;
+  #unfinished: Progress | undefined;
+  #hasSearched = false;
+  /** The id of a search that has outlasted a caller's wait. Later callers do not wait for it. */
+  #slowJob: string | undefined;
 
   constructor(storage: Storage, jobs: Jobs) {
     this.#storage = storage;
@@ -154,54 +149,88 @@ export class LossSearch {
   /** Returns the lost data, or undefined if the search has not finished yet. */
   async current(options: RiskOptions = {}): Promise<LostData | undefined> {
     const { kv, clock } = this.#storage.repair;
-    if ((await bucketsAtRisk(this.#storage, options)).length === 0) return nothingLost;
-    const last = this.#applicable();
-    const { revision } = await kv.status(options);
-    const isFresh = last !== undefined && (last.revision === revision || clock.monotonicMs() < last.validUntilMs);
-    if (!isFresh) {
-      const id = this.#jobs.start({ kind: 'loss-search', unit: 'records' }, (job) => this.#search(job));
-      using limit = deadline(clock, waitMs, 'the search for lost objects', options);
-      // After a timeout, the search continues in the background. After a failure, the next caller repeats it.
-      await this.#jobs.finished(id, limit).catch(throwIfBug);
+    const risk = await findRisk(this.#storage, options);
+    // The part of the repair queue that is still unread may put any partition at risk.
+    if (risk.away.length > 0 && (options.holdings?.backlog?.readPercent ?? 100) < 100) return undefined;
+    if (risk.buckets.length === 0) {
+      this.#unfinished = undefined;
+      return nothingLost;
     }
-    const result = this.#applicable();
-    if (result === undefined) return undefined;
+    const { revision } = await kv.status(options);
+    if (!this.#isFresh(risk, revision)) {
+      const id = this.#jobs.start({ kind: 'loss-search', unit: 'records' }, (job) => this.#search(risk, job));
+      using limit = deadline(clock, waitMs, 'the search for lost objects', options);
+      // After a timeout, the search continues in the background. After a failure, the next caller continues it.
+      if (id !== this.#slowJob) await this.#jobs.finished(id, limit).catch(throwIfBug);
+      this.#slowJob = id;
+    }
+    const result = this.#last;
+    if (result === undefined || !covers(result, risk)) return undefined;
     const ageMs = Math.round(clock.monotonicMs() - result.beganMs);
     return result.revision === revision || ageMs < minShownAgeMs ? result.lost : { ...result.lost, ageMs };
   }
 
-  /**
-   * The last result, unless its cause has changed. If nothing was lost, fewer unreadable blocks cannot change that.
-   * This is common, because the remains of aborted uploads are unreadable until they are collected.
-   */
-  #applicable(): Result | undefined {
+  #isFresh(risk: Risk, revision: Revision): boolean {
     const last = this.#last;
-    const { state, unreadable } = this.#cause();
-    if (last?.cause.state !== state || !unreadable.isSubsetOf(last.cause.unreadable)) return undefined;
-    return last.lost.objects === 0 || unreadable.size === last.cause.unreadable.size ? last : undefined;
+    if (last === undefined || !covers(last, risk)) return false;
+    const isResting = this.#storage.repair.clock.monotonicMs() < last.validUntilMs;
+    // Even an unrelated volume may have an extra copy, so a search that is cheap is repeated at once.
+    if (last.risk.away.join() !== risk.away.join()) return isResting && last.tookMs > waitMs;
+    return isResting || last.revision === revision;
   }
 
-  #cause(): Cause {
-    const { own, elsewhere } = this.#storage.unreadable;
-    return { state: this.#state(), unreadable: own.union(elsewhere) };
+  async #search(initial: Risk, job: JobControl): Promise<void> {
+    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)); ) {
+      const holdings = await summarizeHoldings(this.#storage, job);
+      risk = await findRisk(this.#storage, { signal: job.signal, holdings });
+    }
   }
 
-  #state(): string {
-    return `${volumesAway(this.#storage).join()} ${this.#storage.history?.isOld}`;
-  }
-
-  /** The result is dropped if a volume came or went meanwhile, even if all is as before in the end. */
-  async #search(job: JobControl): Promise<void> {
-    const { kv, clock } = this.#storage.repair;
-    const { revision } = await kv.status(job);
-    const [cause, beganMs] = [this.#cause(), clock.monotonicMs()];
-    let isSteady = true;
-    const advance = (records: number) => {
-      isSteady &&= this.#state() === cause.state;
+  /** Returns false if a volume has come or gone. The step during which that happened does not count. */
+  async #searchWhileSteady(risk: Risk, job: JobControl): Promise<boolean> {
+    const { repair } = this.#storage;
+    const startedMs = repair.clock.monotonicMs();
+    const sets = [risk.partitions, risk.volumes, risk.unreadable];
+    const facts = [risk.isGeneral, ...sets.map((set) => [...set].map(String).toSorted())];
+    const position = new SearchPosition(repair, { job: 'loss-search', facts });
+    const progress = await this.#progressFor(risk, position, job);
+    this.#unfinished = progress;
+    for await (const { records, next, found } of searchRisk(this.#storage, risk, progress.next, job)) {
+      if (volumesAway(this.#storage).join() !== risk.away.join()) return false;
+      for (const each of found) progress.lost = withObject(progress.lost, each, progress.distinct);
+      progress.next = next;
       job.advance(records);
-    };
-    const lost = await countLost(this.#storage, { signal: job.signal, advance });
-    const validUntilMs = beganMs + restFactor * (clock.monotonicMs() - beganMs);
-    if (isSteady && this.#state() === cause.state) this.#last = { lost, cause, revision, beganMs, validUntilMs };
+      await position.advance(progress, job);
+    }
+    await position.end(job);
+    const tookMs = repair.clock.monotonicMs() - startedMs;
+    this.#last = { ...progress, tookMs, validUntilMs: startedMs + restFactor * tookMs };
+    this.#unfinished = undefined;
+    return true;
   }
+
+  async #progressFor(risk: Risk, position: SearchPosition, call: CallOptions): Promise<Progress> {
+    const { kv, clock } = this.#storage.repair;
+    const earlier = this.#unfinished;
+    if (earlier && covers(earlier, risk) && bucketAt(risk, earlier.next) >= 0) return { ...earlier, risk };
+    const { revision } = await kv.status(call);
+    const stored = this.#hasSearched ? undefined : await position.resume(call);
+    this.#hasSearched = true;
+    const fresh = { risk, distinct: new Set<string>(), beganMs: clock.monotonicMs() };
+    if (stored?.lost === undefined || bucketAt(risk, stored.next) < 0)
+      return { ...fresh, revision, lost: nothingLost, next: emptyBytes };
+    const beganMs = fresh.beganMs - (clock.wallMs() - stored.beganAtMs);
+    return { ...fresh, beganMs, revision: 0, lost: stored.lost, next: stored.next };
+  }
+}
+
+/**
+ * Whether a search still answers the question. If nothing was lost, fewer causes cannot change that. This is common,
+ * because the remains of aborted uploads are unreadable until they are collected.
+ */
+function covers({ risk: searched, lost }: Progress, risk: Risk): boolean {
+  const isCovered = (cause: 'volumes' | 'unreadable') =>
+    risk[cause].isSubsetOf(searched[cause]) && (lost.objects === 0 || risk[cause].size === searched[cause].size);
+  const isSameArea = risk.isGeneral === searched.isGeneral && risk.partitions.isSubsetOf(searched.partitions);
+  return isSameArea && isCovered('volumes') && isCovered('unreadable');
 }

@@ -5,14 +5,12 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionOf } from '../../base/block-name.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
-import { allParts, partCodec } from '../catalog/records/part.ts';
 import { blockOfRepairKey } from '../catalog/records/repair-entry.ts';
-import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';
 import { allVolumePositions, volumePositionCodec } from '../catalog/records/volume-position.ts';
 import { enqueueRepairs, type RepairEntry, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { scanRecords } from '../catalog/stored.ts';
@@ -20,21 +18,24 @@ import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Change, Revision } from '../kv/kv.ts';
 import { type ClassLayout, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import { contentsOf } from '../object/collect/mark-phase.ts';
-import { walkContent } from '../object/content/manifest.ts';
 import type { ComparisonScope } from '../replica/compare-partitions.ts';
 import { haveLastCopies, inClasses, mayFail, storedOn } from '../replica/core/may-fail.ts';
 import { slotsNeeded } from '../replica/core/spare.ts';
 import { type WantedSlot, wanted } from '../replica/core/wanted.ts';
 import { readHoldings } from '../replica/holdings.ts';
-import { hasCopy, isStored } from '../replica/readability.ts';
+import { isStored } from '../replica/readability.ts';
 import { isVolumeUnavailable } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
+import { hasCopy } from '../volume/has-copies.ts';
 import type { Volume } from '../volume/volume.ts';
+import { blocksIn, type ContentCheck, checkAllContents } from './check-contents.ts';
 import { classesInUse } from './removal-plan.ts';
+import type { SearchPosition } from './search-position.ts';
 
 const changesPerPage = 500;
-const lostPerBatch = 1_000;
+/** If more copies are missing, a comparison finds them faster, and needs no list of them in memory. */
+const maxRecentlyMissing = 10_000;
 /** A longer repair queue must not delay the opening of a volume. */
 const maxRecalledEntries = 10_000;
 
@@ -90,6 +91,7 @@ export async function findMissingSince(
         const lacking = await volumesWithout(storage, volumes, address, options);
         if (lacking === undefined) return undefined;
         if (lacking.length > 0) missing.set(`${address.classId} ${address.name}`, { ...address, volumes: lacking });
+        if (missing.size === maxRecentlyMissing) return { missing: [...missing.values()], moved: undefined };
       }
     }
     from = changes.at(-1)?.revision ?? end;
@@ -138,10 +140,11 @@ export async function hasNewLayout({ repair }: Storage, after: Revision, options
 export type LostOptions = CallOptions & {
   /** Whether the blocks of this partition are looked for. By default, all are. */
   readonly includes?: ComparisonScope['includes'];
+  readonly position?: SearchPosition | undefined;
 };
 
 /** Queues the blocks in use that have no copy, or too few fragments. Reads the whole catalog. */
-export function enqueueLost(storage: Storage, { includes, signal }: LostOptions): Promise<void> {
+export function enqueueLost(storage: Storage, { includes, position, signal }: LostOptions): Promise<void> {
   // A volume that stops answering must not end the search. Repair finds out whether the block is really lost.
   const asMissing = (error: unknown) => {
     throwIfAborted(signal);
@@ -149,11 +152,11 @@ export function enqueueLost(storage: Storage, { includes, signal }: LostOptions)
     return false;
   };
   const findLacking: FindLacking = async (layout, address) => {
-    if (includes?.(layout, partitionOf(address.name)) === false) return undefined;
     const isThere = await isStored(storage, layout, address, { signal }).catch(asMissing);
     return isThere ? undefined : copysetOf(layout, address.name);
   };
-  return enqueueBlocksInUse(storage, findLacking, { signal });
+  const isAtRisk: BlockSearch['isAtRisk'] = ({ name }, layout) => includes?.(layout, partitionOf(name)) !== false;
+  return enqueueBlocksInUse(storage, findLacking, { signal, isAtRisk, counts: () => true, position });
 }
 
 /** Whether silent volumes cannot be given up, because too few of the other holders are trusted. */
@@ -198,31 +201,31 @@ export async function enqueueLacking(
     const isRedundant = wanted(layout, name).length > 1;
     if (isRedundant && holdersOf(layout, name).some((id) => registry.isSilent(id))) isComplete = false;
   };
-  await enqueueBlocksInUse(storage, findLacking, { ...options, onUnreadable });
+  const isAtRisk: BlockSearch['isAtRisk'] = ({ name }, layout) =>
+    holdersOf(layout, name).some((id) => volumes.includes(id));
+  await enqueueBlocksInUse(storage, findLacking, { ...options, onUnreadable, isAtRisk, counts: () => false });
   return isComplete;
 }
 
 /** Returns the volumes that lack the block, or undefined if it needs no repair. */
 type FindLacking = (layout: ClassLayout, address: BlockAddress) => Promise<readonly VolumeId[] | undefined>;
 
-type BlockWalkOptions = CallOptions & {
-  /** Called for a manifest block that cannot be read. */
-  readonly onUnreadable?: (manifest: BlockAddress) => Promise<void>;
-};
+type BlockSearch = Omit<ContentCheck<RepairEntry>, 'examine'> & Pick<LostOptions, 'position'>;
 
-async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, call: BlockWalkOptions): Promise<void> {
+async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, search: BlockSearch): Promise<void> {
   const { kv, layouts, clock } = storage.repair;
-  const batch: RepairEntry[] = [];
-  const visit = async (content: Content) => {
-    for await (const address of blocksIn(storage, content, call)) {
-      const volumes = await findLacking(await layouts.current(address.classId, call), address);
-      if (volumes !== undefined) batch.push({ ...address, volumes });
-      if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), call);
-    }
+  const call = { signal: search.signal };
+  const examine = async (address: BlockAddress) => {
+    const volumes = await findLacking(await layouts.current(address.classId, call), address);
+    return volumes && { ...address, volumes };
   };
-  for await (const { record } of scanRecords(kv, partCodec, allParts, call)) await visit(record);
-  for await (const { record } of scanRecords(kv, versionCodec, allVersions, call)) await visit(record);
-  await enqueueRepairs(kv, batch, clock.wallMs(), call);
+  const resumed = await search.position?.resume(call);
+  for await (const { found, next } of checkAllContents(storage, resumed?.next, { ...search, examine })) {
+    const entries = found.flatMap(({ findings }) => findings);
+    await enqueueRepairs(kv, entries, clock.wallMs(), call);
+    await search.position?.advance({ next }, call);
+  }
+  await search.position?.end(call);
 }
 
 /** Tells volumes that were just opened which of their copies wait for repair, so that no PUT counts on those. */
@@ -263,29 +266,6 @@ function isOf(kind: RecordKind, key: Uint8Array): boolean {
 async function* blocksOf(storage: Storage, change: Change, options: CallOptions): AsyncGenerator<BlockAddress> {
   yield* repairedBlocks(change);
   for (const content of contentsOf(change)) yield* blocksIn(storage, content, options);
-}
-
-/**
- * The blocks of an object or part. If a manifest cannot be read, the manifest's own block is returned, but not the
- * blocks that it lists.
- */
-export async function* blocksIn(
-  storage: Storage,
-  content: Content,
-  { onUnreadable, ...options }: BlockWalkOptions,
-): AsyncGenerator<BlockAddress> {
-  const { classId } = content;
-  const manifests: BlockAddress[] = [];
-  const onManifest = ({ name }: Pick<BlockAddress, 'name'>) => manifests.push({ name, classId, fragment: 0 });
-  try {
-    for await (const { ref } of walkContent(storage.context.blocks, content, { ...options, onManifest }))
-      yield { name: ref.name, classId, fragment: 0 };
-  } catch (error) {
-    if (!isCopysetError(error, 'block.unavailable')) throw error;
-    const unreadable = manifests.at(-1);
-    if (unreadable !== undefined) await onUnreadable?.(unreadable);
-  }
-  yield* manifests;
 }
 
 /** Returns those of `volumes` that should have the block but do not, or undefined if no volume can restore it. */

@@ -10,12 +10,15 @@ import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
-import { mayBeGarbage, scanRepairQueue } from '../catalog/repair-queue.ts';
-import type { ClassLayout } from '../layout/layout.ts';
+import { allRepairs } from '../catalog/records/repair-entry.ts';
+import { scanRepairQueue } from '../catalog/repair-queue.ts';
+import { type ClassLayout, planOf } from '../layout/layout.ts';
 import { lackingVolumes } from '../replica/core/listed-block.ts';
+import type { Holdings } from '../replica/core/may-fail.ts';
 import { wanted } from '../replica/core/wanted.ts';
 import type { InventoryItem } from '../replica/inventory.ts';
 import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
+import { maxShortQueue } from '../replica/queue-summary.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
 import { ownRepairs, processRepairQueue, type QueueOptions, type RepairQueueReport } from '../replica/repair-queued.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -31,14 +34,16 @@ export type RepairShare = {
 /**
  * The known number of blocks with fewer than M good copies: those in the repair queue, and those of moving partitions.
  */
-export async function countUnderReplicated(storage: Storage, signal: AbortSignal): Promise<number> {
-  const layouts = await storage.layouts.loadAll({ signal });
+export async function countUnderReplicated(
+  storage: Storage,
+  { layouts, queued }: Holdings,
+  signal: AbortSignal,
+): Promise<number> {
   const short = new Set(layouts.filter(isShort).map(({ classId }) => classId));
   let [ofShortClasses, ofOthers] = [0, 0];
-  for await (const { record } of scanRepairQueue(storage.repair.kv, { signal })) {
-    if (mayBeGarbage(record)) continue;
-    if (short.has(record.classId)) ofShortClasses += 1;
-    else ofOthers += 1;
+  for (const [classId, { blocks }] of queued) {
+    if (short.has(classId)) ofShortClasses += blocks;
+    else ofOthers += blocks;
   }
   // In a class with too few volumes, every block is a gap, whether it is queued or not.
   return ofOthers + Math.max(ofShortClasses, await countGaps(storage, layouts, signal));
@@ -64,11 +69,11 @@ async function countGaps(storage: Storage, layouts: readonly ClassLayout[], sign
       const isLacking = lackingVolumes(wanted(layout, address.name), stored).length > 0;
       if (short.includes(address.classId) || (layout.moving.has(partition) && isLacking)) found += 1;
     };
-    const listed = await storage.repair.inventory.sample(partitions, visit, { signal });
+    const { listed, extent } = await storage.repair.inventory.sample(partitions, visit, { signal });
     // The sample may consist of finished partitions whose end is not committed yet, so it cannot prove that all is
     // well.
     const unlisted = isUsed ? partitions.size - listed.size : 0;
-    gaps += found === 0 ? unlisted : Math.round((found * partitions.size) / listed.size);
+    gaps += found === 0 ? unlisted : Math.round((found * partitions.size) / extent);
   }
   return gaps;
 }
@@ -92,6 +97,10 @@ export async function hasWork(storage: Storage, signal: AbortSignal): Promise<bo
 const maxUnreadable = 200_000;
 /** How often the queue is read again while partitions move. */
 const queuePauseMs = 2_000;
+const minEntriesPerLane = 100;
+const maxLanes = 32;
+/** The queue and the moves may each use this share of the memory for requests, in addition to that memory. */
+const memoryShare = 1 / 4;
 
 /**
  * Repairs everything that can be repaired now. Returns true if all remaining blocks are unreadable on every volume, so
@@ -99,7 +108,8 @@ const queuePauseMs = 2_000;
  */
 export async function repairAll(storage: Storage, job: JobControl, share: RepairShare = {}): Promise<boolean> {
   const { repair } = storage;
-  const call = { signal: job.signal, isOwn: share.isOwn };
+  const memoryBytes = Math.floor(memoryShare * storage.context.memory.capacity);
+  const call = { signal: job.signal, isOwn: share.isOwn, memoryBytes };
   const throttle = repairThrottle(storage, share.bytesPerSecond, job);
   const left = { moves: 0, queue: 0 };
   const expect = (kind: keyof typeof left, blocks: number) => {
@@ -117,11 +127,17 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
   };
   const onPlan = (blocks: number) => expect('moves', blocks);
   const moving = movePartitions(repair, onUnit('moves'), { ...call, onPlan });
+  let readingMs = 0;
+  const pauseMs = () => Math.max(queuePauseMs, Math.min(rest.maxMsIfLong, rest.factor * readingMs));
   const [{ stuck }, report] = await allDone([
     moving,
-    repeatWhile(storage, moving, call, async () => {
-      expect('queue', await countOwnRepairs(storage, job.signal, share));
-      return repairQueue(storage, onUnit('queue'), call);
+    repeatWhile(storage, moving, { ...call, pauseMs }, async () => {
+      const beganMs = repair.clock.monotonicMs();
+      const { entries, targets } = await countOwnRepairs(storage, call);
+      readingMs = await timeForLongQueue(storage, beganMs, call);
+      expect('queue', entries);
+      const lanes = Math.max(1, Math.min(targets, maxLanes, Math.floor(entries / minEntriesPerLane)));
+      return repairQueue(storage, onUnit('queue'), { ...call, lanes });
     }),
   ]);
   job.expect(0);
@@ -132,10 +148,10 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
 async function repeatWhile<T>(
   { repair: { clock } }: Storage,
   other: Promise<unknown>,
-  { signal }: CallOptions,
+  { signal, pauseMs }: CallOptions & { readonly pauseMs: () => number },
   work: () => Promise<T>,
 ): Promise<T> {
-  while (!(await settlesWithin(other, queuePauseMs, { clock, signal }))) await work().catch(throwIfBug);
+  while (!(await settlesWithin(other, pauseMs(), { clock, signal }))) await work().catch(throwIfBug);
   return work();
 }
 
@@ -152,17 +168,28 @@ async function repairQueue(storage: Storage, onUnit: OnUnit, options: QueueOptio
   return report;
 }
 
-async function countOwnRepairs({ repair }: Storage, signal: AbortSignal, { isOwn }: RepairShare): Promise<number> {
-  let count = 0;
-  for await (const _ of ownRepairs(repair, { signal, isOwn })) count += 1;
-  return count;
+async function countOwnRepairs({ repair }: Storage, options: QueueOptions) {
+  const targets = new Set<VolumeId | undefined>();
+  let entries = 0;
+  for await (const { target } of ownRepairs(repair, options)) {
+    entries += 1;
+    targets.add(target);
+  }
+  return { entries, targets: targets.size };
+}
+
+/** Returns the time since `beganMs` if a long queue explains it. A database that was slow is no reason to rest. */
+async function timeForLongQueue({ repair }: Storage, beganMs: number, { signal }: CallOptions): Promise<number> {
+  const tookMs = repair.clock.monotonicMs() - beganMs;
+  if (rest.factor * tookMs < queuePauseMs) return 0;
+  return (await repair.kv.range({ ...allRepairs, limit: maxShortQueue }, { signal })).more ? tookMs : 0;
 }
 
 /**
  * While a node is down or a volume is full, much work is listed, but none can be done. Reading those lists takes at
  * most a tenth of the time.
  */
-const restAfterReading = { factor: 9, maxMs: 30_000, minMs: 1_000 };
+const rest = { factor: 9, minMs: 1_000, maxMs: 30_000, maxMsIfLong: 300_000 };
 
 export async function repairRound(
   storage: Storage,
@@ -174,12 +201,24 @@ export async function repairRound(
   const call = { signal, isOwn: share.isOwn };
   await repair.room.review({ signal });
   const [startedMs, repairedBefore] = [repair.clock.monotonicMs(), storage.repaired.blocks];
-  if ((await hasOwnMoves(repair, call)) || (await ownRepairs(repair, call).next()).done !== true) {
+  const stateBefore = describeState(storage);
+  const isIdle = !(await hasOwnMoves(repair, call)) && (await ownRepairs(repair, call).next()).done === true;
+  if (isIdle) storage.unreadable.own = new Set();
+  else {
     const work = async (job: JobControl) => void (await repairAll(storage, job, share));
     await jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, work), { signal });
-    if (storage.repaired.blocks > repairedBefore || repair.room.shortages.length === 0) return;
-  } else storage.unreadable.own = new Set();
-  const { factor, minMs, maxMs } = restAfterReading;
+    if (storage.repaired.blocks > repairedBefore) return;
+  }
   const tookMs = repair.clock.monotonicMs() - startedMs;
-  if (tookMs >= minMs) await repair.clock.sleep(Math.min(maxMs, factor * tookMs), { signal });
+  const isLong = (await timeForLongQueue(storage, startedMs, call)) > 0;
+  const isWaiting = isIdle || repair.room.shortages.length > 0;
+  if (!isLong && (!isWaiting || tookMs < rest.minMs)) return;
+  const untilMs = repair.clock.monotonicMs() + Math.min(isLong ? rest.maxMsIfLong : rest.maxMs, rest.factor * tookMs);
+  while (repair.clock.monotonicMs() < untilMs && describeState(storage) === stateBefore)
+    await repair.clock.sleep(rest.minMs, { signal });
+}
+
+/** The result changes when work may have become possible. */
+function describeState({ registry, layouts }: Storage): string {
+  return [...registry.answering().map(({ id }) => id), ...layouts.allCached().map(planOf)].join();
 }

@@ -7,7 +7,6 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
-import { volumeKey } from '../catalog/records/volume-entry.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
 import { WriteSession } from '../object/content/write-session.ts';
 import { scrub, suggestsDamage } from './scrubber.ts';
@@ -61,20 +60,4 @@ test('a copy that a node has missed starts no scrub, but a corrupt one does', ()
   expect(suggestsDamage(missing, { node: 'node1' })).toBe(false);
   expect(suggestsDamage(corrupt, { node: 'node1' })).toBe(true);
   expect(suggestsDamage(missing, {})).toBe(true);
-});
-
-test('a scrub that has failed does not read the verified volumes again', async () => {
-  for (const { id } of storage.registry.answering())
-    await storage.kv.commit({ put: [{ key: volumeKey(id), value: Uint8Array.of(1) }] });
-  const jobs = new Jobs(systemClock);
-  const verified = new Set<VolumeId>();
-  const attempt = async () => {
-    const id = jobs.start({ kind: 'scrub', unit: 'bytes' }, async (job) => {
-      await scrub({ ...storage, layouts: storage.repair.layouts }, pace, { ...job, verified });
-    });
-    return (await Array.fromAsync(jobs.follow(id))).at(-1);
-  };
-  expect(await attempt()).toMatchObject({ state: 'failed' });
-  expect(verified.size).toBe(4);
-  expect(await attempt()).toMatchObject({ state: 'done', done: 0 });
 });

@@ -5,6 +5,8 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
@@ -12,7 +14,7 @@ import type { Finding } from '../../clients/admin/contract.ts';
 import { volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
-import { copysetOfPartition, holdersOfPartition } from '../layout/layout.ts';
+import { type Copyset, copysetOfPartition, holdersOfPartition } from '../layout/layout.ts';
 import { markRecords } from '../object/collect/mark-phase.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
 import { replicaClasses } from '../replica/change-volumes.ts';
@@ -21,9 +23,11 @@ import { type PaceRule, Pacer } from '../replica/core/pacing.ts';
 import { removeExtraCopies, type ScrubFinding, scrubVolume } from '../replica/scrub.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
-import type { Volume, VolumeUsage } from '../volume/volume.ts';
+import type { BlockStat, Volume, VolumeUsage } from '../volume/volume.ts';
 import type { Duties } from './duties.ts';
 import { enqueueLost } from './missing-copies.ts';
+import { classesInUse } from './removal-plan.ts';
+import { SearchPosition } from './search-position.ts';
 
 type ScrubScope = {
   /** The only volume to verify. */
@@ -32,9 +36,16 @@ type ScrubScope = {
   readonly deep?: boolean | undefined;
   /** Limits the scrub to this node's share of the work. */
   readonly duties?: Pick<Duties, 'node' | 'isCoordinator'>;
-  /** The volumes that an earlier attempt has verified. The scrub skips them, and adds those that it verifies. */
-  readonly verified?: Set<VolumeId>;
 };
+
+type VolumeJob = JobControl &
+  Pick<ScrubScope, 'deep'> & {
+    readonly after?: BlockAddress | undefined;
+    /** Called when a copy is verified or queued for repair. */
+    readonly onCopy?: (address: BlockAddress) => Promise<void>;
+    /** Returns how long each of the remaining copies may take. */
+    readonly budgetMs?: () => number;
+  };
 
 /**
  * Whether a bad copy that a read has found is a reason to scrub early. In a site, a missing copy is not: its node may
@@ -49,11 +60,10 @@ export function suggestsDamage(error: CopysetError, { node }: Pick<Duties, 'node
  * it returns is not done if a holder was silent.
  */
 export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & ScrubScope): Promise<Comparison> {
-  const { only, duties, verified } = job;
+  const { only, duties } = job;
   const wanted = storage.registry
     .holding()
     .filter(({ entry }) => only === undefined || entry.id === only)
-    .filter(({ entry }) => verified?.has(entry.id) !== true)
     .filter(({ isOnOtherNode }) => duties === undefined || !isOnOtherNode);
   for (const { entry, isOffline } of wanted) if (isOffline) job.find(unverified(entry.id, 'it does not respond'));
   const targets = wanted.flatMap(({ volume, isOffline }) => (volume === undefined || isOffline ? [] : volume));
@@ -62,19 +72,41 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
   let isVerified = targets.length === wanted.length;
   await allDone(
     targets.map(async (volume) => {
-      const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
-      const options = { signal: job.signal, fullCheck } as const;
-      const { findings, cutShort } = await scrubVolume(storage.repair, volume, paced(storage, pace, job), options);
-      for (const finding of findings) job.find(toFinding(finding));
-      isVerified &&= cutShort === undefined;
-      if (cutShort !== undefined) return job.find(unverified(volume.id, cutShort));
-      verified?.add(volume.id);
-      await recordScrub(storage, volume.id, job);
+      if (await verifyVolume(storage, volume, pace, job)) await recordScrub(storage, volume.id, job);
+      else isVerified = false;
     }),
   );
-  const comparison = await compareOwnShare(storage, job);
+  const comparison = await finishScrub(storage, job);
   if (isVerified && !comparison.isDone)
     job.find({ where: 'some partitions', problem: 'could not be compared completely: a volume does not respond' });
+  return comparison;
+}
+
+/** Returns false if the volume has stopped answering. Each copy is followed by a pause in proportion to its time. */
+export async function verifyVolume(storage: Storage, volume: Volume, pace: PaceRule, job: VolumeJob): Promise<boolean> {
+  const { clock } = storage.repair;
+  const pacer = new Pacer(pace);
+  let workedSinceMs = clock.monotonicMs();
+  const onCopy = async ({ address, storedBytes }: BlockStat) => {
+    job.advance(storedBytes);
+    await job.onCopy?.(address);
+    const situation = { areBusy: usersAreServed(storage), budgetMs: job.budgetMs?.() };
+    const restMs = pacer.restAfter(clock.monotonicMs() - workedSinceMs, situation);
+    if (restMs >= 1) await clock.sleep(restMs, job);
+    workedSinceMs = clock.monotonicMs();
+  };
+  const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
+  const options = { signal: job.signal, after: job.after, fullCheck } as const;
+  const { findings, cutShort } = await scrubVolume(storage.repair, volume, onCopy, options);
+  for (const finding of findings) job.find(toFinding(finding));
+  if (cutShort !== undefined) job.find(unverified(volume.id, cutShort));
+  return cutShort === undefined;
+}
+
+/** The steps that follow the reading of the volumes. */
+export async function finishScrub(storage: Storage, job: JobControl & ScrubScope): Promise<Comparison> {
+  const { only, duties } = job;
+  const comparison = await compareOwnShare(storage, job);
   for (const volume of ownVolumes(storage, job)) await removeExtraCopies(storage.repair, volume, job);
   if (only === undefined && duties?.isCoordinator() !== false) await searchCatalog(storage, job);
   return comparison;
@@ -87,6 +119,9 @@ function ownVolumes({ registry }: Storage, { only, duties }: ScrubScope): Volume
     .filter(({ id }) => only === undefined || id === only)
     .filter(({ id }) => duties === undefined || registry.get(id)?.isOnOtherNode === false);
 }
+
+/** Further missing copies are repaired without a finding, and even if they are garbage. */
+const maxMissingInMemory = 50_000;
 
 async function compareOwnShare(storage: Storage, job: JobControl & ScrubScope): Promise<Comparison> {
   const { only, duties } = job;
@@ -102,7 +137,10 @@ async function compareOwnShare(storage: Storage, job: JobControl & ScrubScope): 
   if (duties?.node !== undefined) await continueComparison(storage, comparison, job);
   else {
     const missing: RepairEntry[] = [];
-    await comparison.run(async (batch) => void missing.push(...batch), job);
+    await comparison.run(async (batch) => {
+      if (missing.length < maxMissingInMemory) missing.push(...batch);
+      else await enqueueRepairs(storage.repair.kv, batch, storage.repair.clock.wallMs(), job);
+    }, job);
     await repairMissing(storage, missing, job);
   }
   return comparison;
@@ -131,15 +169,28 @@ export function continueComparison({ repair }: Storage, comparison: Comparison, 
 const maxCopiesPerSearch = 6e9;
 const sharesOfSearch = 64;
 
-/** Queues the blocks in use that no volume has, except in partitions with a silent holder. */
-async function searchCatalog(storage: Storage, job: JobControl): Promise<void> {
+/**
+ * Queues the blocks in use that no volume has, except in partitions with a silent holder. A disk notices its own losses
+ * (volume-positions.ts), so a scheduled scrub searches only the partitions that are entirely in storage engines.
+ */
+async function searchCatalog(storage: Storage, job: JobControl & ScrubScope): Promise<void> {
   const { registry } = storage;
+  const isScheduled = job.duties !== undefined;
+  const isInEngines = (ids: Copyset) => ids.every((id) => isUrl(registry.get(id)?.entry.path ?? ''));
+  if (isScheduled) {
+    const used = await classesInUse(storage, job);
+    const layouts = (await storage.layouts.loadAll(job)).filter(({ classId }) => used.has(classId));
+    if (!layouts.some(({ copysets }) => copysets.some(isInEngines))) return;
+  }
   const usages = await Promise.all(registry.answering().map((volume) => usageOf(storage, volume, job)));
   const shares = usages.reduce((sum, { blocks }) => sum + blocks, 0) > maxCopiesPerSearch ? sharesOfSearch : 1;
   const turn = Math.max(0, ...registry.holding().map(({ entry }) => entry.scrubs ?? 0)) % shares;
   const includes: ComparisonScope['includes'] = (layout, partition) =>
-    partition % shares === turn && !holdersOfPartition(layout, partition).some((id) => registry.isSilent(id));
-  await enqueueLost(storage, { signal: job.signal, includes });
+    partition % shares === turn &&
+    (!isScheduled || isInEngines(copysetOfPartition(layout, partition))) &&
+    !holdersOfPartition(layout, partition).some((id) => registry.isSilent(id));
+  const position = isScheduled ? new SearchPosition(storage.repair, { job: 'scrub-search', facts: [turn] }) : undefined;
+  await enqueueLost(storage, { signal: job.signal, includes, position });
 }
 
 /**
@@ -187,7 +238,11 @@ async function findReferenced(
  * Records when the volume was scrubbed, for the schedule and the metrics. If the volume's entry changes concurrently,
  * the time is recorded only in memory.
  */
-async function recordScrub({ registry, repair: { kv, clock } }: Storage, id: VolumeId, job: JobControl): Promise<void> {
+export async function recordScrub(
+  { registry, repair: { kv, clock } }: Storage,
+  id: VolumeId,
+  job: JobControl,
+): Promise<void> {
   const scrubbedAtMs = Math.floor(clock.wallMs());
   const registered = registry.get(id);
   const scrubs = (registered?.entry.scrubs ?? 0) + 1;
@@ -199,26 +254,13 @@ async function recordScrub({ registry, repair: { kv, clock } }: Storage, id: Vol
 }
 
 /** Returns how much a volume has, or nothing after an error. The numbers are used only as estimates. */
-async function usageOf(
+export async function usageOf(
   storage: Storage,
   volume: Volume,
   job: JobControl,
 ): Promise<Pick<VolumeUsage, 'liveBytes' | 'blocks'>> {
   const asked = withVolumeTimeout(storage.repair.clock, job, (call) => volume.usage(call));
   return asked.catch(() => ({ liveBytes: 0, blocks: 0 }));
-}
-
-/** Returns a callback that counts scrubbed bytes and pauses in proportion to the time since its last call. */
-function paced(storage: Storage, rule: PaceRule, job: JobControl): (unit: { readonly bytes: number }) => Promise<void> {
-  const { clock } = storage.repair;
-  const pacer = new Pacer(rule);
-  let workedSinceMs = clock.monotonicMs();
-  return async ({ bytes }) => {
-    job.advance(bytes);
-    const restMs = pacer.restAfter(clock.monotonicMs() - workedSinceMs, { areBusy: usersAreServed(storage) });
-    if (restMs >= 1) await clock.sleep(restMs, job);
-    workedSinceMs = clock.monotonicMs();
-  };
 }
 
 function unverified(volume: VolumeId, why: string): Finding {

@@ -14,8 +14,10 @@
  * A volume's position is not recorded while its check is unfinished, so a restart repeats the check.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { partitionCount } from '../../base/block-name.ts';
 import { isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
 import {
   isDistrusted,
@@ -48,6 +50,8 @@ import {
 export type VolumePositionsOptions = {
   readonly storage: Storage;
   readonly catalog: Pick<OpenCatalog, 'journals'>;
+  /** Comparisons show their progress here. */
+  readonly jobs?: Jobs;
   readonly log: Log;
   readonly duties?: Pick<Duties, 'waitForOtherWriters'>;
   /** Called after missing copies were added to the repair queue. */
@@ -389,7 +393,7 @@ export class VolumePositions {
     if (members.size > 0)
       this.#groups.push({ members, comparison: new Comparison(this.#options.storage.repair, scopeOf(members)) });
     for (const group of this.#groups) {
-      await group.comparison.run((missing) => this.#enqueue(missing, options), options);
+      await this.#run(group.comparison, options);
       if (!group.comparison.isDone) continue;
       await this.#searchLost(group, options);
       for (const [id, pending] of group.members) {
@@ -399,6 +403,17 @@ export class VolumePositions {
       }
       this.#recordedAt = 0;
     }
+  }
+
+  async #run(comparison: Comparison, { signal }: CallOptions): Promise<void> {
+    const { jobs } = this.#options;
+    const work = (job?: JobControl) => {
+      job?.expect(partitionCount);
+      const onPartition = () => job?.advance(1);
+      return comparison.run((missing) => this.#enqueue(missing, { signal }), { signal, onPartition });
+    };
+    if (jobs === undefined || comparison.isRetry) await work();
+    else await jobs.finished(jobs.start({ kind: 'compare', unit: 'partitions' }, work));
   }
 
   /**

@@ -34,6 +34,8 @@ export type OnMissing = (missing: readonly RepairEntry[]) => Promise<void>;
 /** Caches each volume's answer during one comparison. The value is undefined if the volume did not answer. */
 type Probes = Map<VolumeId, MayHaveBlocks | undefined>;
 
+type RunOptions = CallOptions & { readonly onPartition?: () => void };
+
 const missingPerBatch = 1_000;
 
 /** One comparison. Call `run` until `isDone` is true. */
@@ -56,8 +58,13 @@ export class Comparison {
     return this.#left.size === 0 && this.#unlistedSources.size === 0;
   }
 
+  /** Whether a run has ended, so that only the partitions with a silent holder are left. */
+  get isRetry(): boolean {
+    return this.#isRetry;
+  }
+
   /** Compares the partitions that are left. It does not reject because of a volume. */
-  async run(onMissing: OnMissing, { signal }: CallOptions = {}): Promise<void> {
+  async run(onMissing: OnMissing, { signal, onPartition }: RunOptions = {}): Promise<void> {
     const call = { signal };
     const classes = (await this.#context.layouts.refreshAll(call)).map(({ classId }) => classId);
     for (const id of this.#unlistedSources) await this.#listSource(id, call);
@@ -73,6 +80,7 @@ export class Comparison {
         if (found === 'complete') compared.push(partition);
         else if (missing.push(found) >= missingPerBatch) await flush();
       }
+      onPartition?.();
     }
     await flush();
     this.#isRetry = true;

@@ -107,7 +107,7 @@ test('a sample has all blocks of the partitions that it reports, and ends when i
   await fc.assert(
     fc.asyncProperty(wantedSets, async (wanted) => {
       const seen: string[] = [];
-      const listed = await inventory.sample(wanted, ({ address }) => seen.push(address.name));
+      const { listed } = await inventory.sample(wanted, ({ address }) => seen.push(address.name));
       const expected = many.map(({ address }) => address.name).filter((name) => listed.has(partitionOf(name)));
       expect(seen).toEqual(expected.toSorted());
       expect(listed.isSubsetOf(new Set(wanted))).toBe(true);

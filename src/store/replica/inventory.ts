@@ -3,8 +3,9 @@
  * collector, repair and the count of under-replicated blocks use it.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { Steps } from '../../base/async/steps.ts';
 import { addressBefore, type BlockAddress, compareBlocks } from '../../base/block-address.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { partitionCount, partitionOf, shareOfNamesBefore } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -27,12 +28,20 @@ export type PartitionRange = { readonly from: number; readonly to: number };
 
 export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[] | undefined };
 
+export type Sample = {
+  /** The partitions that were listed completely. */
+  readonly listed: ReadonlySet<number>;
+  /** How many partitions the visited blocks amount to. This includes a share of one that was too large to list. */
+  readonly extent: number;
+};
+
 /** If this returns false, the volume had no block of that class in the partition when it was probed. */
 export type MayHaveBlocks = (classId: number, partition: number) => boolean;
 
 const pageSize = 1000;
 /** A sample of this many blocks has an error of about 2 %. */
 const sampleBlocks = 3_000;
+const maxSampleBlocks = 4_000;
 /** Up to this many copies, an estimate of the blocks is not worth a listing. */
 const fewCopies = 100_000;
 
@@ -100,17 +109,16 @@ export class BlockInventory {
 
   /**
    * Calls `visit` for the blocks of some of these partitions, until it has seen a few thousand. Block names are hashes,
-   * so these partitions are a fair sample of the others. Returns the partitions that it has listed. By default, it
-   * lists the volumes that answer.
+   * so these partitions are a fair sample of the others. By default, it lists the volumes that answer.
    */
   async sample(
     partitions: Iterable<number>,
     visit: (item: InventoryItem) => void,
     { volumes, ...options }: SampleOptions = {},
-  ): Promise<Set<number>> {
+  ): Promise<Sample> {
     const wanted = [...new Set(partitions)].sort((left, right) => left - right);
     const sampled = volumes ?? this.#registry.answering();
-    let [done, seen] = [0, 0];
+    let [done, seen, share] = [0, 0, 0];
     // Every call can wait for a busy disk. So one listing covers many partitions, and starts anew only after a gap.
     const listFrom = async (from: number) => {
       for await (const items of this.#pages(sampled, { from, to: partitionCount }, options)) {
@@ -122,14 +130,16 @@ export class BlockInventory {
           if (done > before && seen >= sampleBlocks) return;
           if (partition !== wanted[done]) continue;
           visit(item);
-          seen += 1;
+          if (++seen < maxSampleBlocks) continue;
+          share = shareOfNamesBefore(item.address.name) * partitionCount - partition;
+          return;
         }
         if (partition !== wanted[done]) return;
       }
       done = wanted.length;
     };
     for (let from = wanted[0]; from !== undefined && seen < sampleBlocks; from = wanted[done]) await listFrom(from);
-    return new Set(wanted.slice(0, done));
+    return { listed: new Set(wanted.slice(0, done)), extent: done + share };
   }
 
   /**
@@ -151,6 +161,7 @@ export class BlockInventory {
       const isFilled = await tryVolume(this.#clock, list.id, options, (call) => list.fill(call).then(() => true));
       if (isFilled !== true) list.isLast = true;
     };
+    const steps = new Steps(this.#clock);
     for (;;) {
       throwIfAborted(options.signal);
       await Promise.all(lists.filter((list) => list.needsPage).map(fill));
@@ -158,6 +169,7 @@ export class BlockInventory {
       const last = items.at(-1);
       if (last === undefined) return;
       yield items;
+      if (lists.some(({ isLast }) => !isLast) && steps.isPauseDue()) await steps.pause(options);
       for (const list of lists) list.dropUpTo(last.address);
     }
   }

@@ -43,6 +43,8 @@ export type MoveContext = RepairContext & { readonly kv: Kv; readonly inventory:
 export type MoveOptions = CallOptions & {
   /** Whether this process fills the volume. By default, it fills all. */
   readonly isOwn?: ((id: VolumeId) => boolean) | undefined;
+  /** Raises the limit on the memory for blocks. */
+  readonly memoryBytes?: number;
   /** Called before the first block is copied, with the estimated number of blocks. */
   readonly onPlan?: (blocks: number) => void;
 };
@@ -54,8 +56,8 @@ export type MoveReport = { readonly arrived: number; readonly stuck: number };
 const commitEveryMs = 10_000;
 /** The work for one volume. It keeps a disk busy while blocks are read, but leaves room for clients. */
 const perVolume = { partitions: 4, blocks: repairBounds.atOnce, bytes: 25 * MiB };
-/** The memory for the blocks of all volumes together. */
-const maxBytes = 128 * MiB;
+/** The blocks of all volumes together get at least this much memory. */
+const minMemoryBytes = 128 * MiB;
 const unlimited = Number.MAX_SAFE_INTEGER;
 
 /** Whether this process has moves to make. */
@@ -81,7 +83,7 @@ export async function movePartitions(
   const facts = { isOwn, isAvailable: (id: VolumeId) => context.registry.isAvailable(id) };
   const partitions = planMoves(layouts, { ...facts, blocksIn: () => 1 }).map(({ partition }) => partition);
   if (partitions.length === 0) return { arrived: 0, stuck: 0 };
-  const pass = new MovePass(context, onUnit, { signal });
+  const pass = new MovePass(context, onUnit, options);
   const sizes = await pass.takeSample(layouts, partitions);
   const moves = planMoves(layouts, { ...facts, blocksIn: (classId, partition) => sizes(classId, partition).blocks });
   onPlan?.(Math.round(moves.reduce((sum, { blocks }) => sum + blocks, 0)));
@@ -96,7 +98,7 @@ class MovePass {
   readonly #context: MoveContext;
   readonly #onUnit: OnUnit;
   readonly #call: CallOptions;
-  readonly #memory = new Semaphore('memory for moving blocks', maxBytes, unlimited);
+  readonly #memory: Semaphore;
   readonly #volumesAtStart: string;
   #sample: { readonly volumes: readonly Volume[]; readonly sizes: PartitionSizes } | undefined;
   #uncommitted: Arrival[] = [];
@@ -105,10 +107,11 @@ class MovePass {
   /** After a failure the whole pass ends, so that no volume has to wait for the others before it is tried again. */
   #hasFailed = false;
 
-  constructor(context: MoveContext, onUnit: OnUnit, call: CallOptions) {
+  constructor(context: MoveContext, onUnit: OnUnit, { signal, memoryBytes = 0 }: MoveOptions) {
     this.#context = context;
     this.#onUnit = onUnit;
-    this.#call = call;
+    this.#call = { signal };
+    this.#memory = new Semaphore('memory for moving blocks', Math.max(minMemoryBytes, memoryBytes), unlimited);
     this.#volumesAtStart = this.#describeVolumes();
     this.#committedAtMs = context.read.clock.monotonicMs();
   }
@@ -190,7 +193,10 @@ class MovePass {
     const minBytes = perVolume.bytes / (2 * perVolume.blocks);
     using _ = await share.acquire(Math.min(share.capacity, Math.max(minBytes, storedBytes)), this.#call);
     const startedMs = clock.monotonicMs();
-    const memoryBytes = Math.min(maxBytes, storedBytes * (block.layout.coded === undefined ? 1 : block.layout.copies));
+    const memoryBytes = Math.min(
+      this.#memory.capacity,
+      storedBytes * (block.layout.coded === undefined ? 1 : block.layout.copies),
+    );
     const moved = await this.#memory.use(memoryBytes, () => moveBlock(this.#context, block, this.#call), this.#call);
     const ok = moved.outcome === 'placed';
     if (!ok || moved.writes > 0)

@@ -19,7 +19,7 @@ export async function estimateSizes(
   { partitions = Array(partitionCount).keys(), ...options }: SampleOptions & { partitions?: Iterable<number> } = {},
 ): Promise<PartitionSizes> {
   const found = new Map<string, { blocks: number; bytes: number }>();
-  const listed = await inventory.sample(
+  const { listed, extent } = await inventory.sample(
     partitions,
     ({ address: { classId, name }, storedBytes }) => {
       for (const key of [`${classId}`, `${classId} ${partitionOf(name)}`]) {
@@ -33,6 +33,6 @@ export async function estimateSizes(
   return (classId, partition) => {
     if (listed.has(partition)) return { ...(found.get(`${classId} ${partition}`) ?? empty), isExact: true };
     const { blocks, bytes } = found.get(`${classId}`) ?? empty;
-    return { blocks: blocks / listed.size, bytes: bytes / listed.size, isExact: false };
+    return { blocks: blocks / extent, bytes: bytes / extent, isExact: false };
   };
 }

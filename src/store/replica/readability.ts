@@ -9,11 +9,12 @@ import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
+import { hasCopy } from '../volume/has-copies.ts';
 import type { Volume } from '../volume/volume.ts';
 import { rebuildFragments } from './coded/check-block.ts';
 import { findFragments, seemsDecodable } from './coded/find-fragments.ts';
 import { areEnough, type StoredAt } from './core/listed-block.ts';
-import { domainsAt, type Gap, type Holdings, mayFail, whenSettled } from './core/may-fail.ts';
+import type { Gap } from './core/may-fail.ts';
 import { wanted } from './core/wanted.ts';
 import type { Layouts } from './layouts.ts';
 import { readOrSalvage } from './salvage.ts';
@@ -24,7 +25,7 @@ import { type RegisteredVolume, type VolumeRegistry, withVolumeTimeout } from '.
 export type ReplicaState = {
   readonly registry: VolumeRegistry;
   readonly layouts: Layouts;
-  readonly repair: Pick<ScrubContext, 'kv' | 'clock' | 'registry' | 'layouts' | 'read'>;
+  readonly repair: Pick<ScrubContext, 'kv' | 'clock' | 'registry' | 'layouts' | 'read' | 'queue'>;
   /**
    * The blocks for which the last repair found no intact copy, on this node and on the others. Each entry is a class
    * id, a space and a block name.
@@ -113,13 +114,6 @@ async function fragmentsOn(
   return areEnough(inSlots) ? inSlots : (await findFragments(read, block, { signal, volumes })).found;
 }
 
-/** A copy that is known to be damaged does not count. */
-export async function hasCopy(volume: Volume, address: BlockAddress, options: CallOptions): Promise<boolean> {
-  if (volume.pageCache?.placeOf(address) !== undefined) return true;
-  const stat = await volume.stat(address, options);
-  return stat !== undefined && !stat.isDamaged;
-}
-
 /**
  * Whether `leaving` has the only copies of the block, or fragments that it cannot do without. A volume there that does
  * not answer is assumed to have one. What the `lacking` volumes have is known to be bad.
@@ -178,6 +172,9 @@ async function lookUp(
   }
 }
 
+/** Limits the size of a node's report. After a disaster, further blocks count as lost only if no volume lists them. */
+export const maxReportedBlocks = 5_000;
+
 export function countUnreadable({ unreadable }: ReplicaState): number {
   return unreadable.own.size + unreadable.elsewhere.size;
 }
@@ -187,19 +184,4 @@ export function volumesAway({ registry }: ReplicaState): VolumeId[] {
   return registry
     .all()
     .flatMap(({ entry: { id }, volume }) => (volume === undefined || registry.isUnreadable(id) ? id : []));
-}
-
-/**
- * Returns the placement classes in which some block may be unreadable. Lost volumes have left the layouts, so a class
- * is also at risk if the volumes that are `away` could have held too much of any one block.
- */
-export function classesAtRisk(holdings: Holdings, away: readonly VolumeId[]): ReadonlySet<number> {
-  const nodeOf = domainsAt(holdings.volumes, 'node');
-  const isAtRisk = (layout: ClassLayout) => {
-    const ofClass = { ...holdings, layouts: [layout] };
-    if (mayFail(ofClass) < 0) return true;
-    const planned = whenSettled(ofClass);
-    return away.length > mayFail(planned) && new Set(away.map(nodeOf)).size > mayFail(planned, { domainOf: nodeOf });
-  };
-  return new Set(holdings.layouts.filter(isAtRisk).map(({ classId }) => classId));
 }

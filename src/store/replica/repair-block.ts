@@ -26,7 +26,7 @@ export type RepairContext = {
   readonly room: Room;
 };
 
-/** Limits the number and total size of the blocks that are repaired at the same time. */
+/** The number of blocks that are repaired at the same time for each disk, and the memory that all disks share. */
 export const repairBounds = { atOnce: 8, maxBytes: 64 * 2 ** 20 };
 
 export type RepairOptions = CallOptions & {

@@ -28,12 +28,14 @@ import { extrasOf, type StoredAt } from './core/listed-block.ts';
 import { wanted } from './core/wanted.ts';
 import type { InventoryItem } from './inventory.ts';
 import type { MoveContext } from './move-partitions.ts';
-import { cannotRepairNow, type OnUnit, repairBlock } from './repair-block.ts';
+import type { QueueSummary } from './queue-summary.ts';
+import { cannotRepairNow, repairBlock } from './repair-block.ts';
 import { type FullCheckShare, isDueForFullCheck, replaceWrongFragments } from './scrub-fragments.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
 
 export type ScrubContext = MoveContext & {
   readonly clock: Clock;
+  readonly queue: QueueSummary;
   /** Copies outside the layout are kept until all copies are this old, because a request may still use them. */
   readonly graceMs: number;
 };
@@ -46,18 +48,26 @@ export type VolumeReport = {
   readonly cutShort: string | undefined;
 };
 
+type VolumeScrub = CallOptions & {
+  readonly fullCheck?: FullCheckShare;
+  /** The scrub begins behind this copy. */
+  readonly after?: BlockAddress | undefined;
+};
+
 const pageSize = 256;
+/** Further bad copies are queued for repair, but are not in the report. */
+const maxFindings = 20_000;
 
 /** Reads and verifies every copy on one volume, while the volume is available. */
 export async function scrubVolume(
   context: ScrubContext,
   volume: Volume,
-  onUnit: OnUnit,
-  { fullCheck, ...options }: CallOptions & { readonly fullCheck?: FullCheckShare } = {},
+  onCopy: (copy: BlockStat) => Promise<void>,
+  { fullCheck, after, ...options }: VolumeScrub = {},
 ): Promise<VolumeReport> {
   const findings: ScrubFinding[] = [];
   try {
-    for await (const stat of listCopies(context, volume, options)) {
+    for await (const stat of listCopies(context, volume, after, options)) {
       const layout = await context.layouts.find(stat.address.classId, options);
       if (layout === undefined) continue;
       const problem = await verifyCopy(context, { volume, stat }, options);
@@ -69,7 +79,8 @@ export async function scrubVolume(
       if (problem === undefined && isDueForFullCheck(context, layout, here, fullCheck))
         for (const id of await replaceWrongFragments(context, stat.address, options))
           findings.push({ volume: id, name: stat.address.name, problem: 'the fragment does not match its block' });
-      await onUnit({ bytes: stat.storedBytes, ok: problem === undefined });
+      findings.splice(maxFindings);
+      await onCopy(stat);
     }
     return { findings, cutShort: undefined };
   } catch (thrown) {
@@ -85,8 +96,13 @@ export function isVolumeUnavailable(error: unknown): boolean {
   return isCopysetError(error, 'timeout', 'volume.gone', 'closed', 'node.unreachable');
 }
 
-async function* listCopies({ clock }: ScrubContext, volume: Volume, options: CallOptions): AsyncGenerator<BlockStat> {
-  for (let after: BlockAddress | undefined; ; ) {
+async function* listCopies(
+  { clock }: ScrubContext,
+  volume: Volume,
+  start: BlockAddress | undefined,
+  options: CallOptions,
+): AsyncGenerator<BlockStat> {
+  for (let after = start; ; ) {
     const query = { after, limit: pageSize };
     const page = await withVolumeTimeout(clock, options, (call) => volume.list(query, call));
     for (const stat of page) {

@@ -28,6 +28,7 @@ import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
 import { CodingState } from '../replica/coded/coding-state.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
+import { QueueSummary } from '../replica/queue-summary.ts';
 import type { ReplicaState } from '../replica/readability.ts';
 import { Room } from '../replica/room.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
@@ -171,7 +172,8 @@ export function assembleStorage(options: StorageOptions): Storage {
     limits,
     bucketDefaults: options.bucketDefaults,
   };
-  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory: new BlockInventory(registry, clock) };
+  const inventory = new BlockInventory(registry, clock);
+  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
   return {
     registry,
     layouts,

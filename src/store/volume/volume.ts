@@ -149,6 +149,10 @@ export type Volume = {
   readonly compactionFailure?: (() => CopysetError | undefined) | undefined;
   /** Returns undefined if the block is missing. */
   stat(address: BlockAddress, options?: StatOptions): Promise<BlockStat | undefined>;
+  /** Answers many look-ups in one call; see has-copies.ts. Only a volume of another node has this method. */
+  readonly hasCopies?:
+    | ((addresses: readonly BlockAddress[], options: CallOptions) => Promise<readonly boolean[]>)
+    | undefined;
   /** Issues a fencing token for `delete`. Get the token before you check that the block may be deleted. */
   deleteToken(options?: CallOptions): Promise<DeleteToken>;
   /** Returns whether the block was deleted. */

@@ -20,6 +20,7 @@ export function wrapVolume(volume: Volume, changes: Partial<Omit<Volume, 'blocks
     reportDamage: volume.reportDamage?.bind(volume),
     compactionFailure: volume.compactionFailure?.bind(volume),
     stat: (address, options) => volume.stat(address, options),
+    hasCopies: volume.hasCopies?.bind(volume),
     deleteToken: (options) => volume.deleteToken(options),
     delete: (address, options) => volume.delete(address, options),
     list: (query, options) => volume.list(query, options),

@@ -11,7 +11,7 @@ const fields = {
   /** The volumes that are known to lack a good copy. Repair checks the whole current copyset anyway. */
   volumes: required(3, listField(idField<VolumeId>())),
   sinceMs: required(4, uintField),
-  /** How often the block was queued again. It changes the record, so that a repair that began earlier cannot end it. */
+  /** How often the entry was written again. It changes the record, so that an earlier repair cannot end it. */
   repeats: optional(5, uintField),
 };
 
@@ -24,6 +24,7 @@ export function repairKey(block: { readonly name: BlockName; readonly classId: n
 
 /** The entries of a partition begin at this key, because a partition is the first bits of a block's name. */
 export function firstRepairKey(partition: number): Uint8Array {
+  if (partition === partitionCount) return allRepairs.to;
   return keyOf('repair', uint16Key(partition * (2 ** 16 / partitionCount)));
 }
 

@@ -33,6 +33,8 @@ export type Holdings = Placed & {
   readonly queued: ReadonlyMap<ClassId, { readonly blocks: number; readonly gaps: readonly Gap[] }>;
   /** The volumes that answer, and that have everything which the layouts and the queue attribute to them. */
   readonly trusted: ReadonlySet<VolumeId>;
+  /** This is set if `queued` may lack entries: how much of the queue was read, and how old that knowledge is. */
+  readonly backlog?: { readonly readPercent: number; readonly ageMs: number } | undefined;
 };
 
 /** What a volume fails with, or undefined if it outlives all such failures. */
@@ -59,8 +61,10 @@ type Question = {
  * Returns how many domains may fail, whichever they are, so that every block stays readable. The result is -1 if some
  * block may be unreadable already.
  */
-export function mayFail({ layouts, queued, trusted }: Holdings, { domainOf = String, only }: Question = {}): number {
-  let fewest = Number.MAX_SAFE_INTEGER;
+export function mayFail(holdings: Holdings, { domainOf = String, only }: Question = {}): number {
+  const { layouts, queued, trusted, backlog } = holdings;
+  // An entry that has not been read may be about a block with a single copy.
+  let fewest = backlog === undefined ? Number.MAX_SAFE_INTEGER : 0;
   for (const layout of layouts) {
     const gaps = queued.get(layout.classId)?.gaps ?? [];
     for (const row of completeRows(layout).concat(gaps.flatMap((gap) => rowsOf(layout, gap)))) {
@@ -70,6 +74,15 @@ export function mayFail({ layouts, queued, trusted }: Holdings, { domainOf = Str
     }
   }
   return fewest;
+}
+
+/** Returns the partitions of the class that make `mayFail` negative. */
+export function partitionsInDoubt({ queued, trusted }: Holdings, layout: ClassLayout): Set<number> {
+  const complete = Array.from({ length: partitionCount }, (_, partition): Gap => ({ partition, lacking: [] }));
+  const isShort = ({ slots, needed, lacking }: Row) =>
+    spare(slots, { needed, counts: (id) => trusted.has(id) && !lacking.includes(id) }) < 0;
+  const gaps = complete.concat(queued.get(layout.classId)?.gaps ?? []);
+  return new Set(gaps.filter((gap) => rowsOf(layout, gap).some(isShort)).map(({ partition }) => partition));
 }
 
 const completeRows = memoize((layout: ClassLayout): Row[] => {

@@ -12,6 +12,12 @@ export type PaceRule = {
   readonly maxRestMs: number;
 };
 
+type Situation = {
+  readonly areBusy: boolean;
+  /** How long a unit of work and its pause may take on average, if the job is to end in time. */
+  readonly budgetMs?: number | undefined;
+};
+
 /** The number of recent units of work whose durations are averaged. */
 const window = 10;
 
@@ -25,11 +31,11 @@ export class Pacer {
   }
 
   /** Returns how many milliseconds to pause after a unit of work that took `workedMs`. */
-  restAfter(workedMs: number, users: { readonly areBusy: boolean }): number {
+  restAfter(workedMs: number, { areBusy, budgetMs = Number.POSITIVE_INFINITY }: Situation): number {
     this.#recentMs.push(workedMs);
     if (this.#recentMs.length > window) this.#recentMs.shift();
     const meanMs = this.#recentMs.reduce((sum, ms) => sum + ms, 0) / this.#recentMs.length;
-    const ratio = users.areBusy ? this.#rule.restWhenBusy : this.#rule.restWhenIdle;
-    return Math.min(meanMs * ratio, this.#rule.maxRestMs);
+    const ratio = areBusy ? this.#rule.restWhenBusy : this.#rule.restWhenIdle;
+    return Math.min(meanMs * ratio, this.#rule.maxRestMs, Math.max(0, budgetMs - meanMs));
   }
 }

@@ -71,6 +71,19 @@ describe('the volume of another node', () => {
     await owned.check();
   });
 
+  test('asks about many copies in one call', async () => {
+    const owned = new KnownDamage().watch(observed().memory);
+    const volume = nodeVolume(id, (await start([owned])).connection);
+    const [good, damaged, missing] = [blockOf(100), blockOf(100), blockOf(100)];
+    await Promise.all([owned.put(good), owned.put(damaged)]);
+    owned.reportDamage?.(damaged.address);
+    expect(await volume.hasCopies?.([damaged.address, good.address, missing.address], {})).toEqual([
+      false,
+      true,
+      false,
+    ]);
+  });
+
   test('tells the owner about damage, and learns from it which copies are damaged', async () => {
     const { memory } = observed();
     const volume = nodeVolume(id, (await start([new KnownDamage().watch(memory)])).connection);

@@ -32,6 +32,7 @@ import {
   decodeStat,
   deleteOperation,
   encodeRead,
+  hasOperation,
   listOperation,
   locateOperation,
   maxListedPerCall,
@@ -130,6 +131,11 @@ class NodeVolume implements Volume {
       const stat = await statOperation.call(this.#connection, request, call);
       return stat && decodeStat(stat);
     });
+  }
+
+  hasCopies(addresses: readonly BlockAddress[], options: CallOptions): Promise<readonly boolean[]> {
+    const request = { volume: this.id, addresses: addresses.map(addressKey) };
+    return this.#run(options, (call) => hasOperation.call(this.#connection, request, call));
   }
 
   deleteToken(options: CallOptions = {}): Promise<DeleteToken> {

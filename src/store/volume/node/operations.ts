@@ -38,6 +38,9 @@ type WireQuery = {
 };
 
 export const statOperation = jsonOperation<OnBlock & { readonly keep: boolean }, WireStat | undefined>('volume.stat');
+export const hasOperation = jsonOperation<OnVolume & { readonly addresses: readonly string[] }, readonly boolean[]>(
+  'volume.has',
+);
 export const locateOperation = jsonOperation<
   OnBlock & { readonly range: StoredRange | undefined },
   EngineLocation | undefined

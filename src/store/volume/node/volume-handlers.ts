@@ -6,6 +6,7 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { RpcContext, RpcHandler, RpcHandlers } from '../../rpc/rpc.ts';
+import { hasCopies, maxCopiesPerCall } from '../has-copies.ts';
 import { decodeHeader, findChunkDamage, sealStored } from '../stored-form.ts';
 import type { Volume } from '../volume.ts';
 import {
@@ -14,6 +15,7 @@ import {
   decodeRead,
   deleteOperation,
   encodeStat,
+  hasOperation,
   listOperation,
   locateOperation,
   maxListedPerCall,
@@ -66,12 +68,7 @@ export function volumeHandlers(
     ...locateOperation.handle((request, { signal }) =>
       withVolume(request, async (volume) => volume.locate?.(parseAddress(request.address), request.range, { signal })),
     ),
-    ...statOperation.handle((request, { signal }) =>
-      withVolume(request, async (volume) => {
-        const stat = await volume.stat(parseAddress(request.address), { signal, keep: request.keep });
-        return stat && encodeStat(stat);
-      }),
-    ),
+    ...lookUpHandlers(withVolume),
     ...damageOperation.handle((request) =>
       withVolume(request, async (volume) => {
         volume.reportDamage?.(parseAddress(request.address), { isWrong: request.isWrong === true, isFromPeer: true });
@@ -104,6 +101,25 @@ export function volumeHandlers(
       withVolume(request, async (volume) => {
         await checks.check(volume, { signal });
         return { blocks: volume.blocks };
+      }),
+    ),
+  };
+}
+
+function lookUpHandlers(withVolume: WithVolume): RpcHandlers {
+  return {
+    ...statOperation.handle((request, { signal }) =>
+      withVolume(request, async (volume) => {
+        const stat = await volume.stat(parseAddress(request.address), { signal, keep: request.keep });
+        return stat && encodeStat(stat);
+      }),
+    ),
+    ...hasOperation.handle((request, { signal }) =>
+      withVolume(request, (volume) => {
+        const { addresses } = request;
+        if (!Array.isArray(addresses) || addresses.length > maxCopiesPerCall)
+          throw invalid('an invalid list of blocks');
+        return hasCopies(volume, addresses.map(parseAddress), { signal });
       }),
     ),
   };

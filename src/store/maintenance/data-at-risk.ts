@@ -1,0 +1,98 @@
+/** Says where data may be lost, so that the search for it asks about nothing else. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { allRepairs } from '../catalog/records/repair-entry.ts';
+import { bucketsByClass } from '../catalog/used-classes.ts';
+import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
+import { domainsAt, type Holdings, mayFail, partitionsInDoubt, whenSettled } from '../replica/core/may-fail.ts';
+import { readHoldings } from '../replica/holdings.ts';
+import { countUnreadable, maxReportedBlocks, volumesAway } from '../replica/readability.ts';
+import type { Storage } from '../startup/storage.ts';
+
+export type Risk = {
+  readonly buckets: readonly BucketRecord[];
+  /** The partitions of all classes, as `partitionKey` numbers them. */
+  readonly partitions: ReadonlySet<number>;
+  /** The unavailable volumes that put these partitions at risk. */
+  readonly volumes: ReadonlySet<VolumeId>;
+  /** All volumes that were unavailable, including those that do not matter. */
+  readonly away: readonly VolumeId[];
+  readonly unreadable: ReadonlySet<string>;
+  /** Any block may be lost, because the catalog is an old copy or the reports of unreadable blocks are cut off. */
+  readonly isGeneral: boolean;
+};
+
+/** A caller that has just read the holdings passes them, which saves a pass over the repair queue. */
+export type RiskOptions = CallOptions & { readonly holdings?: Holdings };
+
+export async function findRisk(storage: Storage, { holdings: given, signal }: RiskOptions): Promise<Risk> {
+  const { kv } = storage.repair;
+  const away = volumesAway(storage);
+  const unreadable = storage.unreadable.own.union(storage.unreadable.elsewhere);
+  const isGeneral = storage.history?.isOld === true || unreadable.size >= maxReportedBlocks;
+  const risk = { away, unreadable, isGeneral, partitions: new Set<number>(), volumes: new Set<VolumeId>() };
+  if (!isGeneral && away.length === 0 && unreadable.size === 0) return { ...risk, buckets: [] };
+  const buckets = await storage.context.buckets.all({ signal });
+  if (isGeneral) return { ...risk, buckets, volumes: new Set(away) };
+  const holdings = given ?? (await readHoldings(storage, { signal }));
+  const byClass = await bucketsByClass(kv, buckets, { signal });
+  const givenUp = away.filter((id) => !storage.registry.isSilent(id));
+  const endangered = new Set<BucketRecord>();
+  for (const layout of holdings.layouts.filter(({ classId }) => byClass.has(classId))) {
+    const causes = partitionsAtRisk(holdings, layout, { away, givenUp });
+    for (const [partition, ids] of causes) {
+      risk.partitions.add(partitionKey(layout.classId, partition));
+      for (const id of ids) risk.volumes.add(id);
+    }
+    if (causes.size > 0) for (const bucket of byClass.get(layout.classId) ?? []) endangered.add(bucket);
+  }
+  for (const [classId, name] of unreadable.values().map((block) => block.split(' ')))
+    risk.partitions.add(partitionKey(Number(classId), partitionOf(name as BlockName)));
+  return { ...risk, buckets: buckets.filter((bucket) => unreadable.size > 0 || endangered.has(bucket)) };
+}
+
+/**
+ * Returns the partitions in which some block may be unreadable, each with the volumes that cause this. A volume that
+ * was given up has left the layouts, so it may have held any partition.
+ */
+function partitionsAtRisk(
+  holdings: Holdings,
+  layout: ClassLayout,
+  { away, givenUp }: Readonly<Record<'away' | 'givenUp', readonly VolumeId[]>>,
+): Map<number, readonly VolumeId[]> {
+  const nodeOf = domainsAt(holdings.volumes, 'node');
+  const planned = whenSettled({ ...holdings, layouts: [layout] });
+  const [spareVolumes, spareNodes] = [mayFail(planned), mayFail(planned, { domainOf: nodeOf })];
+  const areTooMany = (ids: readonly VolumeId[]) =>
+    ids.length > spareVolumes && new Set(ids.map(nodeOf)).size > spareNodes;
+  const inDoubt = partitionsInDoubt(holdings, layout);
+  const isAllAtRisk = areTooMany(givenUp);
+  const causes = new Map<number, readonly VolumeId[]>();
+  for (let partition = 0; partition < partitionCount; partition++) {
+    const ids = [...new Set([...givenUp, ...holdersOfPartition(layout, partition).filter((id) => away.includes(id))])];
+    if (isAllAtRisk && !inDoubt.has(partition)) causes.set(partition, givenUp);
+    else if (inDoubt.has(partition) || areTooMany(ids)) causes.set(partition, ids);
+  }
+  return causes;
+}
+
+function partitionKey(classId: number, partition: number): number {
+  return classId * partitionCount + partition;
+}
+
+export function isAtRisk({ isGeneral, partitions }: Risk, { classId, name }: BlockAddress): boolean {
+  return isGeneral || partitions.has(partitionKey(classId, partitionOf(name)));
+}
+
+const maxRepairsRead = 200;
+
+/** The exact answer needs the whole repair queue. If that is long, looking up a few objects' blocks is cheaper. */
+export async function mayBeAtRisk(storage: Storage, bucket: BucketRecord, call: CallOptions): Promise<boolean> {
+  if (countUnreadable(storage) > 0) return true;
+  const isAnyAway = volumesAway(storage).length > 0;
+  if (isAnyAway && (await storage.repair.kv.range({ ...allRepairs, limit: maxRepairsRead }, call)).more) return true;
+  return (await findRisk(storage, call)).buckets.some(({ id }) => id === bucket.id);
+}

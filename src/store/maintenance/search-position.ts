@@ -1,0 +1,47 @@
+/** Lets a search of the catalog continue after a restart, unless the facts on which it depends have changed. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { hex, utf8 } from '../../base/bytes.ts';
+import { type Clock, isMisdated } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { sha256 } from '../../base/hash.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { dayMs } from '../../base/units.ts';
+import { JobPosition } from '../catalog/job-positions.ts';
+import { type SearchPositionRecord, searchPositionCodec } from '../catalog/records/check-positions.ts';
+import type { Kv } from '../kv/kv.ts';
+
+/** What a search has seen longer ago than this is not believed after a restart. */
+const maxAgeMs = 2 * dayMs;
+
+type Search = { readonly job: string; readonly volume?: VolumeId | undefined; readonly facts: readonly unknown[] };
+
+export class SearchPosition {
+  readonly #stored: JobPosition<SearchPositionRecord>;
+  readonly #clock: Clock;
+  readonly #cause: string;
+  #beganAtMs: number;
+
+  constructor(context: { readonly kv: Kv; readonly clock: Clock }, { job, volume, facts }: Search) {
+    this.#stored = new JobPosition(context, { job, volume, codec: searchPositionCodec });
+    this.#clock = context.clock;
+    this.#cause = hex(sha256(utf8(JSON.stringify(facts))));
+    this.#beganAtMs = Math.floor(context.clock.wallMs());
+  }
+
+  async resume(call: CallOptions): Promise<SearchPositionRecord | undefined> {
+    const found = await this.#stored.read(call);
+    if (found?.cause !== this.#cause || isMisdated(found.beganAtMs, this.#clock)) return undefined;
+    if (this.#clock.wallMs() - found.beganAtMs > maxAgeMs) return undefined;
+    this.#beganAtMs = found.beganAtMs;
+    return found;
+  }
+
+  advance({ next, lost }: Pick<SearchPositionRecord, 'next' | 'lost'>, call: CallOptions): Promise<void> {
+    return this.#stored.advance({ next, lost, cause: this.#cause, beganAtMs: this.#beganAtMs }, call);
+  }
+
+  /** A short search commits nothing, and no search fails because the catalog is read-only. */
+  async end(call: CallOptions): Promise<void> {
+    if ((await this.#stored.read(call)) !== undefined) await this.#stored.clear(call).catch(throwIfBug);
+  }
+}
