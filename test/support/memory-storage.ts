@@ -106,7 +106,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     countRead = () => undefined,
   } = options;
   const random = seededRandom(options.seed ?? 1);
-  const kv = recordingBucketChanges(options.kv ?? new MemoryKv({ random }), systemRandom);
+  const kv = wrapDatabase(options.kv ?? new MemoryKv({ random }));
   const registry = new VolumeRegistry();
   const layouts = new Layouts(kv);
   const room = new Room({ registry, layouts, clock });
@@ -186,6 +186,19 @@ function memoryBudget(options: MemoryStorageOptions, clock: Clock): MemoryBudget
     clock,
     maxWaitMs: options.maxWaitMs ?? 60_000,
   });
+}
+
+const databases = new WeakMap<Kv, Kv>();
+
+function wrapDatabase(database: Kv): Kv {
+  const kv = recordingBucketChanges(database, systemRandom);
+  databases.set(kv, database);
+  return kv;
+}
+
+/** Returns the driver behind the catalog of a `MemoryStorage`, and any other catalog as it is. */
+export function databaseOf(kv: Kv): Kv {
+  return databases.get(kv) ?? kv;
 }
 
 type Adding = { readonly kv: Kv; readonly registry: VolumeRegistry; readonly random: Random; readonly clock: Clock };
