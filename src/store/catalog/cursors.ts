@@ -41,6 +41,8 @@ type TrimOptions = CallOptions & {
   readonly keepAfter?: Revision | undefined;
   /** The log is trimmed at least to this revision, whoever still needs it. */
   readonly dropUpTo?: Revision | undefined;
+  /** Up to this revision, only a running reader keeps the log. */
+  readonly dropIdleUpTo?: Revision | undefined;
   /** Gives up the cursors of readers that are between two runs. */
   readonly isSpaceNeeded?: boolean;
 };
@@ -52,15 +54,23 @@ type TrimOptions = CallOptions & {
 export async function trimChanges(
   kv: Kv,
   keep: number,
-  { keepAfter = Number.POSITIVE_INFINITY, dropUpTo = 0, isSpaceNeeded = false, ...options }: TrimOptions = {},
+  {
+    keepAfter = Number.POSITIVE_INFINITY,
+    dropUpTo = 0,
+    dropIdleUpTo = 0,
+    isSpaceNeeded = false,
+    ...options
+  }: TrimOptions = {},
 ): Promise<void> {
   // The revision is read before the cursors, so that a cursor that is opened during the scan is not older than it.
   const { revision, trimmedTo } = await kv.status(options);
-  let upTo = Math.min(revision - keep, keepAfter);
+  let upTo = Math.max(Math.min(revision - keep, keepAfter), dropIdleUpTo);
   for await (const cursor of scanRecords(kv, cursorCodec, allCursors, options)) {
     const { revision: needed, maxLag } = cursor.record;
     // A running reader may be ahead of its cursor, so only a waiting one has certainly lost its place.
-    const isGivenUp = maxLag !== undefined && (isSpaceNeeded || revision - needed > maxLag || needed < trimmedTo);
+    const isGivenUp =
+      maxLag !== undefined &&
+      (isSpaceNeeded || revision - needed > maxLag || needed < Math.max(trimmedTo, dropIdleUpTo));
     if (!isGivenUp) upTo = Math.min(upTo, needed);
   }
   upTo = Math.max(upTo, dropUpTo);

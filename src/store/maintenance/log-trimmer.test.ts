@@ -2,7 +2,8 @@ import { beforeEach, expect, test } from 'vitest';
 import { totalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
-import { openCursor } from '../catalog/cursors.ts';
+import { GiB } from '../../base/units.ts';
+import { openCursor, removeCursor } from '../catalog/cursors.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 
@@ -18,8 +19,8 @@ beforeEach(() => {
   state = { nowMs: 0, wallMs: 0, isCoordinator: true, isFull: false, usedBytes: 0 };
 });
 
-function start(node: string | undefined, { reportsSpace = true } = {}): LogTrimmer {
-  const space = () => ({ usedBytes: state.usedBytes, fileBytes: state.usedBytes, quotaBytes });
+function start(node: string | undefined, { reportsSpace = true, quota = quotaBytes } = {}): LogTrimmer {
+  const space = () => ({ usedBytes: state.usedBytes, fileBytes: state.usedBytes, quotaBytes: quota });
   return new LogTrimmer({
     catalog: {
       kv,
@@ -103,6 +104,17 @@ test('the log has a limit in bytes, which overrides the hour and every cursor', 
   const bytes = totalBytes(kept.flatMap(({ puts }) => puts.map(({ value }) => value)));
   expect(bytes).toBeLessThanOrEqual(quotaBytes / 8);
   expect(bytes).toBeGreaterThan(quotaBytes / 16);
+});
+
+test('etcd keeps a long log only for a running reader', async () => {
+  const quota = 8 * GiB;
+  await openCursor(kv, 'running');
+  await openCursor(kv, 'waiting', { maxLag: 1_000 });
+  const put = [{ key: utf8('Z'), value: new Uint8Array(500_000) }];
+  for (let at = 0; at < 300; at++) await kv.commit({ put });
+  expect(await run(start('a', { quota }), 1)).toBeGreaterThan(300);
+  await removeCursor(kv, 'running');
+  expect(await run(start('a', { quota }), 1)).toBe(retained.afterStart);
 });
 
 test('a waiting reader keeps the log until a scan is cheaper, or the space is needed', async () => {

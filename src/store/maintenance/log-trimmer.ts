@@ -7,7 +7,7 @@
  * monotonic clock, so that it knows the revision of an hour ago if it is the coordinator.
  */
 import type { Clock } from '../../base/clock.ts';
-import { GiB } from '../../base/units.ts';
+import { GiB, MiB } from '../../base/units.ts';
 import { trimChanges } from '../catalog/cursors.ts';
 import type { KvStatus, Revision } from '../kv/kv.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
@@ -33,6 +33,11 @@ const maxShareOfQuota = 0.25;
 /** From this share on, the log is no longer kept for the next backup. */
 const tightShareOfQuota = 0.7;
 const maxLog = { bytes: 4 * GiB, shareOfQuota: 1 / 8 };
+/**
+ * For each page of the log, etcd reads all the rest and applies no commits meanwhile. Beyond this size, a scan does
+ * less harm, so more is kept only for readers that are running.
+ */
+const maxIdleEtcdLogBytes = 128 * MiB;
 /** This size is assumed while a driver cannot tell the size of its log. */
 const usualRevisionBytes = 512;
 
@@ -62,6 +67,7 @@ export class LogTrimmer {
     await trimChanges(catalog.kv, isFull ? retained.whenFull : retained.atLeast, {
       signal,
       keepAfter: keepsHour ? hourAgo : undefined,
+      dropIdleUpTo: catalog.hasQuota === true ? startWithin(maxIdleEtcdLogBytes, status) : undefined,
       dropUpTo: startWithin(maxBytes, status),
       isSpaceNeeded: isFull || isSpaceUnknown || usedShare >= tightShareOfQuota,
     });

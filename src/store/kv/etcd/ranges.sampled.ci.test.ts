@@ -21,12 +21,12 @@ async function fill(kv: Kv, count: number): Promise<void> {
 
 /** Changes a store at random, and remembers its content after each revision. */
 class Model {
-  static readonly keys = 150;
+  static readonly keys = 80;
   readonly history = [{ revision: 0, content: new Map<string, string>() }];
 
   async change(kv: Kv, random: Random): Promise<Revision> {
     const start = random.integer(Model.keys);
-    const keys = keysIn(start, start + 1 + random.integer(60));
+    const keys = keysIn(start, start + 1 + random.integer(30));
     const deletedShare = random.integer(3) / 2;
     const deletes = keys.filter(() => random.float() < deletedShare);
     const value = String(this.history.length);
@@ -68,6 +68,7 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
   test.each([2, 7])('with windows of %i keys, a page is one snapshot despite writes and compactions', async (size) => {
     const { meter, writer, reader } = await newStore(size);
     const [model, random] = [new Model(), seededRandom(size)];
+    for (let at = 0; at < 20; at++) await model.change(writer, random);
     let compactionsLeft = 0;
     let disturbing = Promise.resolve(undefined);
     const disturb = async () => {
@@ -76,17 +77,21 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
       if (random.float() < 0.2 && compactionsLeft-- > 0) await writer.trim(revision);
       return undefined;
     };
-    meter.beforeTransaction = () => {
+    const disturbInTurn = () => {
       disturbing = disturbing.then(disturb);
       return disturbing;
     };
     for (let round = 0; round < sized({ sample: 80, full: 3_000 }); round++) {
+      // The reader knows the boundaries that it writes itself, but learns late about the writer's.
+      await model.change(reader, random);
+      meter.beforeTransaction = disturbInTurn;
       compactionsLeft = 2;
       const start = random.integer(Model.keys);
       const [from, to] = [keyAt(start), keyAt(start + random.integer(Model.keys))];
-      const limit = 1 + random.integer(random.float() < 0.5 ? 3 : 100);
+      const limit = 1 + random.integer(random.float() < 0.8 ? 10 : 100);
       const acknowledged = model.history.at(-1)?.revision ?? 0;
       const { entries, more, revision } = await reader.range({ from: utf8(from), to: utf8(to), limit });
+      meter.beforeTransaction = undefined;
       await disturbing;
       const wanted = model.at(revision, from, to);
       expect(revision).toBeGreaterThanOrEqual(acknowledged);
