@@ -1,4 +1,4 @@
-/** The costs that the contract of the catalog states, for each driver. */
+/** The costs that the contract of the catalog states, for each driver. etcd has its own test. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,13 +8,10 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { expectStatedCosts, type Meter } from '../../../src/store/kv/conformance/costs.conformance.ts';
 import { put, putOne } from '../../../src/store/kv/conformance/support.conformance.ts';
-import { openEtcdKv } from '../../../src/store/kv/etcd/etcd-kv.ts';
-import { metricIn } from '../../../src/store/kv/etcd/metrics.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { openPostgresKv } from '../../../src/store/kv/postgres/postgres-kv.ts';
 import { openSqliteKv } from '../../../src/store/kv/sqlite/sqlite-kv.ts';
 import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
-import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 
 const timeout = 300_000;
@@ -36,20 +33,6 @@ test('SQLite has the stated costs', { timeout }, async () => {
   const kv = await openSqliteKv({ path: join(await newFolder(), 'catalog'), random });
   onTestFinished(() => kv.close());
   await expectStatedCosts(kv, cpuMicroseconds);
-});
-
-test('etcd has the stated costs', { timeout }, async ({ skip }) => {
-  const missing = whyNoEtcd();
-  skip(missing !== undefined, missing);
-  const etcd = await startEtcd('--unsafe-no-fsync');
-  onTestFinished(() => etcd.stop());
-  const kv = await openEtcdKv({ endpoints: [etcd.endpoint], prefix: utf8('store/') });
-  onTestFinished(() => kv.close());
-  const read = async () => {
-    const metrics = await (await fetch(`http://${etcd.endpoint}/metrics`)).text();
-    return Number(metricIn(metrics, 'process_cpu_seconds_total'));
-  };
-  await expectStatedCosts(kv, { read, resolution: 0.02 });
 });
 
 const noPostgres = whyNoPostgres();
