@@ -21,6 +21,7 @@ export type ResultSection =
   | 'databases'
   | 'engines'
   | 'nodes'
+  | 'crowd'
   | 'scaling'
   | 'scale'
   | 'scale-real'

@@ -8,6 +8,7 @@ const benchmarks = {
   catalog: 'Measures a catalog that grows, or compares its databases.',
   checksums: "Measures what the catalog's checksums cost small requests.",
   cluster: 'Measures how a site scales, and compares it with other clusters.',
+  crowd: 'Starts a thousand clients at the same moment on three nodes.',
   curves: 'Measures the throughput with 1 to 256 clients.',
   'data-plane': 'Compares Copyset with nginx and the disk, or with another version.',
   'direct-writes': 'Compares direct and buffered writes to a volume.',

@@ -41,7 +41,8 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
   await store.stop();
 }
 
-async function multiply(kv: Kv, bucketId: BucketId, objects: number, signal: AbortSignal): Promise<void> {
+/** Adds objects that share the blocks of those below `real/`. */
+export async function multiply(kv: Kv, bucketId: BucketId, objects: number, signal: AbortSignal): Promise<void> {
   const models = await collectRecords(kv, versionCodec, versionsIn(bucketId, 'real/'));
   const putOf = (number: number) => {
     const version = { ...present(models[number % models.length], 'a real object'), key: keyAt(number) };

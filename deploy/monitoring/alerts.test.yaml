@@ -291,6 +291,17 @@ tests:
           - { labels: '{alertname="CopysetCatalogDamaged"}', value: 1 }
           - { labels: '{alertname="CopysetCatalogMemberDamaged"}', value: 1 }
 
+  - name: the lease of one node keeps lapsing, and that of another lapses once
+    interval: 1m
+    input_series:
+      - { series: 'copyset_lease_lapses_total{job="copyset", instance="a"}', values: "0+1x20" }
+      - { series: 'copyset_lease_lapses_total{job="copyset", instance="b"}', values: "0x5 1x15" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CopysetLeaseLapses"}', value: 1 }
+
   - name: a background job fails for changing reasons
     interval: 1m
     input_series:

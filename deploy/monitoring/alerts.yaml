@@ -328,6 +328,14 @@ groups:
           summary: The catalog is older than the volumes. No blocks are deleted until you decide.
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetoldcatalog
 
+      - alert: CopysetLeaseLapses
+        expr: increase(copyset_lease_lapses_total[1h]) > 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The node {{ $labels.instance }} keeps renewing its lease too late"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetleaselapses
+
       - alert: CopysetJobFailing
         expr: max by (job, instance, name) (copyset_jobs_failing) > 0
         for: 15m

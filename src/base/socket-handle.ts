@@ -1,6 +1,6 @@
-/** Access to the native handle of a socket, for servers that read into their own memory. */
+/** Access to the native handle of a socket, for servers that control their reads. */
 import type { Socket } from 'node:net';
-import { assert } from './assert.ts';
+import { assert, present } from './assert.ts';
 
 /** The native handle of a net.Socket. */
 export type SocketHandle = { readonly fd: number };
@@ -17,4 +17,17 @@ export function takeHandle(accepted: Socket): SocketHandle {
   holder._handle = null;
   accepted.destroy();
   return handle;
+}
+
+/** Stops or continues the reads from the kernel. Unlike `pause`, this also works below a TLS handshake. */
+export function setReading(socket: Socket, isReading: boolean): void {
+  const { _handle: handle } = socket as unknown as { _handle: { readStart(): void; readStop(): void } | null };
+  if (isReading) handle?.readStart();
+  else handle?.readStop();
+}
+
+/** The socket that a server had accepted for this TLS connection. The field is undocumented. */
+export function socketBelow(secure: Socket): Socket {
+  const { _parent: accepted } = secure as { _parent?: Socket | null };
+  return present(accepted ?? undefined, 'the socket below a TLS connection');
 }

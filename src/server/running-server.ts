@@ -18,6 +18,7 @@ import type { AccessKey } from '../store/access/credentials.ts';
 import type { NodeSettings } from '../store/cluster/open-node.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
 import type { KeySettings } from './connect-keys.ts';
+import type { LastingParts } from './lasting-parts.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
@@ -49,6 +50,8 @@ type OwnOptions = {
   readonly managed?: ManagedNode | undefined;
   /** Runs the jobs of start-managed.ts. This server reports them with its own. */
   readonly outerRunner?: JobRunner | undefined;
+  /** Set by a caller that starts the server again after a failure. */
+  readonly lasting?: LastingParts;
   readonly peerSettings?: PeerSettings | undefined;
   /** Set if the node signs the certificate of `tls` itself. */
   readonly siteTls?: SiteTls | undefined;

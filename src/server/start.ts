@@ -2,7 +2,6 @@ import { hostname } from 'node:os';
 import { createAdminService } from '../api/admin/admin-service.ts';
 import { type Host, joinServices } from '../api/admin/feature.ts';
 import type { ServiceParts } from '../api/admin/service-parts.ts';
-import { defaultS3Limits } from '../api/s3/limits.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { placesOf } from '../base/config/initial-volumes.ts';
@@ -13,7 +12,7 @@ import { blake3Engine } from '../base/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import { systemRandom } from '../base/random.ts';
-import { ReadBufferPool } from '../base/read-buffer-pool.ts';
+import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
@@ -61,7 +60,8 @@ import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
-import { availableMemory, divideMemory, type MemoryShares } from './memory-shares.ts';
+import { LastingParts } from './lasting-parts.ts';
+import { availableMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileWaiting } from './missing-catalog.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -360,8 +360,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   stack.defer(() => monitoring.close());
   const { log, runner } = monitoring;
   const clock = steadyClock(systemClock);
-  const shares = divideMemory(options.memoryBytes, defaultS3Limits, { isNode: options.catalog !== undefined });
-  const memory = new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes });
+  const { lasting = new LastingParts(options) } = options;
+  const { shares, memory } = lasting;
   const diskErrors = new DiskErrors(clock, options.warnAfterMs);
   const measure = volumeMeter(monitoring.metrics, systemClock);
   const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log, runner });
@@ -377,7 +377,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const onWaiting = monitoring.waitFor;
   const { incomingBytes } = shares;
   const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
-  const node = { ...options, own, version, runner, incomingBytes, calls, onWaiting };
+  const countLapse = lasting.lapseCounter(monitoring.metrics);
+  const node = { ...options, own, version, runner, incomingBytes, calls, countLapse, onWaiting };
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
     : managed === undefined

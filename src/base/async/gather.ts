@@ -47,3 +47,28 @@ export function startTogether(maxCallers: number): () => Promise<void> {
       if (waiting.length >= maxCallers) start();
     });
 }
+
+/** Lets a fixed number of callers pass in each iteration of the event loop, in the order of their arrival. */
+export class Turnstile {
+  readonly #perTurn: number;
+  readonly #waiting: (() => void)[] = [];
+  #passed = 0;
+
+  constructor(perTurn: number) {
+    this.#perTurn = perTurn;
+  }
+
+  /** Returns undefined if there is no need to wait. The caller must bound the number of waiters. */
+  pass(): Promise<void> | undefined {
+    if (this.#passed === this.#perTurn) return new Promise((resolve) => this.#waiting.push(resolve));
+    if (this.#passed++ === 0) afterTurn(() => this.#turn());
+    return undefined;
+  }
+
+  #turn(): void {
+    const next = this.#waiting.splice(0, this.#perTurn);
+    this.#passed = next.length;
+    if (next.length > 0) afterTurn(() => this.#turn());
+    for (const resolve of next) resolve();
+  }
+}

@@ -11,7 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions } from '../../base/async/abort.ts';
-import type { Clock } from '../../base/clock.ts';
+import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { requireFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId } from '../../base/ids.ts';
@@ -28,6 +28,8 @@ export type LeaseOptions = {
   readonly process: ProcessId;
   /** A holder that has crashed can be replaced after this time. */
   readonly durationMs: number;
+  /** Called once for each lapse, when the holder notices it. */
+  readonly onLapse?: (() => void) | undefined;
 };
 
 /** A lease and its heartbeat, as they were read. */
@@ -169,6 +171,8 @@ export class Lease {
   #report: HeartbeatReport;
   /** The moment before the latest successful heartbeat was sent. */
   #renewed: Moment;
+  /** When the current lapse was noticed, and its end by a renewal or with the lease. */
+  #lapse: { readonly sinceMs: number; readonly end: PromiseWithResolvers<void> } | undefined;
   /** Why the lease has ended. Invariant: once it is set, it stays set, and no further commit is sent. */
   #reason: CopysetError | undefined;
 
@@ -188,11 +192,19 @@ export class Lease {
   /** Why this process must not use what it reads; undefined if it may. */
   get problem(): CopysetError | undefined {
     if (this.#reason !== undefined) return this.#reason;
-    const { clock, durationMs } = this.#options;
-    // The monotonic clock stands still while a virtual machine is suspended, so the wall clock counts too.
-    const ageMs = Math.max(clock.monotonicMs() - this.#renewed.monotonicMs, clock.wallMs() - this.#renewed.wallMs);
-    if (ageMs < durationMs * safeShare) return undefined;
+    if (!this.#checkLapse()) return undefined;
     return new CopysetError('not_serving', 'the catalog does not answer, so this node may not be up to date');
+  }
+
+  /**
+   * Waits for the end of a lapse, but only during its first lease duration, so that calls fail at once in a long
+   * outage. Check `problem` afterwards.
+   */
+  async waitForRenewal({ signal }: CallOptions = {}): Promise<void> {
+    const { clock, durationMs } = this.#options;
+    if (this.#reason !== undefined || !this.#checkLapse() || this.#lapse === undefined) return;
+    const leftMs = this.#lapse.sinceMs + durationMs - clock.monotonicMs();
+    if (leftMs > 0) await settlesWithin(this.#lapse.end.promise, leftMs, { clock, signal });
   }
 
   /** Commits only while the lease is held, and rejects with `not_serving` otherwise. Adds one operation. */
@@ -244,6 +256,21 @@ export class Lease {
     }
   }
 
+  /** Returns whether the lease has lapsed, and notes when a lapse begins or ends. */
+  #checkLapse(): boolean {
+    const { clock, durationMs, onLapse } = this.#options;
+    // The monotonic clock stands still while a virtual machine is suspended, so the wall clock counts too.
+    const ageMs = Math.max(clock.monotonicMs() - this.#renewed.monotonicMs, clock.wallMs() - this.#renewed.wallMs);
+    if (ageMs < durationMs * safeShare) {
+      this.#lapse?.end.resolve();
+      this.#lapse = undefined;
+    } else if (this.#lapse === undefined) {
+      this.#lapse = { sinceMs: clock.monotonicMs(), end: Promise.withResolvers() };
+      onLapse?.();
+    }
+    return this.#lapse !== undefined;
+  }
+
   /** The record has changed: either a `rewrite` has succeeded without this process knowing, or the lease has ended. */
   async #readRecord(options: CallOptions): Promise<void> {
     const { kv, keys, process } = this.#options;
@@ -262,18 +289,23 @@ export class Lease {
   async #renew(): Promise<void> {
     const { clock, keys, durationMs } = this.#options;
     const { signal } = this.#stopped;
+    signal.addEventListener('abort', () => this.#lapse?.end.resolve());
+    let started = this.#renewed;
     for (let count = 1; ; count++) {
+      // The time of a slow heartbeat counts as the pause, or a single timeout would use up the lease.
+      const pauseMs = Math.max(0, started.monotonicMs + durationMs / heartbeatsPerLease - clock.monotonicMs());
       const pause = { signal: anySignal(signal, this.#alarm.signal) };
-      await clock.sleep(durationMs / heartbeatsPerLease, pause).catch(throwIfBug);
+      await clock.sleep(pauseMs, pause).catch(throwIfBug);
       const heartbeat = this.#nextHeartbeat;
       if (signal.aborted) return heartbeat.resolve(false);
       this.#alarm = new AbortController();
       this.#nextHeartbeat = Promise.withResolvers();
-      const started = momentOf(clock);
+      started = momentOf(clock);
       const put = [{ key: keys.heartbeat, value: encodeHeartbeat(this.#report, count, started) }];
       try {
-        await this.commit({ put, ...urgent }, { signal });
+        await this.commit({ put, ...urgent }, { signal }).finally(() => this.#checkLapse());
         this.#renewed = started;
+        this.#checkLapse();
         heartbeat.resolve(true);
       } catch (error) {
         heartbeat.resolve(false);

@@ -36,8 +36,8 @@ export class ListingGaps {
     this.#kv = kv;
   }
 
-  /** Works like `listKeys`. The changes that it reads count as hidden records. */
-  async list(bucket: BucketRecord, query: KeyQuery, options: CallOptions): Promise<KeyListing> {
+  /** Works like `listKeys`, on a view of the same store. The changes that it reads count as hidden records. */
+  async list(kv: Kv, bucket: BucketRecord, query: KeyQuery, options: CallOptions): Promise<KeyListing> {
     const nameOf = (after: string) => JSON.stringify([bucket.id, query.prefix, query.delimiter, after]);
     const keep = (gap: Gap) => {
       this.#byStart.set(nameOf(gap.start), gap);
@@ -49,7 +49,7 @@ export class ListingGaps {
     else keep(valid);
 
     const after = valid?.end ?? query.after;
-    const page = await listKeys(this.#kv, bucket, { ...query, after }, options);
+    const page = await listKeys(kv, bucket, { ...query, after }, options);
     if (page.next !== undefined && page.versions.length + page.commonPrefixes.length === 0) {
       const { incarnation } = await this.#kv.status(options);
       const before = this.#byEnd.get(nameOf(after)) ?? {

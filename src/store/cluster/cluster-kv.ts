@@ -4,11 +4,12 @@
  * setting also writes the settings key, and then waits until every node has seen that (membership.ts).
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { idBytes } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import { keyPrefixes } from '../catalog/codec/keys.ts';
+import type { Lease } from '../catalog/lease.ts';
 import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
 import { RecordCache } from '../catalog/record-cache.ts';
 import { settingsKey } from '../catalog/records/lease.ts';
@@ -21,7 +22,8 @@ const settingPrefixes = [bucket, accessKey, volume, epoch].map((prefix) => prefi
 
 /** `database` is the catalog without a lease. Closing the result closes it. */
 export function clusterKv(database: Kv, membership: Membership, random: Random): Wrapper<Kv> {
-  const kv = new LeasedKv(database, membership.lease);
+  const { lease } = membership;
+  const kv = new LeasedKv(database, lease);
   const cache = new RecordCache();
   membership.onSettings(() => cache.clear());
 
@@ -46,22 +48,25 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
     throw new CopysetError('busy', `the settings changed ${maxAttempts} times while a bucket was being created`);
   };
 
-  const commit: Kv['commit'] = (change, options = {}) => {
+  const commit: Kv['commit'] = async (change, options = {}) => {
+    if (lease.problem !== undefined) await lease.waitForRenewal(options);
     if (!changesSettings(change)) return cache.commit(change, () => kv.commit(change, options));
     return (createsBucket(change) ? createBucket : changeSettings)(change, options);
+  };
+
+  const get: Kv['get'] = async (key, options) => {
+    throwIfAborted(options?.signal);
+    const entry = await cache.get(key, () => kv.get(key, options));
+    kv.check();
+    return entry;
   };
 
   return {
     commit,
     limits: withRoomForOneOperation(kv.limits),
-    get: async (key, options) => {
-      throwIfAborted(options?.signal);
-      const entry = await cache.get(key, () => kv.get(key, options));
-      kv.check();
-      return entry;
-    },
+    get: (key, options) => despiteLapse(lease, () => get(key, options), options),
     // These calls neither use the cache nor change a setting.
-    range: kv.range.bind(kv),
+    range: (query, options) => despiteLapse(lease, () => kv.range(query, options), options),
     changes: kv.changes.bind(kv),
     trim: kv.trim.bind(kv),
     verify: kv.verify.bind(kv),
@@ -69,6 +74,17 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
     status: kv.status.bind(kv),
     close: kv.close.bind(kv),
   };
+}
+
+/** A short lapse only delays a read. It is repeated, because the first answer may have come from a former primary. */
+async function despiteLapse<T>(lease: Lease, read: () => Promise<T>, options: CallOptions | undefined): Promise<T> {
+  try {
+    return await read();
+  } catch (error) {
+    if (!isCopysetError(error, 'not_serving')) throw error;
+    await lease.waitForRenewal(options);
+    return read();
+  }
 }
 
 function changesSettings({ put = [], delete: deletes = [] }: Commit): boolean {

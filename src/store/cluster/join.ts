@@ -39,6 +39,7 @@ export type JoinOptions = {
   readonly report: HeartbeatReport;
   /** Called while the node has to wait, with a sentence that says why. */
   readonly onWaiting?: (reason: string, cause?: 'locked') => void;
+  readonly onLapse?: () => void;
   /** Runs while the catalog is locked, before the node has joined. It may reject to prevent the join. */
   readonly whileLocked?: (kv: Kv, name: string) => Promise<void>;
 };
@@ -114,7 +115,7 @@ async function takeNodeLease(
     assert(isUnique, 'no two nodes of a site have the same number');
     const free = known?.entries ?? { lease: undefined, heartbeat: undefined };
     const taking = { free, record: { endpoint, number }, report, through: locked };
-    const lease = await takeLease({ ...holder, keys: nodeKeys(name) }, taking, call);
+    const lease = await takeLease({ ...holder, keys: nodeKeys(name), onLapse: options.onLapse }, taking, call);
     return lease && { lease, number };
   } finally {
     await lock.release();

@@ -93,7 +93,7 @@ export class Membership {
     this.lease = options.lease;
     this.clocks = new NodeClocks(options.name, options.clock);
     this.#options = options;
-    this.#silence = new SilenceDetector(options.leaseMs);
+    this.#silence = new SilenceDetector(options.name, options.leaseMs);
     void this.#work.track(this.#watch());
   }
 

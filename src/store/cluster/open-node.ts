@@ -71,6 +71,7 @@ export type NodeOptions = NodeSettings &
     readonly incomingBytes: number;
     /** Counts the calls of other nodes. */
     readonly calls?: Counter;
+    readonly countLapse?: () => void;
     /** Called with the reason while the start is delayed, and with undefined afterwards. */
     readonly onWaiting: (reason: string | undefined, cause?: 'locked') => void;
   };
@@ -144,7 +145,7 @@ export async function openNode(
   const handlers = options.calls === undefined ? cluster.handlers : counted(cluster.handlers, options.calls);
   listener.serve({ secret, handlers, mayConnect: (caller, each) => cluster.isMember(caller, each) });
   const failed = joined.membership.lease.lost;
-  // An expelled node closes its volumes at once, so that other nodes can take over those on shared storage.
+  // An expelled node gives up its volumes at once, so that other nodes can take over those on shared storage.
   void failed.then(() => directory.close());
   await recordMoves(joined.kv, directory.local);
   return {
@@ -261,6 +262,10 @@ async function join(
       },
       onWaiting,
       whileLocked,
+      onLapse: () => {
+        options.countLapse?.();
+        log.warn("This node's lease has lapsed, because the catalog or this machine is too slow, or does not answer.");
+      },
     },
     call,
   );

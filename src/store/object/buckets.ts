@@ -199,7 +199,7 @@ export async function listObjects(
 ): Promise<ListPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
   if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
-  const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(bucket, query, options);
+  const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(context.kv, bucket, query, options);
   return { objects: versions, commonPrefixes, next, hiddenRecords };
 }
 

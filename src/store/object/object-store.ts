@@ -6,6 +6,7 @@ import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, listBucketPage, listBuckets, removeBucket } from '../catalog/buckets.ts';
 import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { freeQuota } from '../catalog/quotas.ts';
+import { readingFor } from '../kv/large-reads.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
 import { completeUpload } from './complete-upload.ts';
@@ -32,7 +33,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     requester === undefined
       ? context
       : { ...context, memory: context.memory.forRequester(requester), pace: context.teamLimiter.paceOf(requester) };
-  const listing = { kv: context.kv, gaps: new ListingGaps(context.kv) };
+  const gaps = new ListingGaps(context.kv);
+  const listing = ({ requester }: Charged) => ({ ...context, gaps, kv: readingFor(context.kv, requester?.team) });
   const hashShares = new HashShares(context.clock);
   const chargingHashes = ({ requester }: Charged): ObjectContext => ({
     ...charging({ requester }),
@@ -50,7 +52,9 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
       freeQuota(context.kv, (await findBucket(context.kv, name, options)).record, options),
     findKeyChain: (accessKeyId, options) => findKeyChain(context.kv, accessKeyId, options),
     listBuckets: async ({ page, ...options } = {}) =>
-      (await (page ? listBucketPage(context.kv, page, options) : listBuckets(context.kv, options))).map(bucketInfo),
+      (await (page ? listBucketPage(listing(options).kv, page, options) : listBuckets(context.kv, options))).map(
+        bucketInfo,
+      ),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),
     get: (bucket, key, options = {}) =>
       options.part === undefined
@@ -60,8 +64,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     delete: (bucket, key, options = {}) => deleteObject(context, { bucket, key }, options),
     copy: (from, to, options = {}) => copyObject(chargingHashes(options), from, to, options),
     changeObject: (bucket, key, change, options = {}) => changeObject(context, { bucket, key }, change, options),
-    list: (bucket, query, options = {}) => listObjects(listing, bucket, query, options),
-    listVersions: (bucket, query, options = {}) => listObjectVersions(context, bucket, query, options),
+    list: (bucket, query, options = {}) => listObjects(listing(options), bucket, query, options),
+    listVersions: (bucket, query, options = {}) => listObjectVersions(listing(options), bucket, query, options),
     createUpload: (bucket, key, { signal, ...request }) => createUpload(context, { bucket, key }, request, { signal }),
     putPart: (upload, number, body, options = {}) =>
       uploadPart(charging(options), { ...upload, number }, body, options),
@@ -69,7 +73,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     completeUpload: (upload, completion, options = {}) =>
       completeUpload(chargingHashes(options), upload, completion, options),
     abortUpload: (upload, options = {}) => abortUpload(context, upload, options),
-    listParts: (upload, after, options) => listUploadParts(context, upload, after, options),
-    listUploads: (bucket, query, options = {}) => listOpenUploads(context, bucket, query, options),
+    listParts: (upload, after, options) => listUploadParts(listing(options), upload, after, options),
+    listUploads: (bucket, query, options = {}) => listOpenUploads(listing(options), bucket, query, options),
   };
 }

@@ -406,7 +406,9 @@ type ObjectCalls = {
   readonly headBucket: (name: string, options?: CallOptions) => Promise<BucketInfo>;
   /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
   readonly freeQuota: (name: string, options?: CallOptions) => Promise<number | undefined>;
-  readonly listBuckets: (options?: CallOptions & { readonly page?: BucketPage }) => Promise<readonly BucketInfo[]>;
+  readonly listBuckets: (
+    options?: CallOptions & Charged & { readonly page?: BucketPage },
+  ) => Promise<readonly BucketInfo[]>;
   /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
   readonly findKeyChain: (accessKeyId: string, options?: CallOptions) => Promise<readonly AccessKeyRecord[]>;
 
@@ -429,8 +431,8 @@ type ObjectCalls = {
     change: ObjectChange,
     options?: BypassOptions,
   ) => Promise<ObjectInfo>;
-  readonly list: (bucket: string, query: ListQuery, options?: CallOptions) => Promise<ListPage>;
-  readonly listVersions: (bucket: string, query: VersionQuery, options?: CallOptions) => Promise<VersionPage>;
+  readonly list: (bucket: string, query: ListQuery, options?: CallOptions & Charged) => Promise<ListPage>;
+  readonly listVersions: (bucket: string, query: VersionQuery, options?: CallOptions & Charged) => Promise<VersionPage>;
 
   readonly createUpload: (bucket: string, key: string, options: CallOptions & NewUpload) => Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
@@ -452,9 +454,9 @@ type ObjectCalls = {
   readonly listParts: (
     upload: UploadPath,
     after: number,
-    options: CallOptions & { readonly limit: number; readonly orFinished?: boolean },
+    options: CallOptions & Charged & { readonly limit: number; readonly orFinished?: boolean },
   ) => Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }>;
-  readonly listUploads: (bucket: string, query: UploadQuery, options?: CallOptions) => Promise<UploadPage>;
+  readonly listUploads: (bucket: string, query: UploadQuery, options?: CallOptions & Charged) => Promise<UploadPage>;
 };
 
 export type NewObject = {

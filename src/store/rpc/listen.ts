@@ -12,6 +12,7 @@ import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { Handshakes, listenBacklog } from '../../base/handshakes.ts';
 import { type Newcomer, Newcomers } from '../../base/newcomers.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -106,7 +107,7 @@ async function bind(options: PortOptions): Promise<SocketPort> {
   const server = createServer({ noDelay: true });
   const port = new SocketPort(server, options);
   try {
-    await once(server.listen(listen), 'listening');
+    await once(server.listen({ ...listen, backlog: listenBacklog }), 'listening');
     if ('path' in listen) await chmod(listen.path, 0o600);
     return port;
   } catch (cause) {
@@ -127,6 +128,7 @@ class SocketPort implements RpcPort {
   readonly tickets = new Map<string, Ticket>();
   readonly #server: Server;
   readonly #newcomers: Newcomers;
+  readonly #handshakes = new Handshakes();
   readonly #startTls = tlsServer((identity) => this.services.get(identity));
 
   constructor(server: Server, { clock = systemClock, silenceMs = defaultSilenceMs, log = silentLog }: PortOptions) {
@@ -154,11 +156,15 @@ class SocketPort implements RpcPort {
     socket.on('error', () => undefined);
     if (this.services.size === 0) return void socket.destroy();
     const newcomer = this.#newcomers.add(socket);
+    this.#handshakes.begin(socket);
     socket.once('data', (first: Buffer) => {
       if (first[0] !== tlsHandshakeByte)
         return this.#greet(FramedSocket.accepted(socket), newcomer, undefined).receive(first);
       socket.pause().unshift(first);
-      this.#startTls(socket, (secure, service) => this.#greet(FramedSocket.encrypted(secure), newcomer, service));
+      this.#startTls(socket, (secure, service) => {
+        this.#handshakes.end(socket);
+        this.#greet(FramedSocket.encrypted(secure), newcomer, service);
+      });
     });
   }
 

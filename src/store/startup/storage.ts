@@ -16,6 +16,7 @@ import { BucketView, recordingBucketChanges } from '../catalog/bucket-view.ts';
 import { enqueueRepair } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
+import { readingFor, withQueuedReads } from '../kv/large-reads.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
@@ -188,16 +189,18 @@ export function assembleStorage(options: StorageOptions): Storage {
 }
 
 /** Assembles the wrappers of the open catalog, from the inside out. Layouts and repair need only the inner ones. */
-function wrapCatalog({ kv: opened, history, meter, cluster, random }: StorageOptions, writes: RunningWrites) {
+function wrapCatalog({ kv: opened, history, meter, cluster, random, clock }: StorageOptions, writes: RunningWrites) {
   const marked = history?.track(opened) ?? opened;
-  const kv = recordingBucketChanges(meter?.(marked) ?? marked, random);
+  const kv = recordingBucketChanges(withQueuedReads(meter?.(marked) ?? marked, clock), random);
   const objectKv = writes.track(kv);
   // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
   const commit: Kv['commit'] = (change, options) => {
     const problem = cluster?.clockProblem;
     return problem === undefined ? objectKv.commit(change, options) : Promise.reject(problem);
   };
-  return { kv, objectKv, clientKv: cluster === undefined ? objectKv : withCommit(objectKv, commit) };
+  const checked = cluster === undefined ? objectKv : withCommit(objectKv, commit);
+  // Listings name their team. The large reads of all other requests share one turn, apart from the background jobs.
+  return { kv, objectKv, clientKv: readingFor(checked, 'other requests') };
 }
 
 function memoryFor({ memoryBytes, clock }: StorageOptions): MemoryBudget {

@@ -4,6 +4,7 @@ import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { TlsOptions } from 'node:tls';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
 import { http } from '../../../base/node-http.ts';
 import { isLoopback } from '../../../clients/admin/wire.ts';
 
@@ -41,9 +42,10 @@ export async function listen(handler: Handler, where: ListenOptions, tls?: TlsOp
     tls === undefined
       ? http.createServer(limits)
       : process.getBuiltinModule('node:https').createServer({ ...limits, ...tls, handshakeTimeout: headTimeoutMs });
+  if (tls !== undefined) paceHandshakes(server);
   closers.set(server, serveWithinLimits(server, handler));
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  server.once('error', reject).listen(where, resolve);
+  server.once('error', reject).listen({ ...where, backlog: listenBacklog }, resolve);
   try {
     await promise;
   } catch (cause) {

@@ -11,6 +11,7 @@
 
 import { LinkedAbort } from '../../../base/async/abort.ts';
 import type { Requester } from '../../../base/async/fair-shares.ts';
+import { Turnstile } from '../../../base/async/gather.ts';
 import { TeamQueue } from '../../../base/async/team-queue.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BodySource } from '../../../store/object/store.ts';
@@ -22,12 +23,18 @@ import type { BodySink, Transport } from './transport.ts';
 
 /** A copy that may be paced counts as load for this long, because most copies rewrite nothing and never wait. */
 const copyLoadMs = 1000;
+/** This keeps a turn of the event loop short, however many clients are ready. A heartbeat needs several turns. */
+const requestsPerTurn = 64;
 
 type QueueOptions = Pick<HttpServerOptions, 'clock' | 'limits' | 'waiting'>;
 
 /** What the admissions of one server share. */
 export type Queues = {
+  /** Each request passes here first. A connection has only one request at a time, which bounds the waiters. */
+  readonly arrivals: Turnstile;
   readonly load: LoadLimiter;
+  /** Requests that need no I/O would otherwise start each other, and empty the load limiter's queue in one turn. */
+  readonly afterLoad: Turnstile;
   readonly urgent: TeamQueue;
   /** The number of waiting requests of each team. Urgent requests are counted apart. */
   readonly waiters: Readonly<Record<'ordinary' | 'urgent', Map<string, number>>>;
@@ -35,7 +42,13 @@ export type Queues = {
 
 export function newQueues(options: QueueOptions): Queues {
   const urgent: TeamQueue = new TeamQueue((team) => urgent.heldBy(team) < options.limits.maxUrgentOfTeam);
-  return { load: new LoadLimiter(options), urgent, waiters: { ordinary: new Map(), urgent: new Map() } };
+  return {
+    arrivals: new Turnstile(requestsPerTurn),
+    load: new LoadLimiter(options),
+    afterLoad: new Turnstile(requestsPerTurn),
+    urgent,
+    waiters: { ordinary: new Map(), urgent: new Map() },
+  };
 }
 
 type AdmissionContext = QueueOptions & Pick<HttpServerOptions, 's3Api'> & { readonly queues: Queues };
@@ -162,9 +175,13 @@ export class Admission {
   }
 
   #enterLoad(): Promise<void> | undefined {
-    const { load } = this.#context.queues;
+    const { load, afterLoad } = this.#context.queues;
     const work = load.tryBegin(this.#team);
-    if (work === undefined) return this.wait(async (signal) => this.#start(await load.begin(this.#team, { signal })));
+    if (work === undefined)
+      return this.wait(async (signal) => {
+        this.#start(await load.begin(this.#team, { signal }));
+        await afterLoad.pass();
+      });
     this.#start(work);
     return undefined;
   }

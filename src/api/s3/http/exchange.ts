@@ -78,6 +78,8 @@ export class Exchange {
   /** Never rejects: a failure becomes an error response, or closes the connection if a response has started. */
   async run(): Promise<void> {
     const outcome: Outcome = { status: 0 };
+    const turn = this.#context.queues.arrivals.pass();
+    if (turn !== undefined) await turn;
     try {
       this.#checkHead();
       if (this.#head.headers.has('origin')) await this.#readCrossOrigin();

@@ -12,10 +12,11 @@
  */
 
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
-import { createSecureContext, type SecureContextOptions, type TlsOptions } from 'node:tls';
+import { createSecureContext, type SecureContextOptions, type TlsOptions, Server as TlsServer } from 'node:tls';
 import { assert } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import type { S3Limits } from '../limits.ts';
 import type { S3Api } from '../s3-api.ts';
@@ -127,6 +128,7 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
   }
 
   async listen(listen: HttpServerOptions['listen']): Promise<void> {
+    if (this.#parts.server instanceof TlsServer) paceHandshakes(this.#parts.server);
     this.#address = await listenOn(this.#parts.server, listen);
   }
 
@@ -194,7 +196,7 @@ export async function reserveAddress(listen: ListenOptions): Promise<AsyncDispos
 /** Starts listening, and resolves with the address and port that were actually bound. */
 export async function listenOn(server: Server, { host, port, isShared = false }: ListenOptions): Promise<Address> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  server.once('error', reject).listen({ host, port, reusePort: isShared }, resolve);
+  server.once('error', reject).listen({ host, port, reusePort: isShared, backlog: listenBacklog }, resolve);
   try {
     await promise;
   } catch (cause) {

@@ -103,14 +103,14 @@ const listBuckets = {
   query: ['bucket-region', 'continuation-token', 'max-buckets', 'prefix'],
   action: 's3:ListAllMyBuckets',
   body: 'none',
-  async handle({ query, region, store, identity, signal }) {
+  async handle({ query, region, store, identity, requester, signal }) {
     const prefix = query.get('prefix') ?? '';
     const token = query.get('continuation-token');
     const after = token ? decodeToken(token) : '';
     const limit = countField(query, 'max-buckets', { min: 1, max: 10_000, default: Number.POSITIVE_INFINITY });
     const isThisRegion = (query.get('bucket-region') || region) === region;
     const listing = { prefix, after, limit: limit + 1, hidesRootOnly: identity.kind !== 'root' };
-    const found = isThisRegion ? await store.listBuckets({ signal, page: listing }) : [];
+    const found = isThisRegion ? await store.listBuckets({ requester, signal, page: listing }) : [];
     const page = found.slice(0, limit);
     return xmlReply('ListAllMyBucketsResult', {
       Owner: owner,

@@ -42,13 +42,19 @@ const maxEmptyPages = 500;
  * then deletes local files. The store remembers how far a request has come, so a client's retry gets further.
  */
 async function skipEmptyPages(
-  { target, store, now, signal }: Pick<Call<BucketTarget>, 'target' | 'store' | 'now' | 'signal'>,
+  {
+    target,
+    store,
+    now,
+    requester,
+    signal,
+  }: Pick<Call<BucketTarget>, 'target' | 'store' | 'now' | 'requester' | 'signal'>,
   listing: ListQuery,
 ): Promise<ListPage> {
   const endMs = now() + maxSkipMs;
   let { after } = listing;
   for (let pages = 1; ; pages++) {
-    const page = await store.list(target.bucket, { ...listing, after }, { signal });
+    const page = await store.list(target.bucket, { ...listing, after }, { requester, signal });
     if (page.objects.length + page.commonPrefixes.length > 0 || page.next === undefined) return page;
     if (pages === maxEmptyPages || now() >= endMs)
       throw s3Error(
@@ -70,7 +76,7 @@ const listObjectsV2 = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, now, signal }) {
+  async handle({ target, query, store, now, requester, signal }) {
     const token = query.get('continuation-token');
     const limit = countField(query, 'max-keys', maxKeys);
     const listing = {
@@ -79,7 +85,7 @@ const listObjectsV2 = {
       after: token === undefined ? (query.get('start-after') ?? '') : decodeToken(token),
       limit,
     };
-    const page = await skipEmptyPages({ target, store, now, signal }, listing);
+    const page = await skipEmptyPages({ target, store, now, requester, signal }, listing);
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       ...requestElements(query),
@@ -137,14 +143,14 @@ const listObjects = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, now, signal }) {
+  async handle({ target, query, store, now, requester, signal }) {
     const listing = {
       prefix: query.get('prefix') ?? '',
       delimiter: query.get('delimiter') ?? '',
       after: query.get('marker') ?? '',
       limit: countField(query, 'max-keys', maxKeys),
     };
-    const page = await skipEmptyPages({ target, store, now, signal }, listing);
+    const page = await skipEmptyPages({ target, store, now, requester, signal }, listing);
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       MaxKeys: listing.limit,
@@ -180,7 +186,7 @@ const listObjectVersions = {
   action: 's3:ListBucketVersions',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, signal }) {
+  async handle({ target, query, store, requester, signal }) {
     const encode = nameEncoding(query);
     const listing: VersionQuery = {
       prefix: query.get('prefix') ?? '',
@@ -189,7 +195,7 @@ const listObjectVersions = {
       limit: countField(query, 'max-keys', maxKeys),
     };
     const time = isoTimes();
-    const page = await store.listVersions(target.bucket, listing, { signal });
+    const page = await store.listVersions(target.bucket, listing, { requester, signal });
     return xmlReply('ListVersionsResult', [
       { Name: target.bucket, MaxKeys: listing.limit, ...versionsRequest(query), ...nextElements(page, encode) },
       ...page.versions.map((version) => versionElements(version, { encode, time })),

@@ -264,7 +264,7 @@ const listParts = {
     const path = uploadPath(call);
     const limit = countField(query, 'max-parts', { min: 0, max: 1000, default: 1000 });
     const after = countField(query, 'part-number-marker', { min: 0, max: 10_000, default: 0 });
-    const found = await store.listParts(path, after, { signal, limit: limit + 1 });
+    const found = await store.listParts(path, after, { requester: call.requester, signal, limit: limit + 1 });
     const parts = found.parts.slice(0, limit);
     const document = {
       Bucket: target.bucket,
@@ -305,7 +305,7 @@ const listMultipartUploads = {
   action: 's3:ListBucketMultipartUploads',
   conditionValues: groupingValues,
   body: 'none',
-  async handle({ target, query, store, ownSite, signal }) {
+  async handle({ target, query, store, ownSite, requester, signal }) {
     const encode = nameEncoding(query);
     const listing: UploadQuery = {
       prefix: query.get('prefix') ?? '',
@@ -313,7 +313,7 @@ const listMultipartUploads = {
       after: marker(query),
       limit: countField(query, 'max-uploads', { min: 1, max: 1000, default: 1000 }),
     };
-    const page = await store.listUploads(target.bucket, listing, { signal });
+    const page = await store.listUploads(target.bucket, listing, { requester, signal });
     return xmlReply('ListMultipartUploadsResult', {
       Bucket: target.bucket,
       ...requestElements(query),

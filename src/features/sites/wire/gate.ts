@@ -2,6 +2,7 @@
 import type { Socket } from 'node:net';
 import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import { Handshakes } from '../../../base/handshakes.ts';
 import { type Newcomer, Newcomers } from '../../../base/newcomers.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { closeOnError } from '../../../base/tls-errors.ts';
@@ -25,6 +26,7 @@ type GateOptions = {
 export class Gate {
   readonly #options: GateOptions;
   readonly #secureContext = newSecureContext();
+  readonly #handshakes = new Handshakes();
   readonly #newcomers: Newcomers;
   /** Resolves when the next refresh may start. */
   #pause: Promise<unknown> = Promise.resolve();
@@ -62,7 +64,9 @@ export class Gate {
     const options = { isServer: true, secureContext: this.#secureContext, pskCallback };
     const secure = new TLSSocket(socket, options as TLSSocketOptions);
     closeOnError(secure);
+    this.#handshakes.begin(socket);
     secure.once('secure', () => {
+      this.#handshakes.end(socket);
       if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
       newcomer.admit();
       this.#options.onSecure(secure, proof);

@@ -7,6 +7,7 @@ import { Bandwidth } from '../../../base/async/bandwidth.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { listenBacklog } from '../../../base/handshakes.ts';
 import { http } from '../../../base/node-http.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { PeerMethod } from '../peers.ts';
@@ -60,7 +61,7 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
   const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: stallMs };
   const server = createServer(tcp, (socket) => void gate.admit(socket));
   try {
-    await once(server.listen({ host: listen.host, port: listen.port }), 'listening');
+    await once(server.listen({ host: listen.host, port: listen.port, backlog: listenBacklog }), 'listening');
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     const text = `Cannot open the port for other sites: ${message}. Choose another address with --site-listen`;

@@ -85,6 +85,21 @@ describe.skipIf(missing !== undefined)('paused clients of PostgreSQL', () => {
     for (let commit = 0; commit < 10; commit++) await kv.trim(await putOne(kv, 'b'));
   });
 
+  test('leases and small reads pass the commits and large reads that hang', async () => {
+    using relay = await PostgresRelay.start(server.url);
+    const kv = await open({ schema: 'lanes', url: relay.url, callTimeoutMs: patientMs });
+    const page = { from: utf8('stuck'), limit: 1_000 };
+    relay.stopsAt = 'commit_batch';
+    void putOne(kv, 'a').catch(() => undefined);
+    await expect.poll(() => relay.stopped).toBe(1);
+    relay.stopsAt = 'stuck';
+    for (let read = 0; read < 4; read++) void kv.range(page).catch(() => undefined);
+    await expect.poll(() => relay.stopped).toBeGreaterThanOrEqual(3);
+    await kv.commit({ put: [put('heartbeat', '1')], isEssential: true, isUrgent: true });
+    expect((await kv.range({ ...page, from: utf8('h'), isUrgent: true })).entries).toHaveLength(1);
+    expect(await kv.get(utf8('heartbeat'))).toBeDefined();
+  });
+
   test.skipIf(process.platform !== 'linux')('a client that does not accept its results is disconnected', async () => {
     using relay = await PostgresRelay.start(server.url);
     const kv = await open({ schema: 'reading' });

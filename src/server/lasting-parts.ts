@@ -1,0 +1,27 @@
+/** What a process keeps when it restarts its store, as a node does that was expelled. */
+import { defaultS3Limits } from '../api/s3/limits.ts';
+import type { Metrics } from '../base/observe/metrics/metrics.ts';
+import { ReadBufferPool } from '../base/read-buffer-pool.ts';
+import { divideMemory, type MemoryShares } from './memory-shares.ts';
+
+export class LastingParts {
+  readonly shares: MemoryShares;
+  /** The buffers that volumes read into. */
+  readonly memory: ReadBufferPool;
+  #lapses = 0;
+
+  constructor({ memoryBytes, catalog }: { readonly memoryBytes: number; readonly catalog?: string | undefined }) {
+    this.shares = divideMemory(memoryBytes, defaultS3Limits, { isNode: catalog !== undefined });
+    this.memory = new ReadBufferPool({ maxFreeBytes: this.shares.keptReadBytes });
+  }
+
+  /** Returns the function that counts a lapse. The count goes on, because the worst lapses end with a restart. */
+  lapseCounter(metrics: Metrics): () => void {
+    const counter = metrics.counter('copyset_lease_lapses_total', 'Times that this node renewed its lease too late.');
+    counter.add(this.#lapses);
+    return () => {
+      this.#lapses += 1;
+      counter.add();
+    };
+  }
+}

@@ -1,0 +1,72 @@
+import { expect, test } from 'vitest';
+import { SimTime } from '../../../test/support/sim-clock.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { newId, type ProcessId } from '../../base/ids.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { seededRandom } from '../../base/random.ts';
+import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
+import { withCommit } from '../kv/kv.ts';
+import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { joinCluster } from './join.ts';
+
+const key = utf8('x');
+
+/** A site whose database always reads at once, but can delay the commits of each node. */
+function newSite() {
+  const time = new SimTime();
+  const [clock, random] = [time.clock(), seededRandom(1)];
+  const kv = new MemoryKv({ random });
+  const join = async (name: string) => {
+    const state = { stalledToMs: 0, timeouts: 0, lapses: 0 };
+    const database = withCommit(kv, async (commit) => {
+      const timesOut = state.timeouts-- > 0;
+      await clock.sleep(timesOut ? 2_000 : Math.max(5, state.stalledToMs - time.nowMs));
+      if (timesOut) throw new CopysetError('kv.unknown_outcome', 'no answer');
+      return kv.commit(commit);
+    });
+    const identity = { name, process: newId<ProcessId>(random), endpoint: name, report: {} };
+    const onLapse = () => void state.lapses++;
+    const joining = joinCluster({ ...identity, database, clock, random, log: silentLog, leaseMs, onLapse });
+    return Object.assign(state, await run(joining));
+  };
+  const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the test');
+  return { time, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
+}
+
+test('one heartbeat that times out causes no lapse', async () => {
+  const { join, pass } = newSite();
+  const node = await join('a');
+  node.timeouts = 1;
+  await pass(10_000);
+  expect(node.lapses).toBe(0);
+});
+
+test('calls wait during a short lapse, and fail at once in a long one', async () => {
+  const { time, join, run, pass } = newSite();
+  const node = await join('a');
+  node.stalledToMs = 6_000;
+  await pass(5_000);
+  const calls = [node.kv.get(key), node.kv.range({ from: key, limit: 1 }), node.kv.commit({ delete: [key] })];
+  expect(await run(Promise.all(calls))).toMatchObject([undefined, { entries: [] }, { committed: true }]);
+  expect(time.nowMs).toBeLessThan(6_100);
+
+  node.stalledToMs = 60_000;
+  await pass(5_000);
+  await expect(run(node.kv.get(key))).rejects.toMatchObject({ code: 'not_serving' });
+  const beforeMs = time.nowMs;
+  await expect(run(node.kv.get(key))).rejects.toMatchObject({ code: 'not_serving' });
+  expect([time.nowMs, node.lapses]).toEqual([beforeMs, 2]);
+});
+
+test('a node is expelled only if the others could commit while it was silent', async () => {
+  const { time, join, pass } = newSite();
+  const [first, second] = [await join('a'), await join('b')];
+  first.stalledToMs = 10_000;
+  second.stalledToMs = 11_000;
+  await pass(15_000);
+  expect(first.membership.otherNodes).toHaveLength(1);
+  second.stalledToMs = time.nowMs + 60_000;
+  await pass(5_000);
+  expect(first.membership.otherNodes).toHaveLength(0);
+});

@@ -1,0 +1,90 @@
+/**
+ * Lets only a few large reads run at a time. More would not finish sooner, but would reach the database's timeout
+ * together, and their answers would hold the thread. Teams take turns, and the server's own work is one more team.
+ */
+import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { TeamQueue } from '../../base/async/team-queue.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
+import { isLargeRead, type Kv, type RangeQuery, type RangeResult } from './kv.ts';
+
+/** A read counts with its limit, within these bounds. */
+const [minEntries, pageEntries] = [128, 1024];
+const pagesAtOnce = 4;
+/** After a read that took this long, only one page runs at a time, because all nodes share the database. */
+const slowReadMs = 500;
+const maxWaitMs = 20_000;
+const maxWaiters = 10_000;
+const ownWork = '';
+
+/** Returns a view of the store whose large reads wait for their turn. They reject with `busy` if they get none. */
+export function withQueuedReads(kv: Kv, clock: Clock): Kv {
+  const reads = new LargeReads(kv, clock);
+  return withRange(kv, (query, options) => (isLargeRead(query) ? reads.run(query, options) : kv.range(query, options)));
+}
+
+/** Returns a view of the store whose large reads belong to the team, unless they name one already. */
+export function readingFor(kv: Kv, team: string | undefined): Kv {
+  if (team === undefined) return kv;
+  return withRange(kv, (query, options) => kv.range(isLargeRead(query) ? { team, ...query } : query, options));
+}
+
+function withRange(kv: Kv, range: Kv['range']): Wrapper<Kv> {
+  return {
+    range,
+    limits: kv.limits,
+    // These calls are small, or only background jobs make them.
+    get: kv.get.bind(kv),
+    commit: kv.commit.bind(kv),
+    changes: kv.changes.bind(kv),
+    trim: kv.trim.bind(kv),
+    verify: kv.verify.bind(kv),
+    confirmReads: kv.confirmReads.bind(kv),
+    status: kv.status.bind(kv),
+    close: kv.close.bind(kv),
+  };
+}
+
+class LargeReads {
+  readonly #kv: Kv;
+  readonly #clock: Clock;
+  readonly #queue: TeamQueue = new TeamQueue((_, entries) => this.#queue.held + entries <= this.#pages * pageEntries);
+  #pages = pagesAtOnce;
+  #waiters = 0;
+
+  constructor(kv: Kv, clock: Clock) {
+    this.#kv = kv;
+    this.#clock = clock;
+  }
+
+  async run({ team = ownWork, ...query }: RangeQuery, { signal }: CallOptions = {}): Promise<RangeResult> {
+    throwIfAborted(signal);
+    const entries = Math.min(Math.max(query.limit, minEntries), pageEntries);
+    if (!this.#queue.tryTake(team, entries)) await this.#wait(team, entries, signal);
+    const sinceMs = this.#clock.monotonicMs();
+    // The database works on after an abort, so the read keeps its turn until it has ended.
+    const reading = this.#kv.range(query).finally(() => {
+      const isSlow = this.#clock.monotonicMs() - sinceMs >= slowReadMs;
+      this.#pages = isSlow ? 1 : Math.min(this.#pages + 1, pagesAtOnce);
+      this.#queue.release(team, entries);
+    });
+    return raceAbort(reading, signal);
+  }
+
+  async #wait(team: string, entries: number, signal: AbortSignal | undefined): Promise<void> {
+    if (this.#waiters >= maxWaiters) throw overloaded();
+    const cancel = this.#clock.timer(maxWaitMs, () => limit.abort(overloaded()));
+    using limit = new LinkedAbort(signal, cancel);
+    this.#waiters += 1;
+    try {
+      await this.#queue.take(team, entries, limit);
+    } finally {
+      this.#waiters -= 1;
+    }
+  }
+}
+
+function overloaded(): CopysetError {
+  return new CopysetError('busy', 'too many large reads wait for the catalog; send fewer listings at a time');
+}
