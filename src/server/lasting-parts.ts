@@ -2,17 +2,28 @@
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import type { Metrics } from '../base/observe/metrics/metrics.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
+import { KeptVolumes } from '../store/startup/volumes/kept-volumes.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
 export class LastingParts {
   readonly shares: MemoryShares;
   /** The buffers that volumes read into. */
   readonly memory: ReadBufferPool;
+  /** Undefined unless `keepVolumes` was called. */
+  volumes: KeptVolumes | undefined;
   #lapses = 0;
 
   constructor({ memoryBytes, catalog }: { readonly memoryBytes: number; readonly catalog?: string | undefined }) {
     this.shares = divideMemory(memoryBytes, defaultS3Limits, { isNode: catalog !== undefined });
     this.memory = new ReadBufferPool({ maxFreeBytes: this.shares.keptReadBytes });
+  }
+
+  /** After `stopping` has aborted, the store closes its volumes, before it gives up its lease and its directory. */
+  keepVolumes(stack: AsyncDisposableStack, stopping: AbortSignal): void {
+    const volumes = new KeptVolumes();
+    stopping.addEventListener('abort', () => void volumes.dropAll());
+    stack.defer(() => volumes.dropAll());
+    this.volumes = volumes;
   }
 
   /** Returns the function that counts a lapse. The count goes on, because the worst lapses end with a restart. */

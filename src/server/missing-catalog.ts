@@ -1,7 +1,7 @@
-/** Lets a node with managed etcd say on its admin socket why it has no catalog, and what to do. */
+/** Lets a node say on its admin socket why it has no catalog or does not serve yet, and what to do. */
 import { startLocalAdmin } from '../api/admin/http/server.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { deadline, systemClock } from '../base/clock.ts';
+import { deadline, settlesWithin, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { JobProgress } from '../base/jobs/job-progress.ts';
 import { silentLog } from '../base/observe/log.ts';
@@ -21,10 +21,7 @@ export async function explainWhileWaiting<T>(
   { readiness, audit }: Monitoring,
   open: () => Promise<T>,
 ): Promise<T> {
-  const refuse = () => {
-    throw refusal(node, readiness);
-  };
-  const service = Object.fromEntries(operationNames.map((name) => [name, refuse])) as unknown as AdminService;
+  const service = refusing(() => refusal(node, readiness));
   // The log has the reason for the delay already.
   const admin = await startLocalAdmin({
     service: explainFullDisks(node, service),
@@ -37,6 +34,27 @@ export async function explainWhileWaiting<T>(
   } finally {
     await admin.close();
   }
+}
+
+const quickOpeningMs = 1_000;
+
+/** Works like `explainWhileWaiting` while a node opens its volumes, so that `status` does not advise starting it. */
+export async function explainWhileOpening<T>(
+  { directory, monitoring }: { readonly directory: { readonly path: string }; readonly monitoring: Monitoring },
+  opening: Promise<T>,
+): Promise<T> {
+  if (await settlesWithin(opening, quickOpeningMs, { clock: systemClock })) return opening;
+  const details = { hint: "wait for it. Large volumes can take minutes, and the node's log shows the progress" };
+  const service = refusing(() => new CopysetError('not_serving', 'This node is opening its volumes', { details }));
+  const admin = await startLocalAdmin({ service, directory: directory.path, log: silentLog, audit: monitoring.audit });
+  return opening.finally(() => admin.close());
+}
+
+function refusing(reason: () => CopysetError): AdminService {
+  const refuse = () => {
+    throw reason();
+  };
+  return Object.fromEntries(operationNames.map((name) => [name, refuse])) as unknown as AdminService;
 }
 
 /** Adds the same advice to the failure of `status` on a node that has lost its catalog while it was serving. */

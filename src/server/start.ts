@@ -62,7 +62,7 @@ import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from
 import { connectKeys } from './connect-keys.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
-import { explainInStatus, explainWhileWaiting } from './missing-catalog.ts';
+import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './missing-catalog.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
@@ -368,7 +368,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const meter: typeof measure = (volume) => history.watch(diskErrors.watch(measure(volume)));
   const holder = await identifyHolder(options.directory);
   const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log, runner, holder });
-  const shared = { clock, random: systemRandom, log, memory, run, claims, meter };
+  const shared = { clock, random: systemRandom, log, memory, run, claims, meter, kept: lasting.volumes };
   const notices = new Notices();
   const onDamage = notices.badCopy.bind(notices);
   const own = { home, path: options.directory, initialVolumes: options.volumes, onDamage, ...shared };
@@ -431,7 +431,8 @@ async function startStorage(
   });
   stack.defer(() => storage.context.readAhead?.stop());
   const { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, signal } = options;
-  const duties = cluster === undefined ? allDuties : await cluster.start(storage, { signal });
+  const duties =
+    cluster === undefined ? allDuties : await explainWhileOpening(opened, cluster.start(storage, { signal }));
   if (cluster === undefined) await loadRegistry(storage, directory);
   const facts = { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => opened.history.isOld };
   const runner = monitoring.runner.group({ facts });

@@ -128,7 +128,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
   freeQuota: { args: 1, options: {} },
-  listBuckets: { args: 0, options: { page: true } },
+  listBuckets: { args: 0, options: { page: true, requester: true } },
   findKeyChain: { args: 1, options: {} },
   put: {
     args: 3,
@@ -177,8 +177,8 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
     args: 3,
     options: { origin: true, versionId: true, acls: true, expectedTags: true, bypassesGovernance: true },
   },
-  list: { args: 2, options: {} },
-  listVersions: { args: 2, options: {} },
+  list: { args: 2, options: { requester: true } },
+  listVersions: { args: 2, options: { requester: true } },
   createUpload: {
     args: 2,
     options: {
@@ -206,10 +206,10 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
-  listParts: { args: 2, options: { limit: true, orFinished: true } },
+  listParts: { args: 2, options: { limit: true, orFinished: true, requester: true } },
   forward: { args: 2, options: { team: true, changes: true, changedKey: true, body: true } },
   askMirror: { args: 1, options: {} },
-  listUploads: { args: 2, options: {} },
+  listUploads: { args: 2, options: { requester: true } },
   payForRequest: { args: 2, options: {} },
   payForBytes: { args: 3, options: {} },
   chargeRequests: { args: 2, options: {} },

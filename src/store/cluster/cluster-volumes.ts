@@ -181,9 +181,9 @@ export class ClusterVolumes implements Duties {
   }
 
   /** Closes a volume and gives up its ownership. */
-  async #release(id: VolumeId): Promise<void> {
+  async #release(id: VolumeId, how: 'release' | 'setAside' = 'release'): Promise<void> {
     const { directory, log } = this.#parts;
-    const closing = directory.release(id);
+    const closing = directory[how](id);
     assert(directory.volume(id) === undefined, 'a node lets go of a volume before it tells the other nodes');
     this.#update();
     await closing.catch((error: unknown) => log.warn('Volume could not be closed.', { volume: id, error }));
@@ -206,7 +206,7 @@ export class ClusterVolumes implements Duties {
     }
     // The others have probably expelled this node, and need its locks to take over volumes on shared storage.
     if (membership.lease.problem !== undefined && connections.areAllUnreachable)
-      for (const id of directory.held) if (directory.volume(id) !== undefined) void this.#release(id);
+      for (const id of directory.held) if (directory.volume(id) !== undefined) void this.#release(id, 'setAside');
   }
 
   /** Makes calls to a volume that is not open here go to its owner. */

@@ -121,3 +121,11 @@ test('neither damaged sidecars nor the puts and deletes before a crash count as 
   await site.restart();
   expect(site.positions().restored).toEqual([]);
 });
+
+test.each([0, 1])('a volume that stays open is not distrusted for its deletes, after %i starts', async (starts) => {
+  const site = await start();
+  if (starts > 0) await site.restart();
+  await deleteBlock(site.volume(), present(site.blocks[0], 'a block'));
+  await site.positions().opened([site.volume()]);
+  expect(site.positions().restored).toEqual([]);
+});

@@ -92,6 +92,12 @@ const recordsPerCommit = 50;
 /** An incomplete check against the catalog is repeated only after this time, because it reads all records. */
 const catalogCheckPauseMs = 10 * 60_000;
 
+/**
+ * The open volumes whose fingerprints were found right, or were recorded. A volume can stay open while its store
+ * restarts. It then reports its losses itself, and after its writes it could not compute an earlier fingerprint.
+ */
+const trustedContents = new WeakSet<VolumeContents>();
+
 export class VolumePositions {
   readonly #options: VolumePositionsOptions;
   readonly #recent = new Map<VolumeId, RecentCheck>();
@@ -260,16 +266,17 @@ export class VolumePositions {
     const journals = new Map(catalog.journals().map(({ id, syncedRevision }) => [id, syncedRevision]));
     const isChecked = (id: VolumeId) => !this.#recent.has(id) && !this.#uncompared.has(id) && !this.#openedAt.has(id);
     const { restored } = this;
-    const positions = storage.registry
+    const volumes = storage.registry
       .local()
       .filter(
         ({ id, position, contents }) => (position ?? contents) !== undefined && isChecked(id) && !restored.includes(id),
-      )
-      .map((volume) => ({
-        ...positionOf(volume, status),
-        journalRevision: journals.get(volume.id),
-        moving: partitionsMovingTo(layouts, new Set([volume.id])),
-      }));
+      );
+    for (const { contents } of volumes) if (contents !== undefined) trustedContents.add(contents);
+    const positions = volumes.map((volume) => ({
+      ...positionOf(volume, status),
+      journalRevision: journals.get(volume.id),
+      moving: partitionsMovingTo(layouts, new Set([volume.id])),
+    }));
     await this.#write(positions, options);
     this.#recordedFingerprints = fingerprints;
   }
@@ -460,8 +467,10 @@ async function hasOtherBlocks(
   options: CallOptions,
 ): Promise<boolean> {
   if (hasLostBlocks === true) return true;
-  if (contents === undefined || fingerprint === undefined) return false;
-  return (await contents.fingerprintAt(position, options)) !== fingerprint;
+  if (contents === undefined || fingerprint === undefined || trustedContents.has(contents)) return false;
+  if ((await contents.fingerprintAt(position, options)) !== fingerprint) return true;
+  trustedContents.add(contents);
+  return false;
 }
 
 function positionOf({ id, position, blocks, contents }: Volume, { revision, incarnation }: KvStatus): VolumePosition {

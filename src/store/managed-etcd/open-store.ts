@@ -49,7 +49,11 @@ export async function openManagedStore(
   storeSignal.throwIfAborted();
   if (options.rootKey === undefined) stack.use(keepRootKeyCopies(node, opened.directory));
   const restarted = Promise.withResolvers<CopysetError>();
-  const onRestart = () => restarted.resolve(storeSignal.reason);
+  const onRestart = () => {
+    // A recovery or a removal of the node may leave the store stopped, and its disks must then be free.
+    void options.own.kept?.dropAll();
+    restarted.resolve(storeSignal.reason);
+  };
   storeSignal.addEventListener('abort', onRestart);
   stack.defer(() => storeSignal.removeEventListener('abort', onRestart));
   return {

@@ -289,6 +289,11 @@ export class StoreDirectory {
    * the process ends.
    */
   async release(id: VolumeId): Promise<void> {
+    await Promise.all([this.#shared.kept?.drop(id), this.setAside(id)]);
+  }
+
+  /** Works like `release`, but a node's own disk may stay open for its next use; see kept-volumes.ts. */
+  async setAside(id: VolumeId): Promise<void> {
     const volume = this.#volumes.get(id);
     this.#volumes.delete(id);
     if (volume === undefined) return;
@@ -300,7 +305,7 @@ export class StoreDirectory {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    const released = await Promise.allSettled([...this.#volumes.keys()].map((id) => this.release(id)));
+    const released = await Promise.allSettled([...this.#volumes.keys()].map((id) => this.setAside(id)));
     for (const outcome of released) {
       if (outcome.status === 'rejected')
         this.#shared.log.warn('Volume could not be closed.', { error: toCopysetError(outcome.reason) });
@@ -321,7 +326,7 @@ export class StoreDirectory {
       this.#volumes.set(known.id, volume);
       this.#opened.set(known.id, this.#shared.clock.monotonicMs());
     }
-    if (this.#isClosed) await this.release(known.id);
+    if (this.#isClosed) await this.setAside(known.id);
     return volume;
   }
 

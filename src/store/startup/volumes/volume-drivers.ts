@@ -31,6 +31,7 @@ import type { Volume } from '../../volume/volume.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
 import type { Located, Place } from './engine-location.ts';
 import { openHdfsPlace } from './hdfs-location.ts';
+import type { Borrower, KeptVolumes } from './kept-volumes.ts';
 import { checkS3Location, openS3Location } from './s3-location.ts';
 import type { VolumeClaims } from './volume-claims.ts';
 
@@ -53,6 +54,7 @@ export type ExistingVolume = NewVolume & {
   readonly run?: RunId | undefined;
   /** Decides whether the volume may be taken. */
   readonly claims?: VolumeClaims | undefined;
+  readonly kept?: KeptVolumes | undefined;
   readonly onOpening?: OnOpening | undefined;
   readonly onDamage: (address: BlockAddress) => void;
   /** Called when background work fails. */
@@ -135,14 +137,18 @@ const drivers: VolumeDrivers = {
       await makeDirectory(path);
       await createFileVolume({ disk: openOsDisk(path), ...volume });
     },
-    open: async (path, { claims, ...volume }) => {
+    open: async (path, { claims, kept, ...volume }) => {
       const disk = openOsDisk(path);
       const [markFile, claimFile] = [fileMark(disk), fileMark(disk, claimFileName)];
       const admit = async () => claims?.admit(volume.volumeId, { claimFile, markFile }, {});
       const gather = gatherWhileBusy(systemClock);
-      const watched = new WatchedDisk(disk, { clock: systemClock, passThreads: passThreadPool });
-      const plain = await openFileVolume({ disk: watched.disk, gather, admit, ...volume });
-      const opened = Object.assign(await watchDiskOf(plain, watched, systemClock), { markFile });
+      const open = async (borrower: Borrower) => {
+        const watched = new WatchedDisk(disk, { clock: systemClock, passThreads: passThreadPool });
+        const plain = await openFileVolume({ disk: watched.disk, gather, ...volume, ...borrower });
+        return Object.assign(await watchDiskOf(plain, watched, systemClock), { markFile });
+      };
+      const borrower = { ...volume, admit };
+      const opened = await (kept?.borrow(volume.volumeId, path, borrower, open) ?? open(borrower));
       return (await claims?.hold(opened, { claimFile, markFile }, { isInEngine: false })) ?? opened;
     },
     identify: (path) => readVolumeIdentity(openOsDisk(path)),

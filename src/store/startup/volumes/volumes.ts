@@ -19,6 +19,7 @@ import { KnownDamage } from '../../volume/known-damage.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
 import type { BadCopy } from '../notices.ts';
+import type { KeptVolumes } from './kept-volumes.ts';
 import { isWithheld, type VolumeClaims } from './volume-claims.ts';
 import { driverOf, type VolumeDrivers } from './volume-drivers.ts';
 
@@ -36,6 +37,8 @@ export type VolumeContext = {
   readonly run?: RunId | undefined;
   /** Keeps a copy of the catalog from taking the volumes that other machines can reach. */
   readonly claims?: VolumeClaims | undefined;
+  /** Only for a node: keeps its disks open while the store restarts. */
+  readonly kept?: KeptVolumes | undefined;
   /** Wraps each opened volume to measure it. */
   readonly meter?: (volume: Volume) => Volume;
   /** Replaces the drivers, so that a simulation can provide the disks and storage engines. */
@@ -139,6 +142,7 @@ export async function openVolume(
       onOpening,
       // A single server opens its disks before its catalog, whose journals are on them.
       claims: isShared || isUrl(known.path) ? claims : undefined,
+      kept: context.kept,
       ...(memory && { memory }),
       ...(isShared && { leaseTtlMs: sharedLeaseMs }),
       onDamage: (address) => {
