@@ -306,6 +306,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/access',
       'store/object',
       'store/startup',
+      'store/maintenance',
       'store/cluster',
       'api/admin',
     ],

@@ -70,8 +70,10 @@ export type ReplicationOptions = {
   readonly limits?: Partial<ReplicationLimits> | undefined;
   /** How often each replica verifies itself against its home. With 0 or undefined, it does so only on request. */
   readonly verifyPeriodMs?: number | undefined;
-  /** Whether a volume has the block, and it is not known to be unreadable. Verification reads all other blocks. */
-  readonly seemsIntact?: ((block: BlockLocation, options: CallOptions) => Promise<boolean>) | undefined;
+  /** Returns the blocks that no volume has, or that are known to be unreadable. Verification reads only those. */
+  readonly findDoubtful?:
+    | ((blocks: readonly BlockLocation[], options: CallOptions) => Promise<BlockLocation[]>)
+    | undefined;
 };
 
 /** A field that is missing selects all sites or all buckets. */

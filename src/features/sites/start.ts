@@ -10,7 +10,7 @@ import type { EdgeService } from '../../clients/admin/edge-service.ts';
 import type { GroupService } from '../../clients/admin/group-service.ts';
 import type { ReplicationService } from '../../clients/admin/replication-service.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
-import { seemsIntact } from '../../store/replica/readability.ts';
+import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
 import { groupHealth, ownHealth } from './admin/group-health.ts';
@@ -108,7 +108,7 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       arbiter,
       differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
       verifyPeriodMs: options.siteVerifyPeriodMs,
-      seemsIntact: (block, each) => seemsIntact(storage, block, each),
+      findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
       node: cluster?.name,
       nodes: () => cluster?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),

@@ -19,6 +19,7 @@ import type { ClassLayout } from '../layout/layout.ts';
 import { walkContent } from '../object/content/manifest.ts';
 import { slotsNeeded } from '../replica/core/spare.ts';
 import { wanted } from '../replica/core/wanted.ts';
+import { seemsIntact } from '../replica/readability.ts';
 import { tryVolume } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
 import { hasCopies, maxCopiesPerCall } from '../volume/has-copies.ts';
@@ -109,11 +110,36 @@ async function checkRecords<R extends Content, Finding>(
   return { records: stored.length, next, found: found.filter(({ findings }) => findings.length > 0) };
 }
 
+/** Returns those of the blocks for which `seemsIntact` does not hold. */
+export async function findDoubtful<Block extends Pick<BlockAddress, 'name' | 'classId'>>(
+  storage: Storage,
+  blocks: readonly Block[],
+  { signal }: CallOptions,
+): Promise<Block[]> {
+  const { own, elsewhere } = storage.unreadable;
+  const counts = (_: VolumeId, { classId, name }: BlockAddress) =>
+    ![own, elsewhere].some((unreadable) => unreadable.has(`${classId} ${name}`));
+  const candidates: Candidate<Block>[] = [];
+  for (const record of blocks) {
+    const { name, classId } = record;
+    const layout = await storage.layouts.current(classId, { signal });
+    candidates.push({ record, block: { name, classId, fragment: 0 }, layout });
+  }
+  const doubtful: Block[] = [];
+  while (candidates.length > 0) {
+    const unconfirmed = await findUnconfirmed(storage, candidates.splice(0, maxCopiesPerCall), { counts, signal });
+    await mapBounded(unconfirmed, atOnce, async ({ record }) => {
+      if (!(await seemsIntact(storage, record, { signal }))) doubtful.push(record);
+    });
+  }
+  return doubtful;
+}
+
 /** Asks as few holders as would be enough, and then others in place of those that lack the block or do not answer. */
 async function findUnconfirmed<R>(
   { repair: { registry, clock } }: Storage,
   candidates: readonly Candidate<R>[],
-  { counts, signal }: ContentCheck<unknown>,
+  { counts, signal }: Pick<ContentCheck<unknown>, 'counts' | 'signal'>,
 ): Promise<Candidate<R>[]> {
   const searches = candidates.map((candidate) => {
     const { layout, block } = candidate;

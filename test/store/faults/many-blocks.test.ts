@@ -12,6 +12,7 @@ import { allVersions, bucketOfVersion, versionCodec, versionKey } from '../../..
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
+import { findDoubtful } from '../../../src/store/maintenance/check-contents.ts';
 import { countLost, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
 import { repairAll } from '../../../src/store/maintenance/repair.ts';
 import { estimateSizes } from '../../../src/store/replica/partition-sizes.ts';
@@ -169,4 +170,17 @@ test('the size of a large partition is estimated from a part of it', async () =>
   const lists = vi.spyOn(volume, 'list');
   expect((await estimateSizes(repair.inventory))(1, 0).blocks).toBeCloseTo(2 ** 13, -1);
   expect(lists).toHaveBeenCalledTimes(4);
+});
+
+test('verifying sites asks about many blocks at once, and doubts the lost and the unreadable', async () => {
+  const { storage, blocks, counts, loseCopyset } = await start();
+  expect(await findDoubtful(storage, blocks, {})).toEqual([]);
+  expect(counts.calls).toBeLessThan(objects / 10);
+  const lost = loseCopyset();
+  const unreadable = present(
+    blocks.find((block) => !lost.includes(block)),
+    'another block',
+  );
+  storage.unreadable.elsewhere = new Set([`${unreadable.classId} ${unreadable.name}`]);
+  expect(new Set(await findDoubtful(storage, blocks, {}))).toEqual(new Set([...lost, unreadable]));
 });

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
+import { Steps } from '../../../base/async/steps.ts';
 import { compareBytes, successor } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { startHash } from '../../../base/hash.ts';
@@ -32,6 +33,7 @@ export type Listed = VersionCopy & { readonly key: Uint8Array; readonly record: 
 
 const versionsPerPage = 512;
 const checksAtOnce = 16;
+const blocksPerBatch = 500;
 
 export class LocalCopy {
   readonly #parts: SiteParts;
@@ -73,10 +75,9 @@ export class LocalCopy {
     const byContent = Map.groupBy(versions, ({ record: { classId, manifest, blocks } }) =>
       [classId, manifest?.name, ...blocks.map(({ name }) => name)].join(),
     );
-    await mapBounded([...byContent.values()], checksAtOnce, async (same) => {
-      const hasLostBlocks = await this.#hasLostBlocks((same[0] as Listed).record);
-      for (const version of same) version.hasLostBlocks = hasLostBlocks;
-    });
+    const recordOf = (same: readonly Listed[]) => (same[0] as Listed).record;
+    const lost = await this.#findLost([...byContent.values()].map(recordOf));
+    for (const same of byContent.values()) for (const version of same) version.hasLostBlocks = lost.has(recordOf(same));
     return versions;
   }
 
@@ -97,7 +98,8 @@ export class LocalCopy {
   async inspect(name: VersionName): Promise<VersionCopy> {
     const kv = this.#kv;
     const record = (await readRecord(kv, versionCodec, versionKey(this.#bucket, name), this.#call))?.record;
-    if (record !== undefined) return { record, isRemoved: false, hasLostBlocks: await this.#hasLostBlocks(record) };
+    if (record !== undefined)
+      return { record, isRemoved: false, hasLostBlocks: (await this.#findLost([record])).size > 0 };
     const isRemoved = (await kv.get(tombstoneKey(this.#bucket, name), this.#call)) !== undefined;
     return { isRemoved, hasLostBlocks: false };
   }
@@ -117,13 +119,30 @@ export class LocalCopy {
     return await blocks.read(block, { ...this.#call, skipsTiers: true }).then(() => true, falseIfUnavailable);
   }
 
-  /** Whether a block of the content is unreadable. Only the blocks that this site has a reason to doubt are read. */
-  #hasLostBlocks(content: Content): Promise<boolean> {
-    const { seemsIntact } = this.#parts;
-    return this.#someBlock(content, async (block) => {
-      const isTrusted = !(await this.#isQueued(block)) && (await seemsIntact?.(block, this.#call));
-      return isTrusted !== true && !(await this.canRead(block));
+  /** Returns the contents with an unreadable block. Only the blocks that this site has a reason to doubt are read. */
+  async #findLost(contents: readonly Content[]): Promise<Set<Content>> {
+    const steps = new Steps(this.#parts.context.clock);
+    const lost = new Set<Content>();
+    const pending: { readonly block: BlockLocation; readonly content: Content }[] = [];
+    const flush = async () => {
+      const batch = pending.splice(0);
+      const blocks = batch.map(({ block }) => block);
+      const doubtful = new Set((await this.#parts.findDoubtful?.(blocks, this.#call)) ?? blocks);
+      await mapBounded(batch, checksAtOnce, async ({ block, content }) => {
+        const mustRead = !lost.has(content) && (doubtful.has(block) || (await this.#isQueued(block)));
+        if (mustRead && !(await this.canRead(block))) lost.add(content);
+      });
+      if (steps.isPauseDue()) await steps.pause(this.#call);
+    };
+    await mapBounded(contents, checksAtOnce, async (content) => {
+      const isLost = await this.#someBlock(content, async (block) => {
+        if (pending.push({ block, content }) === blocksPerBatch) await flush();
+        return lost.has(content);
+      });
+      if (isLost) lost.add(content);
     });
+    await flush();
+    return lost;
   }
 
   /**

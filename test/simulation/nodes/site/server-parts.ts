@@ -31,13 +31,13 @@ import type { openNode } from '../../../../src/store/cluster/open-node.ts';
 import type { Kv } from '../../../../src/store/kv/kv.ts';
 import type { BackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../../../../src/store/maintenance/catalog-history.ts';
+import { findDoubtful } from '../../../../src/store/maintenance/check-contents.ts';
 import { DiskErrors } from '../../../../src/store/maintenance/disk-errors.ts';
 import type { Duties } from '../../../../src/store/maintenance/duties.ts';
 import { startEarlyWarnings } from '../../../../src/store/maintenance/early-warnings.ts';
 import { type RuleJobOptions, startLifecycle } from '../../../../src/store/maintenance/lifecycle.ts';
 import type { StoreDate } from '../../../../src/store/maintenance/store-date.ts';
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
-import { seemsIntact } from '../../../../src/store/replica/readability.ts';
 import type { Volume } from '../../../../src/store/volume/volume.ts';
 import type { Process } from '../process.ts';
 
@@ -137,7 +137,7 @@ export class ServerParts {
         dataKey,
         differences: new DifferenceSender('auto', clock),
         account: new ServerAccount({ key, accountId }, undefined),
-        seemsIntact: (block, call) => seemsIntact(storage, block, call),
+        findDoubtful: (blocks, call) => findDoubtful(storage, blocks, call),
         node: cluster.name,
         nodes: () => cluster.nodes,
         isSpaceNeeded: () => background.collection.isSpaceNeeded,
