@@ -87,6 +87,16 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     await visit.page.getByText(`about ${count.toLocaleString('en-US')} objects`).waitFor({ timeout });
   });
 
+  test('a long list of buckets shows its beginning, and can be searched', async () => {
+    await using site = await TestSite.start('many');
+    for (let at = 0; at <= 100; at++) await site.admin.createBucket({ bucket: keyAt(at) });
+    await using visit = await open('/objects', site);
+    const links = visit.page.getByRole('link', { name: /^sample-/ });
+    await expect.poll(() => links.count(), { timeout }).toBe(100);
+    await visit.page.getByLabel('Name begins with').pressSequentially('sample-0001');
+    await expect.poll(() => links.allTextContents(), { timeout }).toEqual([keyAt(100)]);
+  });
+
   test('the preview of a Parquet file reads only the first pages of a large row group', async () => {
     await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-parquet-'));
     const path = join(folder.path, 'train.parquet');
