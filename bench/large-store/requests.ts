@@ -49,7 +49,7 @@ function workloadsOf({ store, size }: Trial, client: S3Client): readonly Workloa
       prefix: topFolder,
       'start-after': keyAt(anywhere()),
     };
-    const { body } = await client.ask({ method: 'GET', target: `/${bucket}?${new URLSearchParams(query)}` });
+    const { body } = await client.ask({ method: 'GET', target: `/${bucket}?${new URLSearchParams(query).toString()}` });
     assert.equal(findText(body.toString(), 'KeyCount'), `${keys}`, body.toString().slice(0, 500));
   };
   const put = () => client.put(bucket, `${keyAt(anywhere())}.${randomInt(1e9)}`, randomBytes(objectBytes));

@@ -47,7 +47,11 @@ export async function explainWhileOpening<T>(
   const details = { hint: "wait for it. Large volumes can take minutes, and the node's log shows the progress" };
   const service = refusing(() => new CopysetError('not_serving', 'This node is opening its volumes', { details }));
   const admin = await startLocalAdmin({ service, directory: directory.path, log: silentLog, audit: monitoring.audit });
-  return opening.finally(() => admin.close());
+  try {
+    return await opening;
+  } finally {
+    await admin.close();
+  }
 }
 
 function refusing(reason: () => CopysetError): AdminService {

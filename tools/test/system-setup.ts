@@ -45,6 +45,7 @@ aroundAll(async (runFile) => {
   }
 });
 
+/* oxlint-disable no-empty-pattern */
 // biome-ignore lint/correctness/noEmptyPattern: Vitest requires a pattern here, to see which fixtures are used.
 aroundAll(async (runFile, {}, file) => {
   using steps = recordSteps();

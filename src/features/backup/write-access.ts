@@ -29,7 +29,7 @@ export type WriteAccess = {
   readonly damaged: readonly string[];
   readonly last: Omit<RepositoryRecord, 'token'>;
   /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has taken write access. */
-  commit(last?: Omit<RepositoryRecord, 'token'>): Promise<void>;
+  readonly commit: (last?: Omit<RepositoryRecord, 'token'>) => Promise<void>;
 };
 
 export type WriteAccessOptions = CallOptions & {

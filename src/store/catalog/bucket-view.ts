@@ -76,7 +76,7 @@ type Snapshot = {
 };
 
 const indexById = memoize((buckets: Buckets) => new Map(buckets.map((bucket) => [bucket.id, bucket])));
-const selectionsOf = memoize((_: Buckets) => new WeakMap<object, Buckets>());
+const selectionsOf = memoize<Buckets, WeakMap<object, Buckets>>(() => new WeakMap());
 
 export class BucketView {
   readonly #kv: Kv;
