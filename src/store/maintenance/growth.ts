@@ -9,6 +9,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type GrowthInterval, growthCodec, growthKey } from '../catalog/records/growth.ts';
 import { asRead, readRecord } from '../catalog/stored.ts';
+import { bucketsByClass } from '../catalog/used-classes.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ReferencedBytes } from '../object/collect/collector.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -48,12 +49,15 @@ export class GrowthRecorder {
 }
 
 /** A large site always has some volume down. A measurement is useless only if a whole copyset with data was down. */
-async function lacksBlocks({ layouts }: Storage, { byClass, listed }: ReferencedBytes, call: CallOptions) {
+async function lacksBlocks(storage: Storage, { byClass, listed }: ReferencedBytes, call: CallOptions) {
+  const { layouts, collector, context } = storage;
   const isDown = (volumes: readonly VolumeId[]) => volumes.length > 0 && !volumes.some((id) => listed.has(id));
+  // A class looks empty if all its blocks are on volumes that were down, so the catalog says whether it has data.
+  const filled = (await context.buckets.all(call)).filter(({ id }) => collector.usageOf(id) !== undefined);
+  const withObjects = await bucketsByClass(context.kv, filled, call);
   return (await layouts.loadAll(call)).some(({ classId, copysets, moving }) => {
     const all = [...copysets, ...moving.values()];
-    // A class whose volumes were all down only looks empty.
-    return byClass.has(classId) ? all.some(isDown) : isDown(all.flat());
+    return byClass.has(classId) || withObjects.has(classId) ? all.some(isDown) : isDown(all.flat());
   });
 }
 
