@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
 import { availableMemory } from '../../src/server/memory-shares.ts';
+import { remedyByHand } from '../support/advice.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 import { addSparseBlocks } from '../support/sparse-volume.ts';
 
@@ -28,4 +29,15 @@ test('status warns while the indexes still fit into memory, and doctor counts th
   const warning = (await large.status()).issues.find(({ code }) => code === 'node.memory_low');
   expect(warning?.message).toMatch(/0\.1 GiB for the indexes.*lower memory-bytes/);
   expect(await (await fetch(`${large.ready.metrics}/metrics`)).text()).toContain('\ncopyset_memory_low 1\n');
+
+  await using stack = new AsyncDisposableStack();
+  await remedyByHand(
+    'node.memory_low',
+    () => large.status(),
+    async () => {
+      await large.end();
+      const advised = /lower memory-bytes to (\d+\w+)/.exec(warning?.message ?? '')?.[1] ?? '';
+      stack.use(await startDev(folder.path, ...flags.with(-1, advised)));
+    },
+  );
 });

@@ -67,7 +67,12 @@ test.for([
     await write(key, bytes);
     await read({});
   }
-  for (const at of keys.keys()) expect(await keysAfter(at)).toEqual(keys.slice(at));
+  // A page of the catalog's log is limited in bytes. Each key has a revision of its own.
+  const allAfter = async (revision: number): Promise<string[]> => {
+    const page = await keysAfter(revision);
+    return page.length === 0 ? [] : [...page, ...(await allAfter(revision + page.length))];
+  };
+  for (const at of keys.keys()) expect(await allAfter(at)).toEqual(keys.slice(at));
   const log = await read({});
   state.reads = 0;
   await log.changes(35, 1);
