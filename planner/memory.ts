@@ -15,7 +15,8 @@ export type PlannedMemory = MemoryNeeds & { readonly advisedBytes: number };
 
 /** Returns the memory in which each server remembers where its copies or fragments are. `data` is in bytes. */
 export function indexBytesOf(site: Site, redundancy: Redundancy, data: number): number {
-  const blocks = data / Math.min(blockBytes, site.values.objectSize);
+  const { objectSize } = site.values;
+  const blocks = (data / objectSize) * Math.ceil(objectSize / blockBytes);
   return (blocks * slotsOf(redundancy) * indexBytesPerBlock) / serversOf(site);
 }
 

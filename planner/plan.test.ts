@@ -56,6 +56,8 @@ test("a server's memory counts its share of the indexes, and all of etcd unless 
   expect(memory.etcdBytes).toBeGreaterThan(3e9);
   expect(memory.advisedBytes).toBeGreaterThan(1.5 * (memory.indexBytes + memory.etcdBytes));
   expect(planOf({ ...site, data: '20TB' }).memory).toMatchObject({ indexBytes: 800e6, etcdBytes: 0 });
+  // Each of these million objects has two blocks.
+  expect(planOf({ ...site, data: '10TB', 'object-size': '10MB' }).memory.indexBytes).toBe(80e6);
 });
 
 test('more data never takes fewer disks', () => {

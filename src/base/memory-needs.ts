@@ -12,10 +12,14 @@ export const etcdFileBytesPerObject = 300;
 export const etcdMemoryPerFileByte = 2;
 /** The program with its heap and the caches of the catalog. */
 const programBytes = 512 * MiB;
+/** The repair queue and the moves of partitions each take this share of the budget on top of it, or their minimum. */
+export const repairMemory = { share: 0.25, minQueueBytes: 64 * MiB, minMoveBytes: 128 * MiB };
 /** Memory is enough while the store can still grow by this factor. */
 const growthFactor = 1.5;
 /** Below this size, the store is not the reason why memory is short. */
 const negligibleBytes = 64 * MiB;
+/** A smaller budget would admit only a few large requests at a time. */
+const minAdvisedBudgetBytes = 128 * MiB;
 
 export type MemoryNeeds = {
   /** The option `memory-bytes`. */
@@ -29,15 +33,30 @@ export type MemoryNeeds = {
 /** `availableBytes` is the memory of the machine, or the limit of the container if that is lower. */
 export type ServerMemory = MemoryNeeds & { readonly node?: string | undefined; readonly availableBytes: number };
 
+/** The memory that does not depend on the size of the store. */
+function fixedBytes(budgetBytes: number): number {
+  const { share, minQueueBytes, minMoveBytes } = repairMemory;
+  const shareBytes = Math.floor(share * budgetBytes);
+  return programBytes + budgetBytes + Math.max(minQueueBytes, shareBytes) + Math.max(minMoveBytes, shareBytes);
+}
+
 export function neededBytes({ budgetBytes, indexBytes, etcdBytes }: MemoryNeeds): number {
-  return programBytes + budgetBytes + indexBytes + etcdBytes;
+  return fixedBytes(budgetBytes) + indexBytes + etcdBytes;
 }
 
 /** Includes room to grow while the operator gets more memory or moves the catalog. */
 export function advisedBytes({ budgetBytes, indexBytes, etcdBytes }: MemoryNeeds): number {
-  return programBytes + budgetBytes + growthFactor * (indexBytes + etcdBytes);
+  return fixedBytes(budgetBytes) + growthFactor * (indexBytes + etcdBytes);
 }
 
 export function isOutgrowingMemory(memory: ServerMemory): boolean {
   return memory.indexBytes + memory.etcdBytes >= negligibleBytes && advisedBytes(memory) > memory.availableBytes;
+}
+
+/** Returns the largest lower budget that is a power of two and leaves room to grow, or undefined if none does. */
+export function fittingBudgetBytes(memory: ServerMemory): number | undefined {
+  let fitting: number | undefined;
+  for (let budgetBytes = minAdvisedBudgetBytes; budgetBytes < memory.budgetBytes; budgetBytes *= 2)
+    if (advisedBytes({ ...memory, budgetBytes }) <= memory.availableBytes) fitting = budgetBytes;
+  return fitting;
 }

@@ -10,14 +10,14 @@ import { addSparseBlocks } from '../support/sparse-volume.ts';
 
 test('status warns while the indexes still fit into memory, and doctor counts them without a server', async () => {
   await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-memory-'));
-  // This leaves 100 MiB beside the program, and a million blocks take 76 MiB.
+  // This leaves 100 MiB beside the program and repair, and a million blocks take 76 MiB.
   const flags = [
     '--volumes',
     '1',
     '--replicas',
     '1',
     '--memory-bytes',
-    `${Math.floor(availableMemory() / MiB) - 612}MiB`,
+    `${Math.floor((availableMemory() / MiB - 612) / 1.5)}MiB`,
   ];
   await using small = await startDev(folder.path, ...flags);
   expect((await small.status()).issues.map(({ code }) => code)).not.toContain('node.memory_low');

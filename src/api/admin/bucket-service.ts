@@ -39,8 +39,8 @@ export function bucketService(
     maxCounted: number | undefined,
     options?: CallOptions,
   ): Promise<BucketStatus> => {
-    const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
-    const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes };
+    const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes, pendingQuotaBytes } = bucket;
+    const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes, pendingQuotaBytes };
     const placement = printPlacement(await storage.layouts.current(classOf(bucket), options));
     const code = codeOfClass(classOf(bucket));
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;

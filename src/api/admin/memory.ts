@@ -2,11 +2,12 @@
 import {
   advisedBytes,
   etcdMemoryPerFileByte,
+  fittingBudgetBytes,
   isOutgrowingMemory,
   neededBytes,
   type ServerMemory,
 } from '../../base/memory-needs.ts';
-import { GiB } from '../../base/units.ts';
+import { GiB, MiB } from '../../base/units.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
@@ -50,9 +51,10 @@ export function describeMemory(memory: ServerMemory): string {
 }
 
 export function memoryRemedy(memory: ServerMemory, offer: Offer): string {
-  const { budgetBytes, indexBytes, etcdBytes } = memory;
+  const { indexBytes, etcdBytes } = memory;
+  const fitting = fittingBudgetBytes(memory);
   const first = `Before the store outgrows the memory, raise it to ${Math.ceil(advisedBytes(memory) / GiB)} GiB`;
-  if (budgetBytes > indexBytes + etcdBytes) return `${first}, or lower memory-bytes.`;
+  if (fitting !== undefined) return `${first}, or lower memory-bytes to ${fitting / MiB}MiB.`;
   if (indexBytes > etcdBytes) return `${first}, or spread the data over more nodes.`;
   return `${first}, or move the catalog to PostgreSQL with ${offer('copyset catalog migrate URL')}.`;
 }

@@ -10,6 +10,7 @@ import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
 import { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
+import { sealBlock } from '../../store/volume/stored-form.ts';
 import { volumeStatus } from './volume-status.ts';
 
 test('a volume is full when no block fits, and stays so until there is room for two', async () => {
@@ -36,7 +37,7 @@ test('a volume is full when no block fits, and stays so until there is room for 
   expect(registered.isFull, 'a volume that does not answer').toBe(false);
 });
 
-test('a lost volume has a reason even if its loss cannot be recorded', async () => {
+test('a lost volume has a reason even if its loss cannot be recorded, and its index still counts', async () => {
   const schedule = new FaultSchedule({ seed: 1, rates: { 'commit:error': 1 } });
   schedule.pause();
   const kv = withKvFaults(new MemoryKv({ random: systemRandom }), { schedule, clock: systemClock });
@@ -51,10 +52,12 @@ test('a lost volume has a reason even if its loss cannot be recorded', async () 
     onLost: async () => {},
   });
   const [registered] = storage.registry.all() as [RegisteredVolume];
+  await registered.volume?.put(sealBlock([new Uint8Array(10)], 3, 'blake3'));
   (registered.volume as MemoryVolume).fail(new CopysetError('volume.gone', 'the path leads nowhere'));
   schedule.resume();
   expect(await volumeStatus(storage, volumeMonitor, registered)).toMatchObject({
     state: 'gone',
+    indexBytes: 80,
     reason: expect.stringContaining('when writes are accepted again'),
   });
 });

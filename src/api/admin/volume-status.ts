@@ -6,6 +6,7 @@ import { deadline } from '../../base/clock.ts';
 import { engineCopiesOf, isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { indexBytesPerBlock } from '../../base/memory-needs.ts';
 import type { VolumeCondition, VolumeStatus } from '../../clients/admin/contract.ts';
 import { volumeNames } from '../../clients/admin/volume-names.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
@@ -41,7 +42,8 @@ export async function volumeStatus(
       ? await volumeMonitor.look(registered, limit.signal).catch(() => lastHealth(volumeMonitor, entry.id))
       : volumeMonitor.healthOf(entry.id);
   const answer = await registered.volume?.usage(limit).catch(() => undefined);
-  const usage = answer ?? { ...noUsage, blocks: registered.volume?.blocks ?? 0 };
+  if (answer !== undefined) registered.indexBytes = answer.indexBytes;
+  const usage = answer ?? lastUsage(registered);
   const drained = entry.state === 'draining' && !(await isPlacedOn(storage, entry.id, limit));
   if (answer !== undefined) registered.isFull = isFull(registered, answer, storage.context.bucketDefaults.blockBytes);
   const state = drained ? 'drained' : stateOf(registered, health);
@@ -63,6 +65,14 @@ export async function volumeStatus(
     ...usage,
     engineCopies: engineCopiesOf(entry.path),
   };
+}
+
+/** A node that is short of memory answers slowly, so its indexes must count even without an answer. */
+function lastUsage({ entry, volume, indexBytes }: RegisteredVolume): VolumeUsage {
+  if (volume === undefined) return { ...noUsage, blocks: 0 };
+  const { blocks } = volume;
+  // A storage engine may have blocks that are in no index.
+  return { ...noUsage, blocks, indexBytes: isUrl(entry.path) ? indexBytes : blocks * indexBytesPerBlock };
 }
 
 /** Asks the available volumes whether they are full, as `volumeStatus` does. */

@@ -17,6 +17,11 @@ const explanations = {
   'at least': '> marks a bucket that is too large to count here. `copyset du s3://BUCKET` counts it.',
 } as const;
 
+function printQuota({ quotaBytes, pendingQuotaBytes }: BucketStatus): string {
+  if (pendingQuotaBytes !== undefined) return `${printBytes(pendingQuotaBytes)} (pending)`;
+  return quotaBytes === undefined ? '' : printBytes(quotaBytes);
+}
+
 const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'BUCKET', cell: ({ name }) => name },
   { head: 'COPIES', cell: ({ copies, erasure }) => erasure ?? String(copies), right: true },
@@ -26,7 +31,7 @@ const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'MD5 ETAGS', cell: ({ md5Etags }) => (md5Etags ? 'on' : 'off') },
   { head: 'OBJECTS', cell: ({ objects = 0, sizeIs }) => sizePrefixes[sizeIs] + printCount(objects), right: true },
   { head: 'USED', cell: ({ usedBytes = 0, sizeIs }) => sizePrefixes[sizeIs] + printBytes(usedBytes), right: true },
-  { head: 'QUOTA', cell: ({ quotaBytes }) => (quotaBytes === undefined ? '' : printBytes(quotaBytes)), right: true },
+  { head: 'QUOTA', cell: printQuota, right: true },
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString().slice(0, 10) },
 ];
 

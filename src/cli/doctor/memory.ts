@@ -22,6 +22,7 @@ import { recordBytes } from '../../store/volume/segment/format.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
 type Options = Pick<ServerOptions, 'memoryBytes' | 'directory' | 'catalog'>;
+type Estimate = Omit<ServerMemory, 'budgetBytes'> & { readonly caveat?: string };
 
 /** The largest safe fraction of available memory for `memory-bytes`. The program and the page cache need the rest. */
 const maxBudgetFraction = 0.75;
@@ -29,8 +30,9 @@ const maxBudgetFraction = 0.75;
 export async function checkMemory(options: Options, status: StoreStatus | undefined): Promise<readonly Diagnosis[]> {
   const running = status?.memory?.find(({ node }) => node === status.node);
   const budgetBytes = Math.max(options.memoryBytes, running?.budgetBytes ?? 0);
-  const memory = { ...(running ?? (await estimateFromFiles(options))), budgetBytes };
-  const found = { check: 'memory', message: describeMemory(memory) };
+  const { caveat = '', ...known }: Estimate = running ?? (await estimateFromFiles(options));
+  const memory = { ...known, budgetBytes };
+  const found = { check: 'memory', message: describeMemory(memory) + caveat };
   if (budgetBytes > memory.availableBytes * maxBudgetFraction) {
     const fix = `Set memory-bytes to ${printGiB(memory.availableBytes / 2).replace(' ', '')} or less.`;
     return [{ ...found, state: 'problem', fix }];
@@ -41,7 +43,7 @@ export async function checkMemory(options: Options, status: StoreStatus | undefi
 }
 
 /** Files also hold garbage, so this can be too high. Other checks report the files that cannot be read. */
-async function estimateFromFiles({ directory, catalog }: Options): Promise<Omit<ServerMemory, 'budgetBytes'>> {
+async function estimateFromFiles({ directory, catalog }: Options): Promise<Estimate> {
   const store = await readStoreFile(openOsDisk(directory)).catch(() => undefined);
   let sidecarBytes = 0;
   for (const { path } of store?.volumes ?? []) {
@@ -51,7 +53,10 @@ async function estimateFromFiles({ directory, catalog }: Options): Promise<Omit<
   }
   const site = catalog === managedCatalog ? await findSiteFile(directory).catch(() => undefined) : undefined;
   const fileBytes = site?.member ? await sizeOf(join(directory, site.member.folder, 'member/snap/db')) : 0;
+  // In a site, any node may have to open a volume that only the catalog names.
+  const mayUseEngines = catalog !== undefined || store?.volumes.some(({ path }) => isUrl(path));
   return {
+    caveat: mayUseEngines ? ' Volumes in S3 or HDFS are counted only while the server is running.' : '',
     availableBytes: availableMemory(),
     indexBytes: (sidecarBytes / recordBytes) * indexBytesPerBlock,
     etcdBytes: fileBytes * etcdMemoryPerFileByte,

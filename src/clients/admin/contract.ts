@@ -230,6 +230,8 @@ export type BucketStatus = {
   /** When the background count began, if the size comes from one. */
   readonly countedAtMs?: number | undefined;
   readonly quotaBytes?: number | undefined;
+  /** A quota that takes effect when the bucket has been counted. */
+  readonly pendingQuotaBytes?: number | undefined;
   /** The sites that have the bucket, with the home first. Undefined unless the bucket is replicated. */
   readonly sites?: readonly string[] | undefined;
   /** Undefined unless the bucket has object lock. */

@@ -14,7 +14,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { eachBounded } from '../../base/async/promises.ts';
+import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
@@ -52,8 +52,6 @@ const defaultLimits = {
   addedSegments: 200,
   /** From this size on, increments leave the checks of the whole catalog and the whole index to bases and pruning. */
   largeVersions: 100_000,
-  /** An increment reads this much of the segments that it builds on, and another part each time. */
-  checkedBytes: 16 * MiB,
   followEveryMs: 10_000,
 };
 /** Round 1 is repeated while it takes longer than this, so that round 2 is short. */
@@ -64,6 +62,7 @@ const maxRetriedVersions = 1_000;
 const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
 const recordsPerPage = 1_000;
 const segmentBytes = MiB;
+const segmentsCheckedAtOnce = 8;
 const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
 /** If a block of this size is in the page cache, reading it at once costs far less than using the thread pool. */
 const maxSyncReadBytes = 32 * KiB;
@@ -197,14 +196,8 @@ class Run {
     if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
     // A copy of the catalog is made every minute, which is too often to read the previous one.
     if (scope !== 'store') return true;
-    const { checkedBytes } = this.#limits;
-    const first = parent.increments * Math.ceil(checkedBytes / segmentBytes);
-    for (let [at, bytes] = [0, 0]; at < segments.length && bytes < checkedBytes; at++) {
-      const { content } = await documents.read(`catalog/${segments[(first + at) % segments.length]}`, this.#call);
-      if (content === undefined) return false;
-      bytes += content.byteLength;
-    }
-    return true;
+    const isIntact = (id: string) => documents.isIntact(`catalog/${id}`, this.#call);
+    return (await mapBounded(segments, segmentsCheckedAtOnce, isIntact)).every(Boolean);
   }
 
   /** Brings the records to the present, and makes them a base if the change log does not reach back. */

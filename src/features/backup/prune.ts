@@ -10,6 +10,7 @@
  * A pack is first listed as *retired*, and deleted only if the job still has write access afterwards. A backup that
  * begins later sees the list and stores those blocks again, so even a delete that arrives very late does no harm.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
@@ -25,6 +26,7 @@ import { tagBytes } from './repository/seal.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
 import { idOfSnapshotFile, printTime, type Snapshot, shortId } from './snapshot.ts';
+import { noteDamage } from './verify.ts';
 import { inspect, type Source, takeWriteAccess, type WriteAccess } from './write-access.ts';
 
 export type PruneOptions = WorkOptions & {
@@ -61,6 +63,8 @@ export async function prune(repository: Repository, source: Source, options: Pru
   await index.verify(() => repository.pause({ signal }));
   // No command reaches the copies of a catalog, and a new one has just been made, so damaged ones are simply deleted.
   const ids = [...broken.map(({ id }) => id), ...(repository.isInVolume ? [] : damaged.map(idOfSnapshotFile))];
+  if (access !== undefined && needed.damagedFiles.size > 0)
+    await noteDamage(repository, source, [...needed.damagedFiles], { signal });
   if (ids.length > 0) throw blockedBy(ids, broken);
   const dataBytes = ({ bytes, start }: Pack) => bytes - 2 * start;
   const isSparse = (pack: Pack) =>
@@ -176,6 +180,8 @@ async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: 
 /** The blocks that the kept snapshots need. A block that is in several packs is assigned to one of them. */
 class NeededBlocks {
   readonly keys = new NeededKeys();
+  /** The packs in which a manifest cannot be read, and on which the next backup would still rely. */
+  readonly damagedFiles = new Set<string>();
   readonly #repository: Repository;
   readonly #database;
   readonly #add;
@@ -220,7 +226,10 @@ class NeededBlocks {
     // Without its manifest, the other blocks of a version would look like garbage. The pack may only be away.
     const readManifest = async (name: BlockName) => {
       const content = await reader.read(name);
-      if (content !== undefined || (unreadable > 0 && this.#repository.index.find(name).length === 0)) return content;
+      const { index, packs } = this.#repository;
+      if (content !== undefined || (unreadable > 0 && index.find(name).length === 0)) return content;
+      for (const { pack } of index.find(name))
+        if (!packs.retired.has(pack.id)) this.damagedFiles.add(`packs/${pack.id}`);
       throw new CopysetError('format.damaged', 'a manifest cannot be read');
     };
     for await (const { value } of versions) {

@@ -94,7 +94,8 @@ export async function closeBucket(
   const { saved, name, prefix, state, isDamaged } = task;
   const isNew = state === 'created' || state === 'resumed';
   const clock = { wallMs: () => stamps.nowMs() };
-  if (isNew && saved.quotaBytes !== undefined) await setQuota(kv, name, saved.quotaBytes, { clock, ...options });
+  const quotaBytes = saved.pendingQuotaBytes ?? saved.quotaBytes;
+  if (isNew && quotaBytes !== undefined) await setQuota(kv, name, quotaBytes, { clock, ...options });
   const partlyRestoredFrom = isDamaged || prefix !== '' ? originOf(task) : undefined;
   const close = (bucket: BucketRecord) => ({
     ...bucket,

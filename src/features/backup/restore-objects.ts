@@ -94,6 +94,7 @@ export async function restoreObjects(
       await restore.addAll(bucket, withIds(versionsOf(saved)), { mayExist: true });
       await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: true });
     } else await restore.addAll(bucket, versionsOf(saved), { mayExist: state === 'resumed' });
+    await context.kv.requireSameIncarnation(call);
     await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
   }
   const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);

@@ -38,3 +38,14 @@ test('an abort ends the pause between two attempts', async () => {
   const ending = calls.range(withRetriedReads(kv, clock), stop).catch((error) => error.code);
   expect(await time.run(ending, 21_000, 'the call')).toBe('request.aborted');
 });
+
+test('no read succeeds once a retry has reached another incarnation', async () => {
+  const time = new SimTime();
+  const failing = withFailingCalls(new MemoryKv({ random: seededRandom(1) }), (_, number) => number === 1);
+  const status = async () => ({ ...(await failing.kv.status()), incarnation: failing.calls.range > 0 ? 'new' : 'old' });
+  const kv = withRetriedReads({ ...failing.kv, status }, time.clock());
+  for (const read of ['the repeated read', 'the next read']) {
+    const ending = calls.range(kv, {}).catch((error) => error.code);
+    expect(await time.run(ending, 1_000, read)).toBe('conflict');
+  }
+});

@@ -1,7 +1,7 @@
 /** A job that reads the catalog for hours must not start over because of an election or a moment of overload. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { Kv } from './kv.ts';
 
@@ -29,12 +29,52 @@ export async function untilAnswered<T>(
   return call();
 }
 
-/** Returns a view of the store that repeats a read if the database did not answer. Commits are never repeated. */
-export function withRetriedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
-  const retried = <T>(read: () => Promise<T>, options?: CallOptions) => untilAnswered(read, clock, options);
+export type RetriedKv = Wrapper<Kv> & {
+  /**
+   * Resolves with the incarnation in which the view was first used, and rejects with `conflict` if there is another by
+   * now. A job calls this before it declares its commits complete, because a failover need not make any read fail.
+   */
+  requireSameIncarnation(options?: CallOptions): Promise<string>;
+};
+
+/**
+ * Returns a view of the store that repeats a read if the database did not answer. Commits are never repeated. If the
+ * database returns with another incarnation, it may have lost what the job has read or written. That read and all later
+ * ones then reject with `conflict`, so each run of a job needs its own view.
+ */
+export function withRetriedReads(kv: Kv, clock: Clock): RetriedKv {
+  const incarnations = new Set<string>();
+  const throwIfChanged = () => {
+    if (incarnations.size <= 1) return;
+    throw new CopysetError('conflict', "The catalog's database has failed over, and may have lost recent changes", {
+      details: { hint: 'run the job again' },
+    });
+  };
+  const requireSameIncarnation = async (options?: CallOptions) => {
+    const { incarnation } = await untilAnswered(() => kv.status(options), clock, options);
+    incarnations.add(incarnation);
+    throwIfChanged();
+    return incarnation;
+  };
+  const retried = async <T>(read: () => Promise<T>, options?: CallOptions) => {
+    if (incarnations.size === 0) await requireSameIncarnation(options);
+    let attempts = 0;
+    const attempt = () => {
+      attempts += 1;
+      return read();
+    };
+    const result = await untilAnswered(attempt, clock, options);
+    if (attempts > 1) await requireSameIncarnation(options);
+    throwIfChanged();
+    return result;
+  };
   return {
+    requireSameIncarnation,
     limits: kv.limits,
-    commit: (commit, options) => kv.commit(commit, options),
+    commit: async (commit, options) => {
+      if (incarnations.size === 0) await requireSameIncarnation(options);
+      return kv.commit(commit, options);
+    },
     trim: kv.trim.bind(kv),
     verify: kv.verify.bind(kv),
     confirmReads: (since, options) => {

@@ -2,6 +2,7 @@
  * The job that restores missing copies. It moves partitions after a layout change and works through the repair queue,
  * both at once, so that an urgent block never waits for a long move. In a site, every node does its own share.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
 import { partitionCount, partitionOf } from '../../base/block-name.ts';
@@ -9,6 +10,7 @@ import { settlesWithin } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { repairMemory } from '../../base/memory-needs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
@@ -99,8 +101,6 @@ const maxUnreadable = 200_000;
 const queuePauseMs = 2_000;
 const minEntriesPerLane = 100;
 const maxLanes = 32;
-/** The queue and the moves may each use this share of the memory for requests, in addition to that memory. */
-const memoryShare = 1 / 4;
 
 /**
  * Repairs everything that can be repaired now. Returns true if all remaining blocks are unreadable on every volume, so
@@ -108,7 +108,7 @@ const memoryShare = 1 / 4;
  */
 export async function repairAll(storage: Storage, job: JobControl, share: RepairShare = {}): Promise<boolean> {
   const { repair } = storage;
-  const memoryBytes = Math.floor(memoryShare * storage.context.memory.capacity);
+  const memoryBytes = Math.floor(repairMemory.share * storage.context.memory.capacity);
   const call = { signal: job.signal, isOwn: share.isOwn, memoryBytes };
   const throttle = repairThrottle(storage, share.bytesPerSecond, job);
   const left = { moves: 0, queue: 0 };

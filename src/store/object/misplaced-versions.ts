@@ -5,14 +5,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { successor } from '../../base/bytes.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { bytesField, listField, uintField } from '../catalog/codec/fields.ts';
+import { bytesField, listField, textField, uintField } from '../catalog/codec/fields.ts';
 import { defineRecord, type RecordOf, required } from '../catalog/codec/record.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { readRecord, type Stored, scanPages, scanRecords } from '../catalog/stored.ts';
-import type { Kv } from '../kv/kv.ts';
-import { withRetriedReads } from '../kv/retried-reads.ts';
+import { type RetriedKv, withRetriedReads } from '../kv/retried-reads.ts';
 import type { ObjectContext } from './context.ts';
 
 const fields = {
@@ -22,6 +21,8 @@ const fields = {
   from: required(3, bytesField),
   unmoved: required(4, listField(bytesField)),
   leftBytes: required(5, uintField),
+  /** A failover may undo moves before the position, so it is valid only in this incarnation of the catalog. */
+  incarnation: required(6, textField),
 };
 
 type Position = RecordOf<typeof fields>;
@@ -31,7 +32,7 @@ const placeDecoder = versionCodec.only('classId', 'bytes', 'isDeleteMarker');
 const maxUnmoved = 200;
 
 export class MisplacedVersions {
-  readonly #kv: Kv;
+  readonly #kv: RetriedKv;
   readonly #bucket: BucketRecord;
   readonly #stamp: number;
   readonly #call: CallOptions;
@@ -40,6 +41,7 @@ export class MisplacedVersions {
   /** These are the very arrays that `scan` has yielded as keys. It is undefined once there were too many. */
   #unmoved: Set<Uint8Array> | undefined = new Set();
   #leftBytes = 0;
+  #incarnation = '';
 
   constructor({ kv, clock }: ObjectContext, bucket: BucketRecord, stamp: number, { signal }: CallOptions) {
     this.#kv = withRetriedReads(kv, clock);
@@ -52,8 +54,13 @@ export class MisplacedVersions {
 
   /** Resolves with the bytes that have yet to move. Call this first. */
   async begin(): Promise<number> {
+    this.#incarnation = await this.#kv.requireSameIncarnation(this.#call);
     const last = await this.#stored.read(this.#call);
-    if (last?.stamp === this.#stamp && last.classId === classOf(this.#bucket)) {
+    if (
+      last?.stamp === this.#stamp &&
+      last.classId === classOf(this.#bucket) &&
+      last.incarnation === this.#incarnation
+    ) {
       this.#from = last.from;
       this.#unmoved = new Set(last.unmoved);
       this.#leftBytes = last.leftBytes;
@@ -90,13 +97,15 @@ export class MisplacedVersions {
 
   /** A full catalog may refuse the position, which only repeats work. */
   async end({ isComplete }: { readonly isComplete: boolean }): Promise<void> {
+    if (isComplete) await this.#kv.requireSameIncarnation(this.#call);
     await (isComplete ? this.#stored.clear(this.#call) : this.#store('save')).catch(throwIfBug);
   }
 
   async #store(how: 'advance' | 'save'): Promise<void> {
     if (this.#unmoved === undefined) return;
     const reached = { from: this.#from, unmoved: [...this.#unmoved], leftBytes: this.#leftBytes };
-    await this.#stored[how]({ stamp: this.#stamp, classId: classOf(this.#bucket), ...reached }, this.#call);
+    const validity = { stamp: this.#stamp, classId: classOf(this.#bucket), incarnation: this.#incarnation };
+    await this.#stored[how]({ ...validity, ...reached }, this.#call);
   }
 
   #isMisplaced({ isDeleteMarker, classId }: Pick<VersionRecord, 'isDeleteMarker' | 'classId'>): boolean {

@@ -5,7 +5,7 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
 import { partitionCount } from '../../base/block-name.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { placeBucket } from '../catalog/buckets.ts';
 import { allJobPositions } from '../catalog/records/job-position.ts';
@@ -129,4 +129,26 @@ test('a move survives a failed page, and continues where it stopped without read
   await moveObjects({ ...storage.context, kv: { ...kv, range } }, move, progress);
   expect([await classes(), scanned]).toEqual([new Set([classId]), 1]);
   expect((await kv.range({ ...allJobPositions, limit: 1 })).entries).toEqual([]);
+});
+
+test.each([2, 99])('a move of up to %i objects repeats what a failover has lost', async (limit) => {
+  const classId = await placeOnHdfs();
+  const move = present(await firstRecord(storage.kv, moveCodec, allMoves), 'the move');
+  const { entries: before } = await storage.kv.range({ ...allVersions, limit: 10 });
+  let [asked, hasFailedOver] = [0, false];
+  const { kv } = withFailingCalls(storage.kv, () => false);
+  const status = async () => ({ ...(await kv.status()), ...(!hasFailedOver && { incarnation: 'old' }) });
+  const onObject = async () => {
+    await kv.commit({ put: before });
+    hasFailedOver = true;
+  };
+  const progress = {
+    expect: () => undefined,
+    onObject,
+    onFull: () => undefined,
+    mustWait: async () => asked++ > limit,
+  };
+  await moveObjects({ ...storage.context, kv: { ...kv, status } }, move, progress).catch(throwIfBug);
+  await moveAll();
+  expect(await classes()).toEqual(new Set([classId]));
 });

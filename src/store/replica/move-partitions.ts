@@ -10,11 +10,13 @@
  * A concurrent write that used the old layout notices the new epoch when it commits, and checks its placement again.
  * Two nodes may move the same partition at the same time; that only wastes work.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone, eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { repairMemory } from '../../base/memory-needs.ts';
 import { MiB } from '../../base/units.ts';
 import { changePlacement } from '../catalog/placement.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
@@ -57,7 +59,7 @@ const commitEveryMs = 10_000;
 /** The work for one volume. It keeps a disk busy while blocks are read, but leaves room for clients. */
 const perVolume = { partitions: 4, blocks: repairBounds.atOnce, bytes: 25 * MiB };
 /** The blocks of all volumes together get at least this much memory. */
-const minMemoryBytes = 128 * MiB;
+const minMemoryBytes = repairMemory.minMoveBytes;
 const unlimited = Number.MAX_SAFE_INTEGER;
 
 /** Whether this process has moves to make. */

@@ -4,11 +4,13 @@
  * copy that is not known to be damaged. Every copy that counts is fenced as a put would fence it, so that no delete
  * that was decided earlier can remove it afterwards.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { repairMemory } from '../../base/memory-needs.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
@@ -27,7 +29,7 @@ export type RepairContext = {
 };
 
 /** The number of blocks that are repaired at the same time for each disk, and the memory that all disks share. */
-export const repairBounds = { atOnce: 8, maxBytes: 64 * 2 ** 20 };
+export const repairBounds = { atOnce: 8, maxBytes: repairMemory.minQueueBytes };
 
 export type RepairOptions = CallOptions & {
   /** Read and verify existing copies. Otherwise a copy counts if the volume has it. */

@@ -46,6 +46,8 @@ export type RegisteredVolume = {
   isLowOnSpace?: boolean | undefined;
   /** How long the last check took. Only volumes in storage engines have it. */
   checkMs?: number;
+  /** The memory that the volume's index took when it last answered `status`. */
+  indexBytes?: number | undefined;
   /** At the last check, the volume had no space for a full block. */
   isFull: boolean;
 };

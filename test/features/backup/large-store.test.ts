@@ -1,23 +1,29 @@
 /** The cost of backups, and what they do on a store that is large and busy. */
+
 import { globSync, writeFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { Repositories } from '../../../src/features/backup/service/repositories.ts';
 import type { Progress } from '../../../src/features/backup/snapshot.ts';
 import { drillPositionCodec, verifySnapshot } from '../../../src/features/backup/verify.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { keyOf } from '../../../src/store/catalog/codec/keys.ts';
 import { trimChanges } from '../../../src/store/catalog/cursors.ts';
 import { JobPosition } from '../../../src/store/catalog/job-positions.ts';
-import { allVersions } from '../../../src/store/catalog/records/version.ts';
+import { requestQuota } from '../../../src/store/catalog/quotas.ts';
+import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
+import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { withFailingCalls } from '../../support/failing-calls.ts';
-import { Backups, stateOf, withHook } from './in-memory.ts';
+import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
 /** With these limits, every store counts as large. */
-const large = { scope: 'store', limits: { largeVersions: 0, checkedBytes: 1, followEveryMs: 0 } } as const;
+const large = { scope: 'store', limits: { largeVersions: 0, followEveryMs: 0 } } as const;
 
 async function startWith(objects: number, bytes = 100): Promise<Backups> {
   const backups = await Backups.start();
@@ -54,7 +60,8 @@ test('an increment reads only the changes, although the log is trimmed, and has 
     segmentReads = 0;
     const totals = { versions: 20 - round, bytes: 2900 - 100 * round };
     expect(await backUpCounting(backups, repository)).toMatchObject({ ...totals, scanned: 0, confirmations: 0 });
-    expect(segmentReads).toBe(2);
+    // The earlier segments are checked once, and only the new one is read for the totals.
+    expect(segmentReads).toBe(round + 1);
   }
 });
 
@@ -165,4 +172,45 @@ test('an interrupted drill continues with the packs that it has not read', async
   await expect(verifySnapshot(backups.repository, snapshot, { ...options, onProgress })).rejects.toThrow('stopping');
   expect((await verifySnapshot(backups.repository, snapshot, options)).readBytes).toBeLessThan(200_000);
   expect((await verifySnapshot(backups.repository, snapshot, options)).readBytes).toBeGreaterThan(600_000);
+});
+
+async function flipByte({ files }: Backups, name: string, at: number): Promise<void> {
+  const file = present(await files.get(name, undefined, {}), name);
+  await files.put(name, [file.with(at, (file[at] ?? 0) ^ 1)], {});
+}
+
+test('a backup does not build on a damaged segment, wherever that is in a large catalog', async () => {
+  const backups = await startWith(0);
+  const { kv } = backups.storage;
+  for (let at = 0; at < 54; at++)
+    await kv.commit({ put: [{ key: keyOf('accessKey', Uint8Array.of(at)), value: new Uint8Array(400_000) }] });
+  const { segments } = await backups.backUp();
+  for (const copy of [1, 2]) await flipByte(backups, `catalog/${segments.at(-1)}.${copy}`, 20);
+  expect((await backups.restore(await backUpCounting(backups))).report.buckets).toEqual(['runs']);
+});
+
+test('the next backup stores a manifest again that pruning has found damaged', async () => {
+  const backups = await startWith(1, 5000);
+  await backups.backUp();
+  const [version] = await collectRecords(backups.storage.kv, versionCodec, allVersions);
+  for (const { pack, at } of backups.repository.index.find(present(version?.manifest?.name, 'the manifest')))
+    await flipByte(backups, `packs/${pack.id}`, pack.start + at);
+  await expect(backups.prune()).rejects.toMatchObject({ code: 'format.damaged' });
+  expect((await backups.restore(await backups.backUp())).report).toMatchObject({ restored: 1, damage: [] });
+});
+
+test('a restore sets a quota that was still pending', async () => {
+  const backups = await startWith(1);
+  expect(await requestQuota(backups.storage.kv, 'runs', 1000, { clock: systemClock })).toBe('pending');
+  const { storage } = await backups.restore(await backups.backUp());
+  expect((await findBucket(storage.kv, 'runs')).record.quotaBytes).toBe(1000);
+});
+
+test('a restore stays unfinished after a failover, even if none of its calls has failed', async () => {
+  const [backups, { context }] = [await startWith(1), await startStore()];
+  const { kv, calls } = withFailingCalls(context.kv, () => false);
+  const status = async () => ({ ...(await kv.status()), incarnation: calls.commit < 2 ? 'old' : 'new' });
+  const restoring = restoreObjects(backups.open(), await backups.backUp(), { ...context, kv: { ...kv, status } }, {});
+  await expect(restoring).rejects.toThrow('failed over');
+  expect((await findBucket(kv, 'runs')).record.restore).toMatchObject({ isNew: true });
 });

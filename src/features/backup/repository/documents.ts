@@ -25,6 +25,8 @@ export type Folder = 'snapshots' | 'catalog' | 'retired';
 /** `content` is undefined if no copy is intact. `isForeign` means that the file was written with another key. */
 export type Reading = { readonly content?: Uint8Array; readonly damaged: string[]; readonly isForeign?: boolean };
 
+type ReadOptions = CallOptions & { readonly checksAll?: boolean };
+
 export class Documents {
   readonly #files: RepositoryFiles;
   readonly #keys: Keys;
@@ -45,10 +47,19 @@ export class Documents {
   }
 
   /** Reads the second copy only if the first is damaged, or with `checksAll`. Rejects if a read error hides it. */
-  async read(
-    name: string,
-    { checksAll, ...options }: CallOptions & { readonly checksAll?: boolean },
-  ): Promise<Reading> {
+  async read(name: string, options: ReadOptions): Promise<Reading> {
+    const reading = await this.#readCompressed(name, options);
+    if (reading.content === undefined) return reading;
+    const content = await promisify(inflateRaw)(reading.content);
+    return { ...reading, content: new Uint8Array(content.buffer, content.byteOffset, content.byteLength) };
+  }
+
+  /** Whether `read` would find the content. Checking the seal is enough, so nothing is decompressed. */
+  async isIntact(name: string, options: CallOptions): Promise<boolean> {
+    return (await this.#readCompressed(name, options)).content !== undefined;
+  }
+
+  async #readCompressed(name: string, { checksAll, ...options }: ReadOptions): Promise<Reading> {
     let compressed: Uint8Array | undefined;
     const damaged: string[] = [];
     const headers: Uint8Array[] = [];
@@ -63,8 +74,7 @@ export class Documents {
     }
     if (compressed === undefined && errors.length > 0) throw errors[0];
     if (compressed === undefined) return { damaged, isForeign: this.#isForeign(name, headers) };
-    const content = await promisify(inflateRaw)(compressed);
-    return { content: new Uint8Array(content.buffer, content.byteOffset, content.byteLength), damaged };
+    return { content: compressed, damaged };
   }
 
   /** A copy that the repository cannot read counts as missing, and its error is added to `errors`. */

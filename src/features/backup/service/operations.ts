@@ -195,8 +195,10 @@ class Run {
     const { stamps } = parts.context;
     this.#started = { goodAtMs: stamps.nowMs(), goodEarlierMs: stamps.passedMs() };
     this.#signal = signal;
+    const beganMs = parts.clock.monotonicMs();
     this.#record = (outcome) => {
-      const ended = { endedAtMs: stamps.nowMs(), unreadable: 0, examples: undefined };
+      const tookMs = Math.floor(parts.clock.monotonicMs() - beganMs);
+      const ended = { endedAtMs: stamps.nowMs(), tookMs, unreadable: 0, examples: undefined };
       return changeRun(parts, { ...subject, change: (run) => ({ ...run, ...ended, ...outcome(run) }) }, { signal });
     };
   }

@@ -64,6 +64,9 @@ test.for(['hourly', '61 * * * *', '0 0 30 2 *', '2030-01-01T10:00:00', ''])('"%s
 });
 
 test('pruning follows every backup, unless it takes long', () => {
-  expect(isPruningDue({ ...good, endedAtMs: good.goodAtMs + 30_000 }, at('02T10:01'))).toBe(true);
-  expect(['02T14:00', '02T15:00'].map((time) => isPruningDue(good, at(time)))).toEqual([false, true]);
+  expect(isPruningDue({ ...good, tookMs: 30_000 }, at('02T10:06'))).toBe(true);
+  const slow = { ...good, tookMs: 300_000 };
+  expect(['02T14:00', '02T15:00'].map((time) => isPruningDue(slow, at(time)))).toEqual([false, true]);
+  const failed = { ...good, tookMs: 3_600_000, error: 'damaged' };
+  expect(['03T10:00', '03T11:00'].map((time) => isPruningDue(failed, at(time)))).toEqual([false, true]);
 });

@@ -2,8 +2,10 @@
  * Decides when backups and drills run. The decisions depend only on the results in the catalog, so any node can take
  * over, and a run that was missed while the store was down is due as soon as it is up again.
  */
+
 import { maxNodeSkewMs } from '../../../base/clock.ts';
 import { nextInSchedule } from '../../../base/config/backup-options.ts';
+import { dayMs } from '../../../base/units.ts';
 import type { BackupRun } from '../../../store/catalog/records/backup-run.ts';
 
 const minuteMs = 60_000;
@@ -11,7 +13,7 @@ const minuteMs = 60_000;
 const usualSkewMs = 5_000;
 const retryMs = 10 * minuteMs;
 const pausePerPruningTime = 50;
-const maxPruningPauseMs = 7 * 24 * 60 * minuteMs;
+const maxPruningPauseMs = { afterSuccess: 7 * dayMs, afterFailure: dayMs };
 const [minGraceMs, maxGraceMs] = [10 * minuteMs, 24 * 60 * minuteMs];
 
 /**
@@ -61,12 +63,12 @@ export function drillDueMs(schedule: string, drill: BackupRun, { goodAtMs }: Bac
   return goodAtMs >= endedAtMs ? goodAtMs : nextInSchedule(schedule, endedAtMs);
 }
 
-/** Pruning reads all kept snapshots. If that takes long, it follows only some backups, but at least one each week. */
+/** No backup runs during a pruning. So one that takes long follows only some backups, even if it has failed. */
 export function isPruningDue(last: BackupRun | undefined, nowMs: number): boolean {
-  if (last?.goodAtMs === undefined || last.endedAtMs === undefined || last.error !== undefined) return true;
-  const tookMs = last.endedAtMs - last.goodAtMs;
-  if (tookMs < minuteMs || nowMs < last.endedAtMs) return true;
-  return nowMs - last.endedAtMs >= Math.min(maxPruningPauseMs, pausePerPruningTime * tookMs);
+  const { endedAtMs, tookMs = 0, error } = last ?? {};
+  if (endedAtMs === undefined || tookMs < minuteMs || nowMs < endedAtMs) return true;
+  const maxPauseMs = maxPruningPauseMs[error === undefined ? 'afterSuccess' : 'afterFailure'];
+  return nowMs - endedAtMs >= Math.min(maxPauseMs, pausePerPruningTime * tookMs);
 }
 
 /** Whether a run was due and has not succeeded within one more period, which counts as 10 minutes to one day. */

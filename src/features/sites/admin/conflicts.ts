@@ -103,7 +103,7 @@ export class ConflictCounter {
   #restUntilMs = 0;
 
   constructor({ kv, buckets }: Pick<ObjectContext, 'kv' | 'buckets'>, clock: Clock) {
-    this.#kv = withRetriedReads(kv, clock);
+    this.#kv = kv;
     this.#buckets = buckets;
     this.#clock = clock;
   }
@@ -148,7 +148,7 @@ export class ConflictCounter {
 
   async #advance(bucket: BucketRecord, tally: Tally, untilMs: number): Promise<void> {
     if (tally.scan === undefined) tally.found = 0;
-    tally.scan ??= scanForConflicts(this.#kv, bucket, { signal: this.#stopping.signal });
+    tally.scan ??= scanForConflicts(withRetriedReads(this.#kv, this.#clock), bucket, { signal: this.#stopping.signal });
     do {
       const { done, value } = await tally.scan.next();
       if (done === true) {

@@ -24,6 +24,8 @@ const runFields = {
   neededKeys: optional(10, listField(textField)),
   /** The commands that `error` recommends. They come from `details.commands` of the error. */
   commands: optional(11, listField(textField)),
+  /** How long the last run took, even if it failed. */
+  tookMs: optional(12, uintField),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';

@@ -87,7 +87,9 @@ const earlyPartsMs = 24 * 60 * 60 * 1000;
 const maxOrphansPerPass = 100_000;
 
 export class Collector {
-  readonly #options: CollectorOptions;
+  readonly #catalog: CollectorOptions['kv'];
+  /** Each pass puts its own view of the catalog here. */
+  #options: CollectorOptions;
   #passes = 0;
   /**
    * Blocks that were in the trash at this barrier may be purged once it is passed, if a later scan finds no reference.
@@ -101,7 +103,8 @@ export class Collector {
   #blocks = 0;
 
   constructor(options: CollectorOptions) {
-    this.#options = { ...options, kv: withRetriedReads(options.kv, options.clock) };
+    this.#catalog = options.kv;
+    this.#options = options;
   }
 
   /** The size of a bucket as of the last pass. Undefined before the first pass, or if the bucket had no objects. */
@@ -130,6 +133,7 @@ export class Collector {
    */
   async collect(options: CollectOptions = {}): Promise<CollectionReport> {
     const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut, onProgress } = options;
+    this.#options = { ...this.#options, kv: withRetriedReads(this.#catalog, this.#options.clock) };
     const parts = { ...this.#options, onProgress };
     const call = { signal };
     const { kv, inventory, clock, writes } = this.#options;

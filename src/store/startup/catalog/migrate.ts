@@ -28,6 +28,7 @@ import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
+import { withRetriedReads } from '../../kv/retried-reads.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import { withoutSecrets } from './catalog-url.ts';
 import { databaseExists } from './database.ts';
@@ -149,10 +150,14 @@ export async function compareWith(url: string, store: Omit<Migration, 'from' | '
 export async function copyUntilEqual(from: Kv, to: Kv, job: JobControl): Promise<void> {
   const options = { signal: job.signal, clock: systemClock, onProgress: (entries: number) => job.advance(entries) };
   const confirmSource = await beginReads(from, job);
+  // A failover of the target may lose records that the last round has already compared.
+  const { requireSameIncarnation } = withRetriedReads(to, systemClock);
+  await requireSameIncarnation(job);
   for (let rounds = 0; (await copyCatalog(from, to, options)) > 0; rounds++) {
     if (rounds === 3) throw new CopysetError('conflict', 'the catalog changes while it is copied: stop all servers');
   }
   await confirmSource();
+  await requireSameIncarnation(job);
 }
 
 function openLocal({ store, folder }: Pick<Migration, 'store' | 'folder'>): Promise<ExclusiveCatalog> {

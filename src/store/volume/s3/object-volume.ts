@@ -233,7 +233,7 @@ export class ObjectVolume implements Volume {
         this.#liveBytes = liveBytes;
         this.#isCounted = true;
       } catch (error) {
-        // The endpoint failed, so wait and count again.
+        // The endpoint failed, so wait and continue the count.
         throwIfBug(error);
         await clock.sleep(countAgainMs, { signal }).catch(throwIfBug);
       }

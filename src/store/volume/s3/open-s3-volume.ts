@@ -171,7 +171,7 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
       countIn(place, blocksFolder, { ...options, known, maxPages: 1 }),
       LateDeletes.open({ place, owner, clock, random }, options),
     ]);
-    const countAll = (call: CallOptions) => countBlocks(place, known, call);
+    const countAll = blockCounter(place, known);
     const openObjects = () =>
       new ObjectVolume({ ...shared, place, target, count, countAll, known, lateDeletes, limits });
     if (!hasPacks) return openObjects();
@@ -213,15 +213,23 @@ const listingsAtOnce = 16;
 /** One listing covers all partitions whose numbers differ only in the last hex digit. */
 const partitionsPerListing = 16;
 
-/** Counts the blocks with parallel listings, because S3 has no request that counts objects. */
-async function countBlocks(place: VolumePlace, known: KnownBlocks, options: CallOptions): Promise<BlockCount> {
+/**
+ * Returns a function that counts the blocks with parallel listings, because S3 has no request that counts objects.
+ * After an error, its next call skips the listings that were complete.
+ */
+function blockCounter(place: VolumePlace, known: KnownBlocks): (options: CallOptions) => Promise<BlockCount> {
   const folders = Array.from({ length: partitionCount / partitionsPerListing }, (_, at) =>
     partitionFolder(at * partitionsPerListing).slice(0, -2),
   );
-  const counts = await mapBounded(folders, listingsAtOnce, (folder) => countIn(place, folder, { ...options, known }));
-  return {
-    blocks: counts.reduce((sum, { blocks }) => sum + blocks, 0),
-    liveBytes: counts.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
+  const counts = new Map<string, BlockCount>();
+  return async (options) => {
+    await mapBounded(folders, listingsAtOnce, async (folder) => {
+      if (!counts.has(folder)) counts.set(folder, await countIn(place, folder, { ...options, known }));
+    });
+    return {
+      blocks: counts.values().reduce((sum, { blocks }) => sum + blocks, 0),
+      liveBytes: counts.values().reduce((sum, { liveBytes }) => sum + liveBytes, 0),
+    };
   };
 }
 

@@ -4,7 +4,7 @@ import { withoutConditions } from '../../../../test/support/heedless-s3.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
-import { systemClock } from '../../../base/clock.ts';
+import { type Clock, systemClock } from '../../../base/clock.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client, S3ClientOptions } from '../../../clients/s3/client.ts';
@@ -91,12 +91,20 @@ describe('an S3 volume with an object for each block', () => {
 
   const objectOf = ({ address }: SealedBlock) => ({ bucket: 'bucket', key: place.prefix + blockObject(address) });
 
-  test('can be opened again with its blocks', async () => {
+  test('can be opened again with its blocks, whose count continues after an error', async () => {
     for (let number = 0; number < 1100; number++) await volume.put(blockOf(number, 10));
     await volume.close();
-    const again = await open(placeOf(newClient(), place.prefix), { volumeId: volume.id, limits: unpacked });
+    const listings = (folder: string) => new RegExp(`blocks%2F${folder}(&|$)`);
+    proxy.next(patient.maxAttempts, 'throttle', ({ target }) => listings('3f').test(target));
+    const clock: Clock = { ...systemClock, sleep: (ms, call) => systemClock.sleep(Math.min(ms, 200), call) };
+    const client = unruly({ limits: patient });
+    const again = await open(placeOf(client, place.prefix), { volumeId: volume.id, limits: unpacked, clock });
     const all = { blocks: 1100, liveBytes: 1100 * storedBytesOf(10) };
-    await vi.waitFor(async () => expect(await again.usage()).toMatchObject(all), 10_000); // it counts while it is used
+    await vi.waitFor(async () => expect(await again.usage()).toMatchObject(all), 20_000); // it counts while it is used
+    const asked = ['00', '3f'].map(
+      (folder) => proxy.asked.filter(({ target }) => listings(folder).test(target)).length,
+    );
+    expect(asked).toEqual([1, patient.maxAttempts + 1]);
     expect(again.identity).toEqual(volume.identity);
     await again.close();
   });
