@@ -41,9 +41,9 @@ export type Libc = {
   changeOf(fd: number): string | undefined;
   /**
    * Returns `device:inode` for the file at this path, or undefined if the kernel cannot resolve the path from its
-   * caches (openat2(2) with RESOLVE_CACHED, Linux 5.12).
+   * caches (openat2(2) with RESOLVE_CACHED, Linux 5.12) or the file is shorter than `minBytes`.
    */
-  cachedIdentity(path: string): string | undefined;
+  cachedIdentity(path: string, minBytes?: number): string | undefined;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
   /** The memory address of `bytes`. It never changes. */
@@ -188,12 +188,12 @@ function bindFileStatus(lib: ReturnType<Koffi['load']>): Pick<Libc, 'changeOf' |
       const [seconds, bytes] = [file.readBigInt64LE(statxAt.changedSeconds), file.readBigUInt64LE(statxAt.size)];
       return `${seconds}.${file.readUInt32LE(statxAt.changedNanoseconds)}.${bytes}`;
     },
-    cachedIdentity(path) {
+    cachedIdentity(path, minBytes = 0) {
       const fd = openat2(openat2Call, currentDirectory, path, openCachedPath, openCachedPath.byteLength);
       if (fd < 0) return undefined;
-      const result = statx(fd, '', flags, statxMask.inode, file);
+      const result = statx(fd, '', flags, statxMask.inode | statxMask.size, file);
       close(fd);
-      if (result !== 0) return undefined;
+      if (result !== 0 || file.readBigUInt64LE(statxAt.size) < minBytes) return undefined;
       const [major, minor] = [file.readUInt32LE(statxAt.major), file.readUInt32LE(statxAt.minor)];
       const device = (minor >>> 8) * 2 ** 20 + major * 2 ** 8 + (minor & 0xff); // as in stat(2)
       return `${device}:${file.readBigUInt64LE(statxAt.inode)}`;

@@ -70,7 +70,7 @@ export function interceptCalls(disk: Disk, calls: Interceptor): Disk {
       return openAbortable(() => calls.run(mode === 'read' ? 'lookups' : 'writes', open), options);
     },
     stat: (path, options) => calls.run('lookups', () => disk.stat(path), options),
-    cachedIdentity: (path) => disk.cachedIdentity?.(path),
+    cachedIdentity: (path, minBytes) => disk.cachedIdentity?.(path, minBytes),
     list: (path, options) => calls.run('lookups', () => disk.list(path), options),
     makeDirectory: (path, options) => calls.run('writes', () => disk.makeDirectory(path), options),
     rename: (from, to, options) => calls.run('writes', () => disk.rename(from, to), options),

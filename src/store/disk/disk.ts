@@ -96,8 +96,8 @@ export type Disk = {
   open(path: string, mode: OpenMode, options?: OpenOptions): Promise<DiskFile>;
   /** Undefined if the path does not exist. */
   stat(path: string, options?: CallOptions): Promise<DiskEntry | undefined>;
-  /** The identity that `stat` would return, if it is known without device access. Otherwise undefined. */
-  cachedIdentity?(path: string): string | undefined;
+  /** The identity that `stat` would return, if it is known without device access and the file has `minBytes`. */
+  cachedIdentity?(path: string, minBytes?: number): string | undefined;
   /** The names in the directory, sorted by their UTF-8 bytes. */
   list(path: string, options?: CallOptions): Promise<string[]>;
   /**

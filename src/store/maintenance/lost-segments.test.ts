@@ -65,7 +65,17 @@ async function start() {
     await processRepairQueue(storage.repair, async () => undefined);
     for (const block of blocks) await readWholeBlock(volume(), block);
   };
-  return { storage, blocks, volume, restart, watch, expectRepair, disk: () => disk, positions: () => positions };
+  return {
+    storage,
+    blocks,
+    volume,
+    restart,
+    watch,
+    expectRepair,
+    newPositions,
+    disk: () => disk,
+    positions: () => positions,
+  };
 }
 
 const harms = {
@@ -128,4 +138,13 @@ test.each([0, 1])('a volume that stays open is not distrusted for its deletes, a
   await deleteBlock(site.volume(), present(site.blocks[0], 'a block'));
   await site.positions().opened([site.volume()]);
   expect(site.positions().restored).toEqual([]);
+});
+
+test('the next run distrusts a volume that stays open only until its loss was compared', async () => {
+  const site = await start();
+  await harms.deleted(site.disk(), segmentPath(1));
+  await site.watch();
+  await expect.poll(() => site.newPositions().restored, { interval: 1 }).toHaveLength(1);
+  await site.expectRepair();
+  expect(site.newPositions().restored).toEqual([]);
 });

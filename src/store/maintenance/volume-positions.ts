@@ -97,6 +97,8 @@ const catalogCheckPauseMs = 10 * 60_000;
  * restarts. It then reports its losses itself, and after its writes it could not compute an earlier fingerprint.
  */
 const trustedContents = new WeakSet<VolumeContents>();
+/** For each open volume, the number of its losses whose comparison has ended. The next run handles only the others. */
+const settledLosses = new WeakMap<VolumeContents, number>();
 
 export class VolumePositions {
   readonly #options: VolumePositionsOptions;
@@ -186,9 +188,10 @@ export class VolumePositions {
   }
 
   #withNewLosses(): Volume[] {
+    const handled = (contents: VolumeContents) => this.#handledLosses.get(contents) ?? settledLosses.get(contents) ?? 0;
     return this.#options.storage.registry
       .local()
-      .filter(({ contents }) => contents !== undefined && contents.losses > (this.#handledLosses.get(contents) ?? 0));
+      .filter(({ contents }) => contents !== undefined && contents.losses > handled(contents));
   }
 
   /** Schedules the comparison of a volume that has lost blocks while it was open. */
@@ -271,7 +274,10 @@ export class VolumePositions {
       .filter(
         ({ id, position, contents }) => (position ?? contents) !== undefined && isChecked(id) && !restored.includes(id),
       );
-    for (const { contents } of volumes) if (contents !== undefined) trustedContents.add(contents);
+    for (const contents of volumes.flatMap((volume) => volume.contents ?? [])) {
+      trustedContents.add(contents);
+      settledLosses.set(contents, contents.losses);
+    }
     const positions = volumes.map((volume) => ({
       ...positionOf(volume, status),
       journalRevision: journals.get(volume.id),

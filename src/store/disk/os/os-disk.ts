@@ -63,8 +63,8 @@ class OsDisk implements Disk {
     return this.#call('stat', path, statEntry, options);
   }
 
-  cachedIdentity(path: string): string | undefined {
-    return libc?.cachedIdentity(absolutePath(this.root, path));
+  cachedIdentity(path: string, minBytes?: number): string | undefined {
+    return libc?.cachedIdentity(absolutePath(this.root, path), minBytes);
   }
 
   list(path: string, options?: CallOptions): Promise<string[]> {

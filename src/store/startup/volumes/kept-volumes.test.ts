@@ -1,4 +1,4 @@
-import { cp, mkdtemp, rename, rm } from 'node:fs/promises';
+import { cp, mkdtemp, rename, rm, truncate } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -10,6 +10,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { segmentPath } from '../../volume/file/paths.ts';
 import { sealBlock } from '../../volume/stored-form.ts';
 import { KeptVolumes } from './kept-volumes.ts';
 import { createVolume, isUnlocked, openVolume } from './volumes.ts';
@@ -55,6 +56,15 @@ describe.skipIf(process.platform !== 'linux')('a volume that is kept open, on Li
     await cp(`${path}-old`, path, { recursive: true });
     const second = await open();
     expect(await second.put(block)).toBe('present');
+    await second.close();
+  });
+
+  test.each(['put', 'stat'])('notices in a %s that the segment was truncated', async (call) => {
+    const { path, open } = await afterFirstRun();
+    await truncate(join(path, segmentPath(1)), 100);
+    const second = await open();
+    const answer = await (call === 'put' ? second.put(block) : second.stat(block.address));
+    expect([answer, second.contents?.losses]).toEqual([call === 'put' ? 'stored' : undefined, 1]);
     await second.close();
   });
 

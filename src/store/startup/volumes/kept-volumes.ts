@@ -5,6 +5,8 @@
  * - The volume is checked, and the catalog is asked whether it may be taken.
  * - The previous run can no longer call it, and that run's delete tokens are void.
  * - The damage that the driver has found is reported again.
+ *
+ * Lost segments are noticed as in any open volume: by the calls that rely on them, and by the driver's regular watch.
  */
 import { realpath } from 'node:fs/promises';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';

@@ -173,7 +173,10 @@ export class AppendLog {
 
   /** Call this if another program has truncated a segment. Nothing more is appended to it. */
   segmentCut(segment: number, bytes: number): Promise<void> {
-    return this.#runExclusive(() => this.#lose(segment, bytes));
+    return this.#runExclusive(async () => {
+      // Many callers may notice the same cut, and each would scan the whole index.
+      if (bytes < (this.#parts.ledger.segment(segment)?.bytes ?? 0)) await this.#lose(segment, bytes);
+    });
   }
 
   /** Call this regularly. After a crash, a damaged block is kept only if it is known to have been complete. */

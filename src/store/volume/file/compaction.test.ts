@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest';
+import { withFiles } from '../../../../test/support/changed-disk.ts';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { frameBytesOf, frameHeaderBytes, segmentHeaderBytes } from '../segment/format.ts';
@@ -340,4 +342,35 @@ describe('compaction with direct I/O', () => {
     await tight.compact();
     expect(await trial.files()).toEqual(files);
   });
+});
+
+test.each([1, 2])('%i bad reads during a compaction do not destroy an intact block', async (badReads) => {
+  const trial = await Trial.create(limits);
+  let left = badReads;
+  trial.disk = withFiles(trial.disk, (file) => ({
+    read: async (into, position) => {
+      const bytes = await file.read(into, position);
+      if (position === positionOf(0) + frameHeaderBytes && left > 0) into.fill(left--, 500, 510);
+      return bytes;
+    },
+  }));
+  const [volume, blocks] = [await trial.open(), blocksOf(10)];
+  await putInOrder(volume, blocks);
+  await deleteAll(volume, blocks.slice(1));
+  await volume.compact();
+  expect([left, await readable(volume, blocks)]).toEqual([0, [0]]);
+});
+
+test('a put fails at once if a quota refuses it although the disk shows room', async () => {
+  const trial = await Trial.create({}, new MemoryDisk({ direct: true }));
+  let refusals = 0;
+  trial.disk = withFiles(trial.disk, (file) => ({
+    write: async (pieces, position) => {
+      if (position > 0 && ++refusals < 10) throw new CopysetError('disk.full', 'the quota is exceeded');
+      await file.write(pieces, position);
+    },
+  }));
+  const volume = await trial.open();
+  await expect(volume.put(blockOf(0))).rejects.toMatchObject({ code: 'disk.full' });
+  expect(refusals).toBe(1);
 });

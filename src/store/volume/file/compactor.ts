@@ -7,13 +7,13 @@
  * the file system, so that a large delete or a conversion shows there. As the disk fills, segments with ever less
  * garbage are compacted, ever faster, and in the end puts wait. See docs/decisions/large-volumes.md.
  *
- * A block that fails verification is reported, and copied as it is, with its old checksums: its intact chunks may be
+ * A block that fails verification twice is reported, and copied as it is, with its checksums: its intact chunks may be
  * needed to restore it. If a frame is unreadable, its segment stays until repair has replaced the block.
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
-import { emptyBytes } from '../../../base/bytes.ts';
+import { alignUp, emptyBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
@@ -25,6 +25,7 @@ import {
   frameHeaderBytes,
   recordBytes,
   recordsIn,
+  segmentHeaderBytes,
   sequenceAt,
 } from '../segment/format.ts';
 import {
@@ -77,6 +78,8 @@ export type CompactorParts = {
   readonly onDamage: (address: BlockAddress) => void;
   readonly onProblem: (error: CopysetError) => void;
 };
+
+type ReadFrame = { readonly stored: Uint8Array; readonly isWhole: boolean };
 
 /** The maximum number of frames in a batch. It matters for tombstones, which are too small to reach `batchBytes`. */
 const maxBatchFrames = 2048;
@@ -140,7 +143,7 @@ export class Compactor {
     return ledger.reclaimableBytes - failedBytes;
   }
 
-  /** The number of segments that were removed since the volume was opened. */
+  /** The number of non-empty segments that were removed since the volume was opened. */
   get removals(): number {
     return this.#removals;
   }
@@ -309,7 +312,7 @@ export class Compactor {
   }
 
   async #rewrite(segment: number): Promise<void> {
-    const { disk, identity, ledger, log } = this.#parts;
+    const { disk, identity, ledger, log, writer } = this.#parts;
     await log.seal(segment);
     const segmentBytes = ledger.segment(segment)?.bytes ?? 0;
     const { records } = await readSealed(disk, identity, { segment, segmentBytes });
@@ -321,8 +324,11 @@ export class Compactor {
     if (this.#hasCopiedDamage || holdsSequence(records, log.position)) await this.#savePosition();
     if (await this.#mayHaveUnknownFrames(segment)) return await this.#leaveForNextStart(segment);
     await this.#remove(segment);
-    this.#removals += 1;
-    this.#waiting.release(true);
+    // A refused put can leave an empty segment. If its removal counted as room, the put would be repeated forever.
+    if (segmentBytes > alignUp(segmentHeaderBytes, writer.alignBytes)) {
+      this.#removals += 1;
+      this.#waiting.release(true);
+    }
     await ledger.segmentRemoved(segment, recordsIn(records));
   }
 
@@ -382,7 +388,7 @@ export class Compactor {
 
   /** Reads everything before appending, so that the copies form one group with little padding. */
   async #copyBatch(file: DiskFile, batch: readonly Frame[]): Promise<void> {
-    const reads = await Promise.allSettled(batch.map((frame) => this.#read(file, frame)));
+    const reads = await Promise.allSettled(batch.map((frame) => this.#readVerified(file, frame)));
     const copies = batch.map((frame, at) => {
       const read = reads[at];
       return read?.status === 'fulfilled' ? this.#copy(frame, read.value) : Promise.reject(read?.reason);
@@ -390,10 +396,7 @@ export class Compactor {
     for (const copy of await Promise.allSettled(copies)) if (copy.status === 'rejected') throw copy.reason;
   }
 
-  async #copy(frame: Frame, stored: Uint8Array): Promise<void> {
-    const address = decodeAddress(frame.address);
-    const expected = { address, volumeId: this.#parts.identity.volumeId };
-    const isWhole = frame.kind === 'tombstone' || findDamage(stored, expected) === undefined;
+  async #copy(frame: Frame, { stored, isWhole }: ReadFrame): Promise<void> {
     if (!isWhole) {
       this.#hasCopiedDamage = true;
       if (this.#parts.ledger.isNeeded(frame)) this.#reportDamage(frame);
@@ -401,8 +404,21 @@ export class Compactor {
     await this.#parts.log.move(frame, stored);
   }
 
+  /** Damage counts only if two reads agree on it, because the copy of a bad read would replace an intact block. */
+  async #readVerified(file: DiskFile, frame: Frame): Promise<ReadFrame> {
+    if (frame.kind === 'tombstone') return { stored: emptyBytes, isWhole: true };
+    const { disk, identity } = this.#parts;
+    const expected = { address: decodeAddress(frame.address), volumeId: identity.volumeId };
+    const first = await this.#read(file, frame);
+    if (findDamage(first, expected) === undefined) return { stored: first, isWhole: true };
+    const stored = await this.#read(file, frame);
+    const isWhole = findDamage(stored, expected) === undefined;
+    if (isWhole || equalBytes(first, stored)) return { stored, isWhole };
+    this.#reportDamage(frame);
+    throw new CopysetError('disk.io', `two reads of ${disk.root}/${segmentPath(frame.segment)} differ; check the disk`);
+  }
+
   async #read(file: DiskFile, frame: Frame): Promise<Uint8Array> {
-    if (frame.kind === 'tombstone') return emptyBytes;
     const stored = new Uint8Array(frame.storedBytes);
     try {
       // If the file was cut short, the rest of the block is zeros and fails verification.

@@ -102,7 +102,7 @@ export class FileVolume implements Volume, PageCache {
 
   async #put(block: SealedBlock, options: PutOptions): Promise<'stored' | 'present'> {
     this.#admit(options);
-    const { ledger, log, guard, disk } = this.#parts;
+    const { ledger, log, guard } = this.#parts;
     const { address } = block;
     if (guard.retired !== undefined) throw guard.retired;
     this.#deleteGate.recordPut(address);
@@ -118,8 +118,7 @@ export class FileVolume implements Volume, PageCache {
         await raceAbort(log.put(block), options.signal);
         return 'stored';
       }
-      if (await guard.leadsTo(frame.segment, disk, options)) return 'present';
-      await this.#lose(frame, options);
+      if (await this.#confirm(frame, options)) return 'present';
     }
   }
 
@@ -172,8 +171,7 @@ export class FileVolume implements Volume, PageCache {
     const { guard, disk } = this.#parts;
     if (options.keep === true) await this.#keep(address, options);
     for (let frame = this.#find(address); frame !== undefined; frame = this.#find(address)) {
-      if (await guard.leadsTo(frame.segment, disk, options)) return statOf(frame);
-      await this.#lose(frame, options);
+      if (await this.#confirm(frame, options)) return statOf(frame);
     }
     await guard.check(disk, options);
     return undefined;
@@ -332,6 +330,14 @@ export class FileVolume implements Volume, PageCache {
     if (found === undefined || !isSameFrame(found, frame))
       throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
     return new Uint8Array(bytes.buffer, frameHeaderBytes, read - frameHeaderBytes);
+  }
+
+  /** Whether the frame's segment is in place and has its full length. If not, the ledger is corrected. */
+  async #confirm({ segment }: Frame, options: CallOptions): Promise<boolean> {
+    const { guard, disk, ledger, watch } = this.#parts;
+    if (await guard.leadsTo(segment, disk, options, ledger.segment(segment)?.bytes)) return true;
+    await raceAbort(watch.inspect(segment), options.signal);
+    return false;
   }
 
   /** Marks the segment of a frame as lost, unless a compaction moved the frame meanwhile. */

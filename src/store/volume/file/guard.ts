@@ -56,12 +56,12 @@ export class VolumeGuard {
     if (entry?.identity !== this.#identity) throw volumeGone(disk.root);
   }
 
-  /** Whether the segment's path still leads to the opened file. If it does not, this method also runs `check`. */
-  async leadsTo(segment: number, disk: Disk, options?: CallOptions): Promise<boolean> {
+  /** Whether the segment's path still leads to the opened file, with at least `minBytes`. If not, `check` runs too. */
+  async leadsTo(segment: number, disk: Disk, options?: CallOptions, minBytes = 0): Promise<boolean> {
     const opened = this.#segments.get(segment);
-    if (opened !== undefined && disk.cachedIdentity?.(opened.path) === opened.identity) return true;
+    if (opened !== undefined && disk.cachedIdentity?.(opened.path, minBytes) === opened.identity) return true;
     const entry = opened && (await disk.stat(opened.path, options));
-    if (entry !== undefined && entry.identity === opened?.identity) return true;
+    if (entry !== undefined && entry.identity === opened?.identity && entry.bytes >= minBytes) return true;
     await this.check(disk, options);
     return false;
   }

@@ -63,11 +63,12 @@ export class SegmentWatch {
   async #round(): Promise<void> {
     const { ledger, log } = this.#parts;
     if (this.#left.length === 0) this.#left = ledger.segments.map(({ segment }) => segment);
-    for (const segment of this.#left.splice(-segmentsPerRound)) await this.#inspect(segment);
+    for (const segment of this.#left.splice(-segmentsPerRound)) await this.inspect(segment);
     await log.recordRecentFrames();
   }
 
-  async #inspect(segment: number): Promise<void> {
+  /** Gives up the blocks that the segment's file no longer has. */
+  async inspect(segment: number): Promise<void> {
     const { disk, ledger, guard, log } = this.#parts;
     const { bytes = 0, liveBytes = 0 } = ledger.segment(segment) ?? {};
     if (liveBytes === 0) return;
