@@ -4,7 +4,7 @@
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { afterTurn } from '../../base/clock.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 
 type PendingRead<Query, Answer> = { readonly query: Query; readonly settled: PromiseWithResolvers<Answer> };
 
@@ -45,13 +45,22 @@ export class GroupedReads<Query, Answer> {
 
   async #answer(group: readonly PendingRead<Query, Answer>[]): Promise<void> {
     this.#calls += 1;
+    await this.#settle(group);
+    this.#calls -= 1;
+    if (this.#waiting.size > 0) afterTurn(() => this.#send());
+  }
+
+  /** A group whose answer is too large is read in halves, so that no read fails because of the others. */
+  async #settle(group: readonly PendingRead<Query, Answer>[]): Promise<void> {
     try {
       const answers = await this.#read(group.map(({ query }) => query));
       for (const [at, { settled }] of group.entries()) settled.resolve(answers[at] as Answer);
     } catch (error) {
-      for (const { settled } of group) settled.reject(error);
+      if (group.length > 1 && isCopysetError(error, 'request.too_large')) {
+        const half = Math.ceil(group.length / 2);
+        await this.#settle(group.slice(0, half));
+        await this.#settle(group.slice(half));
+      } else for (const { settled } of group) settled.reject(error);
     }
-    this.#calls -= 1;
-    if (this.#waiting.size > 0) afterTurn(() => this.#send());
   }
 }

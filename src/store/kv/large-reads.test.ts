@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { GroupedReads } from './grouped-reads.ts';
 import { type Kv, withCommit } from './kv.ts';
@@ -74,4 +75,13 @@ test('small reads use eight calls at a time, and aborted ones are not sent', asy
   expect(sent).toHaveLength(16);
   answer.resolve();
   expect([await Promise.all(reads), sent]).toEqual([numbers, numbers]);
+});
+
+test('a read of a group fails for its size only if it is too large by itself', async () => {
+  const grouped = new GroupedReads(10, async (sizes: readonly number[]) => {
+    if (sizes.reduce((sum, size) => sum + size) > 10) throw new CopysetError('request.too_large', 'too large');
+    return sizes;
+  });
+  const reads = [1, 8, 11, 7, 6].map((size) => grouped.read(size, {}).catch(() => 'refused'));
+  expect(await Promise.all(reads)).toEqual([1, 8, 'refused', 7, 6]);
 });

@@ -105,6 +105,24 @@ describe.skipIf(missing !== undefined)('damage in PostgreSQL', () => {
     await expectReported(kv);
   });
 
+  test('a damaged key that sorts beyond a page of large records is not omitted', async () => {
+    const filled = await newStore();
+    for (let at = 10; at < 30; at++) await filled.commit({ put: [put(`key-${at}`, new Uint8Array(500_000))] });
+    await filled.close();
+    const kv = await reopenDamaged('entries', (image) => image.write('o', image.indexOf('key-11')));
+    await refused(kv.range({ from: utf8('k'), to: utf8('z'), limit: 1000 }), 'catalog.damaged');
+  });
+
+  test.each(['log_bytes', 'deleted_to'])('a flipped bit in %s does not affect trimming', async (column) => {
+    const kv = await newStore();
+    const before = await kv.status();
+    await sql(`UPDATE head SET ${column} = ${column} # (1::bigint << 45)`);
+    expect(await kv.status()).toEqual(before);
+    await kv.trim(2);
+    const left = await sql('SELECT deleted_to, log_bytes, (SELECT count(*) FROM log) FROM head');
+    expect(left).toEqual({ deleted_to: '2', log_bytes: '0', count: '0' });
+  });
+
   test('a zeroed page is noticed, although PostgreSQL takes it for an empty one', async () => {
     await expectReported(await withDamagedFile('entries', (image) => image.fill(0)));
   });

@@ -31,6 +31,13 @@ export type RangeRow = HeadRow & EntryRow & { readonly was_missed?: boolean | nu
 export const headColumn = 'CASE WHEN head.checksum = head.revision + head.trimmed_to THEN head.revision END AS head';
 export const entryColumns = 'key, value, CASE WHEN revision = revision_copy THEN revision END AS revision';
 
+/**
+ * These counters are stored twice, and the lesser copy counts until the next trim rewrites both. A value that is too
+ * low loses nothing, whereas one that is too high would stop all trimming, or cut off the readers of the log.
+ */
+const deletedTo = 'greatest(0, least(deleted_to, deleted_to_copy))';
+const logBytes = 'greatest(0, least(log_bytes, log_bytes_copy))';
+
 /** The row is found through its index, because a long transaction, such as a dump, leaves the table large for good. */
 export function headRow({ head }: Names): string {
   return `(SELECT * FROM ${head} WHERE id = 1) AS head`;
@@ -52,7 +59,8 @@ type Head = Required<Omit<KvStatus, 'incarnation'>> & {
 export async function readHead(session: Reader, names: Names): Promise<Head> {
   const [row] = await session.read<HeadRow & Record<'sum' | 'deleted_to' | 'log_bytes', string> & { file: number }>({
     name: 'status',
-    text: `SELECT ${headColumn}, trimmed_to, deleted_to, log_bytes, round(revision_sum) AS sum, (
+    text: `SELECT ${headColumn}, trimmed_to, ${deletedTo} AS deleted_to, ${logBytes} AS log_bytes,
+           round(revision_sum) AS sum, (
              SELECT pg_relation_filenode(indexrelid) FROM pg_index
              WHERE indrelid = ${pg.escapeLiteral(names.entries)}::regclass AND indisprimary
            ) AS file FROM ${headRow(names)}`,
@@ -90,7 +98,10 @@ export function boundedScan({ entries }: Names, { from, to, limit }: Record<'fro
           ) AS next WHERE ${lacksChecksums} AND key < ${to} AND (SELECT count(*) FROM page) < ${limit}`;
 }
 
-/** Selects a page and the row after it. PostgreSQL knows the length of a large value without reading the value. */
+/**
+ * Selects a page and the row after it. PostgreSQL knows the length of a large value without reading the value. The
+ * lengths are added in the order of the scan, because sorting could move a damaged key beyond the page, unverified.
+ */
 export function rangeStatement(names: Names, { from, to, limit }: RangeQuery): Statement {
   const scan =
     to === undefined
@@ -100,7 +111,7 @@ export function rangeStatement(names: Names, { from, to, limit }: RangeQuery): S
     name: `range ${to === undefined}`,
     text: `SELECT ${headColumn}, found.* FROM ${headRow(names)} LEFT JOIN (
              SELECT *, sum(length(key) + length(value) - ${checksumBytes})
-               OVER (ORDER BY key ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) >= ${maxPageBytes} AS is_beyond
+               OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) >= ${maxPageBytes} AS is_beyond
              FROM (${scan}) AS scanned
            ) AS found ON is_beyond IS NOT TRUE ORDER BY found.key`,
     values: [asBuffer(from), limit + 1, ...(to === undefined ? [] : [asBuffer(to)])],
@@ -139,14 +150,16 @@ function logPage({ log }: Names, condition: string, limit: string): string {
 /** Deletes a page of the changes in (after, upTo], and returns the revision up to which the log is deleted. */
 export async function deleteLogPage(session: Reader, names: Names, after: Revision, upTo: Revision): Promise<Revision> {
   const page = logPage(names, `revision > ${after} AND revision <= ${upTo}`, String(deletesPerStatement));
+  const end = `greatest(${deletedTo}, (TABLE last), ${after + 1})`;
+  const rest = `greatest(0, ${logBytes} - (SELECT coalesce(sum(bytes), 0) FROM deleted))`;
   const [row] = await session.read<{ deleted_to: string }>({
     text: `WITH last AS (
              SELECT least(max(revision), ${upTo}) FROM (${page}) AS page
            ), deleted AS (
              DELETE FROM ${names.log} WHERE revision > ${after} AND revision <= (TABLE last)
              RETURNING length(change) AS bytes
-           ) UPDATE ${names.head} SET deleted_to = greatest(deleted_to, (TABLE last), ${after + 1}),
-             log_bytes = greatest(0, log_bytes - (SELECT coalesce(sum(bytes), 0) FROM deleted))
+           ) UPDATE ${names.head} SET deleted_to = ${end}, deleted_to_copy = ${end},
+             log_bytes = ${rest}, log_bytes_copy = ${rest}
            WHERE id = 1 RETURNING deleted_to`,
   });
   return Number(row?.deleted_to);

@@ -95,7 +95,9 @@ function createTables({ schema, entries, log, head }: Names): string {
       revision_sum numeric NOT NULL,
       checksum bigint NOT NULL CHECK (checksum = revision + trimmed_to),
       deleted_to bigint NOT NULL DEFAULT 0,
-      log_bytes bigint NOT NULL DEFAULT 0
+      log_bytes bigint NOT NULL DEFAULT 0,
+      deleted_to_copy bigint NOT NULL DEFAULT 0,
+      log_bytes_copy bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 10);
     INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0, 0, 0)`;
 }
@@ -176,7 +178,8 @@ function createCommitBatch({ commitBatch, entries, log, head, varint }: Names): 
         RETURNING length(change) AS bytes
       ) UPDATE ${head}
         SET revision = newest, checksum = checksum + newest - revision, revision_sum = revision_sum + added,
-          log_bytes = log_bytes + (SELECT coalesce(sum(bytes), 0) FROM logged)
+          log_bytes = log_bytes + (SELECT coalesce(sum(bytes), 0) FROM logged),
+          log_bytes_copy = log_bytes_copy + (SELECT coalesce(sum(bytes), 0) FROM logged)
         WHERE id = 1;
       COMMIT;
     END`;
