@@ -13,7 +13,7 @@ tests:
       - { series: 'copyset_survivable_node_failures{job="copyset", operation="write"}', values: "0x120" }
       - { series: 'copyset_problems{job="copyset", instance="a"}', values: "0x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "0x120" }
-      - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "50x120" }
+      - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "10x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", volume="v1"}', values: "100x120" }
       - { series: 'copyset_journal_ok{job="copyset", volume="v1"}', values: "1x120" }
       - { series: 'copyset_space_left_seconds{job="copyset", instance="a"}', values: "1300000x120" }
@@ -170,8 +170,8 @@ tests:
       - { series: 'copyset_lost_objects{job="copyset", instance="b"}', values: "2x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "7x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="b"}', values: "7x120" }
-      - { series: 'copyset_volume_free_bytes{job="copyset", instance="a", volume="v1"}', values: "14x120" }
-      - { series: 'copyset_volume_free_bytes{job="copyset", instance="b", volume="v1"}', values: "14x120" }
+      - { series: 'copyset_volume_free_bytes{job="copyset", instance="a", volume="v1"}', values: "4x120" }
+      - { series: 'copyset_volume_free_bytes{job="copyset", instance="b", volume="v1"}', values: "4x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", instance="a", volume="v1"}', values: "100x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", instance="b", volume="v1"}', values: "100x120" }
       - { series: 'copyset_volume_scrubbed_timestamp_seconds{job="copyset", instance="a"}', values: "-2592001x120" }
@@ -472,7 +472,7 @@ tests:
       - { series: 'copyset_problems{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "7x120" }
       - { series: 'copyset_lost_objects{job="copyset", instance="a"}', values: "2x120" }
-      - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "14x120" }
+      - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "4x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", volume="v1"}', values: "100x120" }
       - { series: 'copyset_journal_ok{job="copyset", volume="v1"}', values: "0x120" }
       - { series: 'copyset_s3_requests_total{job="copyset", code="200"}', values: "0+90x120" }

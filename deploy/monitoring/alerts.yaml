@@ -390,7 +390,7 @@ groups:
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetconflicts
 
       - alert: CopysetVolumeNearlyFull
-        expr: min by (job, volume) (copyset_volume_free_bytes / copyset_volume_capacity_bytes) < 0.15
+        expr: min by (job, volume) (copyset_volume_free_bytes / copyset_volume_capacity_bytes) < 0.05
         for: 10m
         labels: { severity: warning }
         annotations:
