@@ -7,8 +7,10 @@ import { defineRecord, required } from '../catalog/codec/record.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
 import type { Kv } from '../kv/kv.ts';
 
-/** No scrub begins this soon after a start, unless the period is even shorter. Then no time needs to be stored. */
-const afterStartMs = 3_600_000;
+/** No scrub begins this soon after a start, unless the period is even shorter. */
+const afterStartMs = 600_000;
+/** With a period up to this, no time is stored, and each start begins a new period. */
+const shortPeriodMs = 3_600_000;
 const codec = defineRecord('time of a scrub', 1, { beganAtMs: required(1, uintField) });
 
 export class ScrubTimes {
@@ -20,7 +22,7 @@ export class ScrubTimes {
   constructor(job: string, { kv, clock }: { readonly kv: Kv; readonly clock: Clock }, periodMs: number) {
     this.#clock = clock;
     this.#periodMs = periodMs;
-    this.#last = periodMs > afterStartMs ? new JobPosition({ kv, clock }, { job, codec }) : undefined;
+    this.#last = periodMs > shortPeriodMs ? new JobPosition({ kv, clock }, { job, codec }) : undefined;
     this.#dueMs = clock.monotonicMs() + Math.min(afterStartMs, periodMs);
   }
 

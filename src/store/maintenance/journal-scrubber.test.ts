@@ -11,8 +11,7 @@ const periodMs = 2 * hourMs;
 const limits = { rotateBytes: 500, maintainIntervalMs: 2000, syncTimeoutMs: 500 };
 
 /** Three journals with some log files each, and a scrubber for them. */
-async function scrubber() {
-  const machine = new Machine(3, limits);
+async function scrubber(machine = new Machine(3, limits)) {
   const kv = await machine.open();
   for (let at = 0; at < 9; at++) await machine.put(kv, `key ${at}`);
   const lines: { readonly level: string; readonly message: string }[] = [];
@@ -42,7 +41,7 @@ async function scrubber() {
 
 test('the journals are read soon after a start, and then once per period', async () => {
   const { pass, paces, lines } = await scrubber();
-  await pass(hourMs - 1000);
+  await pass(600_000 - 1000);
   expect(paces).toHaveLength(0);
   await pass(2000);
   expect(paces).toEqual([8 * 2 ** 20]);
@@ -55,10 +54,21 @@ test('the journals are read soon after a start, and then once per period', async
 
 test('a server that restarts often scrubs once per period', async () => {
   const { start, pass, paces } = await scrubber();
-  for (const scrubs of [1, 1, 2, 2]) {
-    await pass(hourMs + 1000, start());
+  for (const scrubs of [1, 1, 1, 2, 2]) {
+    await pass(0.9 * hourMs, start());
     expect(paces).toHaveLength(scrubs);
   }
+});
+
+test('journals that a start has read only in part are scrubbed within seconds, and only once', async () => {
+  const machine = new Machine(3, { ...limits, startReadBytes: 500 });
+  const before = await machine.open();
+  for (let at = 0; at < 30; at++) await machine.put(before, `key ${at}`);
+  machine.crash();
+  const { pass, chosen } = await scrubber(machine);
+  await pass(10_000);
+  await pass(10_000);
+  expect(chosen).toEqual([machine.ids]);
 });
 
 test('damage is logged, counted and repaired, and only that journal is read again soon', async () => {

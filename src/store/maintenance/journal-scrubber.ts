@@ -23,10 +23,12 @@ export type JournalScrubberOptions = {
   readonly periodMs: number;
 };
 
-/**
- * This rate is too low to affect clients. Large journals are read faster, so that a scrub ends within half a period.
- */
+/** This rate is too low to affect clients. */
 const minBytesPerSecond = 8 * MiB;
+/** A restart repeats an unfinished scrub, so large journals are read within this time, or within half a period. */
+const maxScrubMs = 1_200_000;
+/** Journals that the start has read only in part are checked after this time. */
+const afterPartialReadMs = 10_000;
 /** The rate of a scrub that an operator has started and is waiting for. */
 const manualBytesPerSecond = 256 * MiB;
 /** Journals that were damaged or could not be read are checked again after this time. */
@@ -39,8 +41,8 @@ export class JournalScrubber {
   readonly #loggedDamage = new Map<VolumeId, Damage>();
   readonly #times: ScrubTimes;
   /** The journals to check again before the next full scrub. */
-  #toRecheck: readonly VolumeId[] = [];
-  #recheckAtMs = 0;
+  #toRecheck: readonly VolumeId[];
+  #recheckAtMs: number;
 
   constructor(options: JournalScrubberOptions) {
     this.#options = options;
@@ -49,6 +51,8 @@ export class JournalScrubber {
       'Number of scrubs that found damage in the journal.',
     );
     this.#times = new ScrubTimes('journal scrub', { kv: options.catalog.kv, clock: options.clock }, options.periodMs);
+    this.#toRecheck = options.catalog.journals().flatMap(({ id, wasReadInPart }) => (wasReadInPart ? id : []));
+    this.#recheckAtMs = options.clock.monotonicMs() + afterPartialReadMs;
   }
 
   /** Logs the progress of repairs, and scrubs when it is due. */
@@ -77,7 +81,7 @@ export class JournalScrubber {
   #pace(): number {
     const { catalog, periodMs } = this.#options;
     const bytes = catalog.journals().reduce((sum, journal) => sum + journal.bytes, 0);
-    return Math.max(minBytesPerSecond, (2 * bytes * 1000) / periodMs);
+    return Math.max(minBytesPerSecond, (bytes * 1000) / Math.min(maxScrubMs, periodMs / 2));
   }
 
   async #scrub(

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { keysOf, Machine, statesOf } from '../../../../test/simulation/journal/machine.ts';
+import { withFiles } from '../../../../test/support/changed-disk.ts';
 
 const limits = { syncTimeoutMs: 500, copyTimeoutMs: 2000, maintainIntervalMs: 100 };
 
@@ -42,6 +43,20 @@ describe('a change of the set', () => {
     const again = await machine.open();
     expect(await keysOf(again)).toEqual([...keys, 'with the last alone', 'without the first']);
     expect(again.journalStatus()).toMatchObject({ setNumber: 3, members: [machine.ids[2]] });
+  });
+
+  test('may take longer than the timeout while it makes progress', async () => {
+    const { machine, kv } = await filled(1);
+    for (let at = 0; at < 12; at++) await machine.put(kv, `large ${at}`, 'x'.repeat(500_000));
+    const disk = withFiles(machine.place(1).disk, (file) => ({
+      write: async (pieces, position) => {
+        if (pieces.some(({ length }) => length > 100_000)) await machine.clock.sleep(1_500);
+        await file.write(pieces, position);
+      },
+    }));
+    await machine.until(kv.changeJournals([machine.place(0), { ...machine.place(1), disk }]));
+    expect(machine.time.nowMs).toBeGreaterThan(limits.copyTimeoutMs);
+    expect(statesOf(kv)).toEqual(['ok', 'ok']);
   });
 
   test('does nothing if the set stays the same', async () => {

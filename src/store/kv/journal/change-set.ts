@@ -15,6 +15,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { sameVolumes } from './core/recovery.ts';
 import type { JournalPlace } from './files.ts';
+import { whileCopying } from './fill-journal.ts';
 import type { JournalGroup, JournalService } from './group.ts';
 import { rebuildJournal } from './maintain.ts';
 import { type Member, notReadyError } from './member.ts';
@@ -59,10 +60,13 @@ function checkPlaces(places: readonly JournalPlace[]): void {
 
 async function fillLearner(service: JournalService, member: Member): Promise<void> {
   const { clock, limits, stopping } = service.context;
-  using limit = deadline(clock, limits.copyTimeoutMs, `filling the journal in ${member.place.disk.root}`, {
-    signal: stopping,
+  const filled = rebuildJournal(service, member, { isForeign: true });
+  await whileCopying([member], async () => {
+    using limit = deadline(clock, limits.copyTimeoutMs, `filling the journal in ${member.place.disk.root}`, {
+      signal: stopping,
+    });
+    await raceAbort(filled, limit.signal);
   });
-  await raceAbort(rebuildJournal(service, member, { isForeign: true }), limit.signal);
   if (member.state !== 'ok') throw notReadyError(member);
 }
 

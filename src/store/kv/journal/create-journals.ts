@@ -12,7 +12,7 @@ import type { JournalSet, Point } from './core/history.ts';
 import type { JournalReport } from './core/recovery.ts';
 import { endOf, nextIncarnation, type RecoveryInput, type Remaining } from './core/recovery.ts';
 import { snapshotName } from './files.ts';
-import { copyJournal, holdSnapshot } from './fill-journal.ts';
+import { copyJournal, holdSnapshot, whileCopying } from './fill-journal.ts';
 import type { Member } from './member.ts';
 import { notReadyError } from './member.ts';
 import type { JournalContext } from './options.ts';
@@ -97,17 +97,19 @@ async function writeInitialJournals(
   initial: InitialState,
 ): Promise<void> {
   const { storeId, limits, clock, inner } = context;
-  using limit = deadline(clock, limits.copyTimeoutMs, 'creating the journals');
   const members = findings.map(({ member }) => member);
   const filled = members.map(async (member) => {
     const { snapshot, release } = await holdSnapshot(inner);
     const status = { ...snapshot.status, incarnation: initial.incarnation };
-    const target = { place: member.place, storeId, reserveBytes: limits.reserveBytes, records: [] };
+    const target = { member, storeId, reserveBytes: limits.reserveBytes, records: [] };
     await member.begin(() => copyJournal({ ...target, ...initial, snapshot: { ...snapshot, status } }));
     await release();
     if (member.state !== 'ok') throw notReadyError(member);
   });
-  await raceAbort(Promise.all(filled), limit.signal);
+  await whileCopying(members, async () => {
+    using limit = deadline(clock, limits.copyTimeoutMs, 'creating the journals');
+    await raceAbort(Promise.all(filled), limit.signal);
+  });
 }
 
 /** Restores the inner store from the new journals, so that it gets their incarnation. */

@@ -23,11 +23,11 @@ import {
 import type { JournalView } from './journal-view.ts';
 import { startLog } from './log-file.ts';
 import type { EncodedRecord } from './log-format.ts';
-import type { OpenedJournal } from './member.ts';
+import type { Member, OpenedJournal } from './member.ts';
 import { writeSnapshot } from './snapshot-file.ts';
 
 type Target = {
-  readonly place: JournalPlace;
+  readonly member: Member;
   readonly storeId: StoreId;
   readonly reserveBytes: number;
   /** The set of journals that is in effect after the record `previous`. */
@@ -35,6 +35,13 @@ type Target = {
   /** The end of the history before `records`. */
   readonly previous: Point;
   readonly records: Iterable<EncodedRecord> | AsyncIterable<EncodedRecord>;
+};
+
+type CopyTarget = Target & {
+  readonly snapshot: KvSnapshot;
+  readonly isForeign: boolean;
+  /** Replaces `records` while commits continue, because their backlog would not fit in memory. */
+  readonly recordsDuring?: (snapshotWritten: Promise<unknown>) => AsyncIterable<EncodedRecord>;
 };
 
 /**
@@ -45,11 +52,12 @@ const unknown = Number.POSITIVE_INFINITY;
 
 /** Appends records to an intact journal that contains everything up to `previous`. */
 export async function extendJournal(target: Target, view: JournalView): Promise<OpenedJournal> {
-  const { place, previous } = target;
+  const { member, previous } = target;
+  const { place } = member;
   const names = await place.disk.list('');
   const fileNumber = numberAfter(names);
   await removeUnfinished(place.disk, names);
-  const log = await startLog({ ...target, fileNumber });
+  const log = await startLog({ ...target, place, fileNumber, records: counted(target.records, member) });
   const files = view.files.map(({ fileNumber, header }) => ({
     fileNumber,
     after: header?.previous.sequence ?? unknown,
@@ -70,16 +78,20 @@ export async function extendJournal(target: Target, view: JournalView): Promise<
  * Rebuilds the journal from `snapshot`, which is the state of the store at `previous`. If `isForeign` is set, all old
  * files are deleted first.
  */
-export async function copyJournal(
-  target: Target & { readonly snapshot: KvSnapshot; readonly isForeign: boolean },
-): Promise<OpenedJournal> {
-  const { place, storeId, set, previous, snapshot } = target;
+export async function copyJournal(target: CopyTarget): Promise<OpenedJournal> {
+  const { member, storeId, set, previous, snapshot, recordsDuring } = target;
+  const { place } = member;
   const { disk } = place;
   if (target.isForeign) await removeOthers(disk, []);
   const fileNumber = numberAfter(await disk.list(''));
   const header = { storeId, journalId: place.id, point: previous, set, status: snapshot.status };
-  const snapshotBytes = await writeSnapshot(disk, header, snapshot.batches);
-  const log = await startLog({ ...target, fileNumber });
+  const writing = writeSnapshot(disk, header, counted(snapshot.batches, member));
+  const settled = Promise.allSettled([writing]);
+  // In both cases, the log gets its name only after the snapshot is durable.
+  if (recordsDuring === undefined) await writing;
+  const records = recordsDuring?.(writing) ?? counted(target.records, member);
+  const log = await startLog({ ...target, place, fileNumber, records }).finally(() => settled);
+  const snapshotBytes = await writing;
   await removeOthers(disk, [snapshotName(previous.sequence), logName(fileNumber)]);
   return {
     log,
@@ -91,6 +103,26 @@ export async function copyJournal(
     logBytes: log.bytes,
     hasReserve: await ensureReserve(place, target.reserveBytes),
   };
+}
+
+async function* counted<T>(items: Iterable<T> | AsyncIterable<T>, member: Member): AsyncGenerator<T> {
+  for await (const item of items) {
+    yield item;
+    member.copied += 1;
+  }
+}
+
+/** Calls `wait` again after each timeout during which something was copied into one of the journals. */
+export async function whileCopying(members: readonly Member[], wait: () => Promise<void>): Promise<void> {
+  const copied = () => members.reduce((sum, member) => sum + member.copied, 0);
+  for (;;) {
+    const before = copied();
+    try {
+      return await wait();
+    } catch (error) {
+      if (!isCopysetError(error, 'timeout') || copied() === before) throw error;
+    }
+  }
 }
 
 /** Creates the reserve file if it is missing. Returns false if there is not enough disk space for it now. */

@@ -217,6 +217,8 @@ export type JournalPlaceStatus = {
   readonly syncedRevision: Revision | undefined;
   /** The newest revision when this process first read the journal; undefined if unreadable. */
   readonly foundRevision: Revision | undefined;
+  /** Whether the last recovery skipped old log files. */
+  readonly wasReadInPart: boolean;
   /** Size of its log and snapshots. */
   readonly bytes: number;
 };
@@ -255,6 +257,7 @@ export function statusOf(
       damage: member.damage,
       syncedRevision: member.isActive ? member.synced?.revision : undefined,
       foundRevision: member.foundRevision,
+      wasReadInPart: member.wasReadInPart,
       bytes: member.bytes,
     })),
   };

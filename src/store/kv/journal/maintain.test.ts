@@ -222,3 +222,20 @@ test('snapshots limit the number of log files after many restarts', async () => 
     }
   }
 });
+
+test.each(['ends', 'crashes'])('a rebuild outlasts more commits than its backlog holds, and then %s', async (end) => {
+  const { machine, kv } = await filled();
+  machine.disk(2).schedule.force('sync', 'error');
+  await machine.put(kv, 'missed');
+  await machine.untilTrue(() => statesOf(kv)[2] === 'failed');
+  machine.disk(2).schedule.force('sync', 'hang');
+  await machine.untilTrue(() => statesOf(kv)[2] === 'opening');
+  for (let at = 0; at < 20; at++) await machine.put(kv, `during ${at}`, 'x'.repeat(1000));
+  expect(statesOf(kv)[2]).toBe('opening');
+  if (end === 'ends') {
+    machine.disk(2).schedule.release();
+    await machine.untilTrue(() => statesOf(kv)[2] === 'ok');
+  }
+  const keys = await survivor(machine, 2);
+  expect(keys.filter((key) => key !== 'missed')).toHaveLength(end === 'ends' ? 23 : 3);
+});

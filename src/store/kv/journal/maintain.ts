@@ -80,16 +80,17 @@ export async function rebuildJournal(
     const { set } = group;
     const held = await holdSnapshot(inner, stopping);
     const target = {
-      place: member.place,
+      member,
       storeId,
       reserveBytes: limits.reserveBytes,
       set,
       previous: head,
       records: [],
     };
-    const filled = member.begin(async () => {
+    const filled = member.begin(async (attempt) => {
       await member.lockAgain();
-      return copyJournal({ ...target, snapshot: held.snapshot, isForeign });
+      const recordsDuring = (written: Promise<unknown>) => member.queuedDuring(written, attempt);
+      return copyJournal({ ...target, snapshot: held.snapshot, isForeign, recordsDuring });
     });
     return { filled, held };
   });

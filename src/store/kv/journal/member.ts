@@ -56,12 +56,18 @@ export class Member {
   readonly #host: MemberHost;
   /** The newest revision when this process first read the journal. */
   foundRevision: Revision | undefined;
+  /** Whether the last recovery skipped old log files. */
+  wasReadInPart = false;
+  /** This grows with each batch or record that is copied into the journal. */
+  copied = 0;
   #state: MemberState = 'missing';
   #error: CopysetError | undefined;
   #opened: OpenedJournal | undefined;
   #synced: Point | undefined;
   #queue: EncodedRecord[] = [];
   #queuedBytes = 0;
+  /** Wakes `queuedDuring`. */
+  #wake: (() => void) | undefined;
   /** The start of the current write. */
   #writingSinceMs = 0;
   #draining = false;
@@ -176,7 +182,7 @@ export class Member {
    * Activates the journal when `make` resolves. Records that are appended in the meantime are queued. The returned
    * promise resolves even if `make` fails.
    */
-  begin(make: () => Promise<OpenedJournal>): Promise<void> {
+  begin(make: (attempt: number) => Promise<OpenedJournal>): Promise<void> {
     if (this.#isClosed) return this.#settled;
     const attempt = this.#renew('opening', undefined);
     this.#settled = this.#begin(attempt, make, this.#settled);
@@ -193,9 +199,35 @@ export class Member {
     const { clock, limits } = this.#host;
     this.#queue.push(record);
     this.#queuedBytes += frameBytes(record);
+    this.#wake?.();
     const isLate = this.#draining && clock.monotonicMs() - this.#writingSinceMs > limits.syncTimeoutMs;
     if ((isLate && this.#state === 'ok') || this.#queuedBytes > limits.maxBacklogBytes) this.end('lagging');
     else if (this.#state === 'ok' && !this.#draining) this.#settled = this.#drain(this.#attempt);
+  }
+
+  /**
+   * Takes the records out of the queue of an opening journal until `work` has ended, and rejects if that fails. The
+   * caller must write them to the log with which this attempt activates the journal.
+   */
+  async *queuedDuring(work: Promise<unknown>, attempt: number): AsyncGenerator<EncodedRecord> {
+    let hasEnded = false;
+    void Promise.allSettled([work]).then(() => {
+      hasEnded = true;
+      this.#wake?.();
+    });
+    while (!hasEnded && attempt === this.#attempt) {
+      const record = this.#queue.shift();
+      if (record === undefined) {
+        const { promise, resolve } = Promise.withResolvers<void>();
+        this.#wake = resolve;
+        await promise;
+      } else {
+        this.#queuedBytes -= frameBytes(record);
+        yield record;
+      }
+    }
+    this.#wake = undefined;
+    await work;
   }
 
   /** Continues the log in a new file. Resolves when the file exists or the journal becomes inactive. */
@@ -277,12 +309,16 @@ export class Member {
     return this.#attempt;
   }
 
-  async #begin(attempt: number, make: () => Promise<OpenedJournal>, before: Promise<void>): Promise<void> {
+  async #begin(
+    attempt: number,
+    make: (attempt: number) => Promise<OpenedJournal>,
+    before: Promise<void>,
+  ): Promise<void> {
     await before;
     if (attempt !== this.#attempt) return;
     await this.#closeLog();
     try {
-      const opened = await make();
+      const opened = await make(attempt);
       this.#opened = opened;
       if (attempt !== this.#attempt) return;
       this.#synced = opened.log.synced;

@@ -19,7 +19,7 @@ export type JournalLimits = CommitQueueLimits & {
   readonly inspectTimeoutMs: number;
   /** The store stops waiting for a journal if one disk call or the sync of one record takes longer than this. */
   readonly syncTimeoutMs: number;
-  /** The timeout for copying a whole journal, for example during a start. */
+  /** The copying of a whole journal is given up after a period of this length without progress. */
   readonly copyTimeoutMs: number;
   /** Size at which a new log file is started. */
   readonly rotateBytes: number;
@@ -47,7 +47,7 @@ export const defaultJournalLimits: JournalLimits = {
   maxBacklogBytes: 64 * MiB,
   inspectTimeoutMs: 3_000,
   syncTimeoutMs: 10_000,
-  copyTimeoutMs: 600_000,
+  copyTimeoutMs: 300_000,
   rotateBytes: 64 * MiB,
   snapshotBytes: 64 * MiB,
   maxLogFiles: 64,

@@ -33,7 +33,7 @@ import {
 import type { Finding } from './create-journals.ts';
 import { createJournals, recreateJournals } from './create-journals.ts';
 import type { JournalPlace } from './files.ts';
-import { copyJournal, extendJournal, holdSnapshot } from './fill-journal.ts';
+import { copyJournal, extendJournal, holdSnapshot, whileCopying } from './fill-journal.ts';
 import type { JournalGroup } from './group.ts';
 import { readJournal, type Skipping } from './journal-view.ts';
 import type { Member, OpenedJournal } from './member.ts';
@@ -89,6 +89,7 @@ async function inspect(context: JournalContext, member: Member, skipping: Skippi
     const place = { id, disk: diskWithTimeouts(member.place.disk, clock, limits.inspectTimeoutMs) };
     const view = await readJournal(place, storeId, { skipping });
     member.foundRevision ??= endOf(view.report)?.revision;
+    member.wasReadInPart = view.isPartial;
     return { member, report: view.report, source: { place, view }, error: undefined };
   } catch (cause) {
     if (isFatal(cause)) throw cause;
@@ -123,7 +124,8 @@ async function adopt(context: JournalContext, group: JournalGroup, adopted: Adop
   const committed = history?.journal.committed ?? tail.sequence;
   group.continueFrom({ term: nextTerm(context, findings), head: tail, committed, sets });
   const { copies } = fillMembers(context, group, adopted);
-  await group.reached(tail.sequence, copies ? context.limits.copyTimeoutMs : context.limits.syncTimeoutMs);
+  const timeoutMs = copies ? context.limits.copyTimeoutMs : context.limits.syncTimeoutMs;
+  await whileCopying([...group.members.values()], () => group.reached(tail.sequence, timeoutMs));
   await group.append({ kind: 'term' });
   await settleSets(group, sets);
   if (history === undefined) return;
@@ -204,7 +206,7 @@ function fillMembers(context: JournalContext, group: JournalGroup, adopted: Adop
   const suffices = adopted.decision.sets.every(({ set }) => canWrite(set, (id) => extended.has(id)));
   for (const { member } of readable.filter((one) => !extended.has(one.member.id))) {
     if (suffices) member.end('lagging');
-    else void member.begin(() => filler.copy(member.place));
+    else void member.begin(() => filler.copy(member));
   }
   return { copies: !suffices };
 }
@@ -239,42 +241,42 @@ class Filler {
     const { view } = present(source, 'a journal that was read');
     const { previous, records } = await present(this.#history, 'a history to extend it by').from(from);
     try {
-      return await extendJournal({ ...this.#target(member.place, previous), records }, view);
+      return await extendJournal({ ...this.#target(member, previous), records }, view);
     } finally {
       await records.return(undefined);
     }
   }
 
   /** Copies from the first snapshot that is readable to its end, or from the inner store if it is up to date. */
-  async copy(place: JournalPlace): Promise<OpenedJournal> {
+  async copy(member: Member): Promise<OpenedJournal> {
     const history = this.#history;
     for (const { header, snapshot } of history?.snapshots() ?? []) {
       const { point, set } = header;
       const records = present(history, 'the history of a snapshot').records(point.sequence);
       try {
-        return await copyJournal({ ...this.#target(place, point), set, records, snapshot, isForeign: false });
+        return await copyJournal({ ...this.#target(member, point), set, records, snapshot, isForeign: false });
       } catch (error) {
         if (!isCopysetError(error, 'format.damaged')) throw error;
       }
     }
-    return this.#copyInner(place);
+    return this.#copyInner(member);
   }
 
-  async #copyInner(place: JournalPlace): Promise<OpenedJournal> {
+  async #copyInner(member: Member): Promise<OpenedJournal> {
     const { snapshot, release } = await holdSnapshot(this.#context.inner);
     try {
       if (snapshot.status.revision !== this.#tail.revision) {
         throw new CopysetError('journal.damaged', 'no snapshot of the journals can be read to its end');
       }
-      return await copyJournal({ ...this.#target(place, this.#tail), records: [], snapshot, isForeign: false });
+      return await copyJournal({ ...this.#target(member, this.#tail), records: [], snapshot, isForeign: false });
     } finally {
       await release();
     }
   }
 
-  #target(place: JournalPlace, previous: Point) {
+  #target(member: Member, previous: Point) {
     const { storeId, limits } = this.#context;
-    return { place, storeId, reserveBytes: limits.reserveBytes, set: setAt(this.#sets, previous.sequence), previous };
+    return { member, storeId, reserveBytes: limits.reserveBytes, set: setAt(this.#sets, previous.sequence), previous };
   }
 }
 

@@ -152,10 +152,6 @@ export class SqliteKv implements StagingKv {
     return this.#transactions.isFull;
   }
 
-  get records(): number {
-    return this.#transactions.meta.records;
-  }
-
   get hasFailed(): boolean {
     return this.#transactions.hasFailed;
   }
@@ -225,9 +221,9 @@ export class SqliteKv implements StagingKv {
     return this.#status;
   }
 
-  /** Damage makes the store fail, as it does in any other read. */
-  verify(options: VerifyOptions = {}): Promise<Verification> {
-    return runVerification(this.#verifySteps(options), options);
+  /** Damage makes the store fail, as it does in any other read. `pace` may add pauses between the steps. */
+  verify(options: VerifyOptions = {}, pace = (steps: AsyncIterable<VerifiedSoFar>) => steps): Promise<Verification> {
+    return runVerification(pace(this.#verifySteps(options)), options);
   }
 
   /** Works like `verify`, but the store keeps serving its intact records if there is damage. */

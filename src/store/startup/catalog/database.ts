@@ -8,6 +8,7 @@ import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
+import { withPauses } from '../../kv/journal/maintain.ts';
 import { openSqliteKv, type SqliteKv, type SqliteKvOptions } from '../../kv/sqlite/sqlite-kv.ts';
 
 export type DatabaseOptions = { readonly folder: string; readonly random: Random; readonly log: Log };
@@ -16,8 +17,6 @@ const databaseName = 'catalog.sqlite';
 const reserveBytes = 8 * 1024 * 1024;
 /** A start waits this long for the verification of the database. The rest is verified while requests are served. */
 const verifyWaitMs = 2_000;
-/** A larger catalog is left to the scrub, so that its start costs no more than that of a small one. */
-const maxRecordsAtStart = 250_000;
 
 export function databasePath(folder: string): string {
   return join(folder, databaseName);
@@ -27,7 +26,7 @@ export async function openDatabase({ folder, random, log }: DatabaseOptions): Pr
   await mkdir(folder, { recursive: true, mode: 0o700 });
   const path = databasePath(folder);
   try {
-    return await openVerified({ path, random, reserveBytes }, maxRecordsAtStart);
+    return await openVerified({ path, random, reserveBytes });
   } catch (error) {
     if (!isCopysetError(error, 'catalog.damaged')) throw error;
     log.warn('Catalog database is damaged. Rebuilding it from the journals.', { path, error });
@@ -37,9 +36,14 @@ export async function openDatabase({ folder, random, log }: DatabaseOptions): Pr
 }
 
 /** Opens a database and starts to verify it. Damage that is found only after this call resolves its `failed`. */
-export async function openVerified(options: SqliteKvOptions, maxRecords = Number.POSITIVE_INFINITY): Promise<SqliteKv> {
+export async function openVerified(options: SqliteKvOptions): Promise<SqliteKv> {
+  // Only an unclean stop leaves the write-ahead log. Lost writes are likelier then, so the verification never pauses.
+  const wasUnclean = await exists(`${options.path}-wal`);
   const kv = await openSqliteKv(options);
-  if (kv.records <= maxRecords) await settlesWithin(kv.verify(), verifyWaitMs, { clock: systemClock });
+  const servesAtMs = systemClock.monotonicMs() + verifyWaitMs;
+  const isUrgent = () => wasUnclean || systemClock.monotonicMs() < servesAtMs;
+  const verifying = kv.verify({}, (steps) => withPauses(steps, systemClock, { isUrgent }));
+  await settlesWithin(verifying, verifyWaitMs, { clock: systemClock });
   if (!kv.hasFailed) return kv;
   await kv.close();
   const cause = await kv.failed;
@@ -66,7 +70,11 @@ function expectMissing(error: NodeJS.ErrnoException): void {
 }
 
 export async function databaseExists(folder: string): Promise<boolean> {
-  return access(databasePath(folder)).then(
+  return exists(databasePath(folder));
+}
+
+function exists(path: string): Promise<boolean> {
+  return access(path).then(
     () => true,
     () => false,
   );
