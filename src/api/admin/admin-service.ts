@@ -240,9 +240,9 @@ function tierWarnings(tier: CacheTierStatus): Issue[] {
 const hasObjectLock = ({ objectLock }: BucketRecord) => objectLock !== undefined;
 
 async function uploadsAndLocks(storage: Storage, uploads: PartSummary, options: CallOptions) {
-  const { sum, isAll } = await uploads.read(options);
+  const { sum, ...extent } = await uploads.read(options);
   return {
-    openUploads: { ...sum, isAll },
+    openUploads: { ...sum, ...extent },
     heldLocks: await countLocks(storage.context.kv, options),
     objectLockBuckets: (await storage.context.buckets.where(hasObjectLock, options)).map(({ name }) => name),
   };
@@ -343,7 +343,7 @@ async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubReques
   throw new CopysetError('block.unavailable', `${describeLoss(lost)}. ${advice}`);
 }
 
-type PartSummary = RangeSummary<Omit<OpenUploads, 'isAll'>>;
+type PartSummary = RangeSummary<Pick<OpenUploads, 'parts' | 'bytes'>>;
 
 /** Counts the parts and bytes of unfinished uploads, which do not appear in object listings. */
 function summaryOfParts(context: Storage['context']): PartSummary {

@@ -28,3 +28,14 @@ test('rules are behind while the catalog refuses their deletes', async () => {
   const { message } = await remedyByHand('data.lifecycle_behind', status, () => passesOf(context).round());
   expect(message).toContain('the catalog is full');
 });
+
+test('a bucket whose pass has not been read yet is reported as unknown', async () => {
+  const { store, context } = await startMemoryStorage({ volumes: 3 });
+  for (let at = 0; at < 501; at++) {
+    await store.createBucket(`logs-${at}`);
+    await store.changeBucket(`logs-${at}`, { lifecycle: lifecycleOf({ expireAfterDays: 1 }) });
+  }
+  await passesOf(context).round();
+  const { statuses } = await lifecycleHealth(context, summaryOfPasses(context), {});
+  expect(statuses.slice(0, 2).map(({ state }) => state)).toEqual(['unknown', 'done']);
+});

@@ -100,25 +100,30 @@ export function summaryOfPasses(context: ObjectContext): PassSummary {
 export async function lifecycleHealth({ buckets, clock }: ObjectContext, summary: PassSummary, options: CallOptions) {
   const all = await buckets.where(hasActiveRules, options);
   if (all.length === 0) return { statuses: [], issues: [] };
-  const { sum: passes, isAll } = await summary.read(options);
-  const nowMs = clock.wallMs();
+  const { sum: passes, isAll, ageMs = 0 } = await summary.read(options);
+  const readAtMs = clock.wallMs() - ageMs;
   const problemOf = ({ problem, upToDateAtMs }: LifecyclePass) =>
-    problem ?? (nowMs - upToDateAtMs > overdueMs ? 'no pass has ended for two days' : undefined);
-  const { behind = [], others = [] } = Object.groupBy(all, ({ id }) => {
+    problem ?? (readAtMs - upToDateAtMs > overdueMs ? 'no pass has ended for two days' : undefined);
+  const {
+    behind = [],
+    unknown = [],
+    others = [],
+  } = Object.groupBy(all, ({ id }) => {
     const pass = passes.get(id);
     if (pass === undefined) return isAll ? 'others' : 'unknown';
     return problemOf(pass) === undefined ? 'others' : 'behind';
   });
-  const ruled = [...behind, ...others].slice(0, maxLifecycleStatuses);
+  const ruled = [...behind, ...unknown, ...others].slice(0, maxLifecycleStatuses);
   const statuses = ruled.map(({ id, name: bucket }): LifecycleStatus => {
     const pass = passes.get(id);
     const { scannedVersions = 0, expiredVersions = 0, deletedBytes = 0, abortedUploads = 0 } = pass ?? {};
     const counts = { scannedVersions, expiredVersions, deletedBytes, abortedUploads };
-    if (pass === undefined) return { bucket, state: 'waiting', ...counts, protectedVersions: 0 };
+    if (pass === undefined) return { bucket, state: isAll ? 'waiting' : 'unknown', ...counts, protectedVersions: 0 };
     const { upToDateAtMs, endedAtMs, protectedVersions } = pass;
     const state = endedAtMs === undefined ? 'running' : 'done';
     return { bucket, state, upToDateAtMs, ...counts, protectedVersions, problem: problemOf(pass) };
   });
+  const age = ageMs === 0 ? '' : ` This was read ${Math.round(ageMs / 60_000)} minutes ago.`;
   const issues = statuses
     .slice(0, maxIssues)
     .flatMap(({ bucket, problem }) =>
@@ -127,7 +132,7 @@ export async function lifecycleHealth({ buckets, clock }: ObjectContext, summary
         : issue(
             'data.lifecycle_behind',
             { buckets: [bucket] },
-            `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
+            `The lifecycle rules of bucket ${bucket} are behind: ${problem}.${age}`,
           ),
     );
   return { statuses, issues };

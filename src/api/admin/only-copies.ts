@@ -1,20 +1,23 @@
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { mapBounded } from '../../base/async/promises.ts';
+import { partitionOf } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
-import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { allRepairs, repairCodec } from '../../store/catalog/records/repair-entry.ts';
 import { findRepair } from '../../store/catalog/repair-queue.ts';
+import { scanPages } from '../../store/catalog/stored.ts';
+import type { Revision } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type ContentCheck, checkAllContents } from '../../store/maintenance/check-contents.ts';
-import { SearchPosition } from '../../store/maintenance/search-position.ts';
-import type { Holdings } from '../../store/replica/core/may-fail.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import { isOnlyOn } from '../../store/replica/readability.ts';
-import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import { type RegisteredVolume, tryVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
 /** The maximum number of objects that a job reports. A longer list would not help the operator. */
 const maxFindings = 100;
-const minSavePauseMs = 60_000;
+const maxAttempts = 3;
+const lookUpsAtOnce = 16;
 
 export type Removal = {
   readonly volumes: readonly RegisteredVolume[];
@@ -24,60 +27,73 @@ export type Removal = {
   readonly remedy: string;
 };
 
-/** Rejects with `precondition_failed` if objects have blocks only on these volumes. They become the job's findings. */
+/**
+ * Rejects with `precondition_failed` if objects have blocks only on these volumes. They become the job's findings. The
+ * check stores no position, because the copies that an interrupted check has seen may be gone by now.
+ */
 export async function refuseOnlyCopies(storage: Storage, removal: Removal, job: JobControl): Promise<void> {
-  const { kv, clock } = storage.repair;
-  const ids = removal.volumes.map(({ entry }) => entry.id);
-  const { revision } = await kv.status(job);
-  const confirm = () => kv.confirmReads(revision, { signal: job.signal });
-  const holdings = await readHoldings(storage, job);
-  const facts = [ids, [...holdings.trusted].toSorted(), holdings.layouts.map(({ epoch }) => epoch)];
-  const position = new SearchPosition(storage.repair, { job: 'forget', volume: ids[0], facts });
-  const check = await onlyCopyCheck(storage, removal.volumes, holdings, job);
-  if (check === undefined) return;
+  if (await areEmpty(storage, removal.volumes, job)) return;
+  const kv = withRetriedReads(storage.repair.kv, storage.repair.clock);
+  for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    const { revision } = await kv.status(job);
+    const check = await onlyCopyCheck(storage, removal.volumes, job);
+    await refuseFindings(storage, removal, check, job);
+    // An object that was renamed meanwhile may have moved into the part that was already checked.
+    if ((await kv.status(job)).revision > revision)
+      await refuseFindings(storage, removal, { ...check, writtenAfter: revision }, job);
+    await storage.repair.kv.confirmReads(revision, { signal: job.signal });
+    if (!(await hasNewOnlyCopy(storage, check, revision))) return;
+  }
+  throw new CopysetError(
+    'precondition_failed',
+    `Other volumes keep losing blocks that ${removal.subject} may have. Try again when their repair has ended.`,
+  );
+}
+
+/** A volume that does not answer may have blocks of any partition, because the layouts no longer name it. */
+async function areEmpty({ repair }: Storage, volumes: readonly RegisteredVolume[], job: JobControl): Promise<boolean> {
+  const pages = volumes.map(async ({ volume, isOffline }) => {
+    if (volume === undefined || isOffline) return undefined;
+    return await tryVolume(repair.clock, volume.id, job, (call) => volume.list({ limit: 1 }, call));
+  });
+  return (await Promise.all(pages)).every((page) => page?.length === 0);
+}
+
+async function refuseFindings(storage: Storage, removal: Removal, check: ContentCheck<true>, job: JobControl) {
   let [found, records] = [0, 0];
-  let saveAtMs = clock.monotonicMs() + minSavePauseMs;
-  for await (const step of checkAllContents(storage, (await position.resume(job))?.next, check)) {
+  for await (const step of checkAllContents(storage, undefined, check)) {
     for (const { record } of step.found)
       if (++found <= maxFindings)
         job.find({ where: record.key, problem: `may have its only copy on ${removal.subject}` });
     records += step.records;
     job.waitFor(`the check of all objects (${counted(records, 'record')} so far)`);
-    const nowMs = clock.monotonicMs();
-    if (found > 0 || nowMs < saveAtMs) continue;
-    // Another process could not confirm these reads. Confirmations take at most a tenth of the time.
-    await confirm();
-    await position.advance(step, job);
-    saveAtMs = clock.monotonicMs() + Math.max(minSavePauseMs, 9 * (clock.monotonicMs() - nowMs));
   }
-  if (found === 0) await confirm();
-  await position.end(job);
   job.waitFor(undefined);
   if (found === 0) return;
   const problem = `${counted(found, 'object has', 'objects have')} blocks that no other volume has`;
   throw new CopysetError('precondition_failed', `${problem}. Delete those objects, or ${removal.remedy}.`);
 }
 
-/**
- * Returns undefined if the volumes are empty. A volume that does not answer may have blocks of any partition, because
- * the layouts no longer name it.
- */
+/** Whether a block that was queued after this revision fails the check. Only a scan shows whether it is in use. */
+async function hasNewOnlyCopy({ repair }: Storage, { examine, signal }: ContentCheck<true>, after: Revision) {
+  for await (const entries of scanPages(withRetriedReads(repair.kv, repair.clock), allRepairs, { signal })) {
+    const blocks = entries
+      .filter(({ revision }) => revision > after)
+      .map(({ value }) => repairCodec.decode(value))
+      .flatMap(({ name, classId, volumes }) => (volumes.length === 0 ? [] : { name, classId, fragment: 0 }));
+    if ((await mapBounded(blocks, lookUpsAtOnce, examine)).includes(true)) return true;
+  }
+  return false;
+}
+
 async function onlyCopyCheck(
   storage: Storage,
   leaving: readonly RegisteredVolume[],
-  { layouts, queued, trusted }: Holdings,
   job: JobControl,
-): Promise<ContentCheck<true> | undefined> {
-  const { kv, clock, inventory } = storage.repair;
+): Promise<ContentCheck<true>> {
+  const { kv, clock } = storage.repair;
   const call = { signal: job.signal };
-  const probes = await Promise.all(
-    leaving.map(async ({ volume, isOffline }) =>
-      volume && !isOffline ? inventory.probe(volume, call).catch(throwIfBug) : undefined,
-    ),
-  );
-  const mayHave = (classId: number, partition: number) => probes.some((probe) => probe?.(classId, partition) !== false);
-  const partitions = [...Array(partitionCount).keys()];
-  if (!layouts.some(({ classId }) => partitions.some((partition) => mayHave(classId, partition)))) return undefined;
+  const { queued, trusted } = await readHoldings(storage, call);
   const staying = trusted.difference(new Set(leaving.map(({ entry }) => entry.id)));
   const doubted = new Set<string>();
   for (const [classId, { gaps }] of queued)
@@ -85,7 +101,7 @@ async function onlyCopyCheck(
   const reader = withRetriedReads(kv, clock);
   return {
     ...call,
-    isAtRisk: ({ classId, name }) => mayHave(classId, partitionOf(name)),
+    isAtRisk: () => true,
     counts: (id, { classId, name }) => staying.has(id) && !doubted.has(`${classId} ${partitionOf(name)} ${id}`),
     examine: async (block) => {
       const lacking = (await findRepair(reader, block, call))?.volumes ?? [];

@@ -20,13 +20,20 @@ const restPerPageMs = 5;
 /** The range is scanned again after this time, or after `pauseFactor` times the duration of the last scan. */
 const minPauseMs = 30_000;
 const pauseFactor = 20;
-/** A result that has been due for longer would mislead. */
-const maxOverdueMs = 600_000;
+const minShownAgeMs = 600_000;
+
+type Summary<T> = {
+  readonly sum: T;
+  /** False if the sum covers only the first page, because no scan has ended yet. */
+  readonly isAll: boolean;
+  /** The time since the scan began, if that is long enough to matter. */
+  readonly ageMs?: number;
+};
 
 export class RangeSummary<T> {
   readonly #context: Context;
   readonly #summing: Summing<T>;
-  #scanned: T | undefined;
+  #scanned: { readonly sum: T; readonly startMs: number } | undefined;
   /** The time of the next scan. It is infinite while one runs. */
   #dueAtMs = Number.NEGATIVE_INFINITY;
 
@@ -35,16 +42,17 @@ export class RangeSummary<T> {
     this.#summing = summing;
   }
 
-  /** `isAll` is false if the sum covers only the first page, because no scan has ended yet. */
-  async read(options: CallOptions): Promise<{ readonly sum: T; readonly isAll: boolean }> {
+  async read(options: CallOptions): Promise<Summary<T>> {
     const { range, empty, add } = this.#summing;
     const { entries, more } = await this.#context.kv.range({ ...range, limit: pageSize }, options);
-    const overdueMs = this.#context.clock.monotonicMs() - this.#dueAtMs;
-    if (!more || overdueMs > maxOverdueMs) this.#scanned = undefined;
+    const nowMs = this.#context.clock.monotonicMs();
+    if (!more) this.#scanned = undefined;
     // A scan fails if the catalog is closed or unavailable, which the next caller learns from its own read.
-    if (more && overdueMs >= 0) this.#scan().catch(throwIfBug);
-    if (this.#scanned !== undefined) return { sum: this.#scanned, isAll: true };
-    return { sum: entries.reduce((sum, { value }) => add(sum, value), empty()), isAll: !more };
+    if (more && nowMs >= this.#dueAtMs) this.#scan().catch(throwIfBug);
+    if (this.#scanned === undefined)
+      return { sum: entries.reduce((sum, { value }) => add(sum, value), empty()), isAll: !more };
+    const ageMs = Math.round(nowMs - this.#scanned.startMs);
+    return { sum: this.#scanned.sum, isAll: true, ...(ageMs >= minShownAgeMs && { ageMs }) };
   }
 
   async #scan(): Promise<void> {
@@ -58,7 +66,7 @@ export class RangeSummary<T> {
         for (const { value } of entries) sum = add(sum, value);
         await clock.sleep(restPerPageMs);
       }
-      this.#scanned = sum;
+      this.#scanned = { sum, startMs };
     } finally {
       const endMs = clock.monotonicMs();
       this.#dueAtMs = endMs + Math.max(minPauseMs, pauseFactor * (endMs - startMs));

@@ -105,12 +105,13 @@ function withElementNames(_: string, value: unknown): unknown {
 
 /** Returns a line for each bucket whose rules have done something. With `showsDetails`, all buckets have one. */
 export function describeLifecycle(buckets: readonly LifecycleStatus[], showsDetails: boolean, nowMs: number): string[] {
-  const lines = buckets.map((status) => describePass(status, nowMs));
+  const lines = buckets.filter(({ state }) => state !== 'unknown').map((status) => describePass(status, nowMs));
   const shown = lines.filter(({ isIdle }) => showsDetails || !isIdle).map(({ text }) => text);
   const idle = lines.length - shown.length;
   if (idle > 0) shown.push(`${counted(idle, 'bucket')} with nothing due in the last pass`);
-  if (lines.length === maxLifecycleStatuses)
-    shown.push(`At most ${lines.length} buckets are shown, beginning with those that are behind`);
+  if (lines.length < buckets.length) shown.push('The passes of some buckets are still being read. Ask again shortly');
+  if (buckets.length === maxLifecycleStatuses)
+    shown.push(`At most ${buckets.length} buckets are shown, beginning with those that are behind`);
   return shown;
 }
 

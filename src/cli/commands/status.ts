@@ -245,9 +245,10 @@ function describeObjectLock({ objectLockBuckets: names }: StoreStatus): string {
 }
 
 /** Describes the unfinished uploads. Returns an empty string if there are none. */
-function describeUploads({ parts, bytes, isAll }: OpenUploads): string {
+function describeUploads({ parts, bytes, isAll, ageMs }: OpenUploads): string {
   if (parts === 0) return '';
-  return `Unfinished uploads: ${isAll ? '' : 'more than '}${printBytes(bytes)} in ${counted(parts, 'part')}\n`;
+  const age = ageMs === undefined ? '' : ` (counted ${printDuration(ageMs)} ago)`;
+  return `Unfinished uploads: ${isAll ? '' : 'more than '}${printBytes(bytes)} in ${counted(parts, 'part')}${age}\n`;
 }
 
 function printHubBuckets(buckets: readonly string[] | undefined): string {

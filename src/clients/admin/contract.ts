@@ -96,6 +96,8 @@ export type OpenUploads = {
   readonly bytes: number;
   /** False if there are too many parts to count them all. */
   readonly isAll: boolean;
+  /** The age of the count, if it is over ten minutes. */
+  readonly ageMs?: number;
 };
 
 /**

@@ -4,7 +4,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 /** A bucket with enabled rules. The counts belong to the running pass, or else to the last one. */
 export type LifecycleStatus = {
   readonly bucket: string;
-  readonly state: 'waiting' | 'running' | 'done';
+  /** The state is `unknown` until the server has read the passes of a store with many buckets. */
+  readonly state: 'unknown' | 'waiting' | 'running' | 'done';
   /** When a pass last ended. Until one has, it is the time at which the first one began. */
   readonly upToDateAtMs?: number | undefined;
   readonly scannedVersions: number;

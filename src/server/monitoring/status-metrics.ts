@@ -274,7 +274,9 @@ function defineEncryption(gauge: StatusGauge<OwnStatus>): void {
 /** The metric of lifecycle passes. It comes from the catalog, so all nodes report the same values. */
 function defineLifecycle(gauge: StatusGauge): void {
   gauge('copyset_lifecycle_behind', '1 if a pass fails, or none has ended for two days.', ({ lifecycle = [] }) =>
-    lifecycle.map(({ bucket, problem }) => ({ value: Number(problem !== undefined), labels: { bucket } })),
+    lifecycle
+      .filter(({ state }) => state !== 'unknown')
+      .map(({ bucket, problem }) => ({ value: Number(problem !== undefined), labels: { bucket } })),
   );
 }
 

@@ -71,7 +71,8 @@ export function requireNoRules({ name, checkpointRules }: BucketRecord): void {
 type Search = CallOptions & { readonly kv: Kv; readonly bucket: BucketRecord; readonly rule: CheckpointRule };
 
 /** These bounds limit the cost of a write. Beyond them, only the clocks order the files. */
-const firstPage = { after: '', limit: 1000 };
+const maxPages = 20;
+const keysPerPage = 1000;
 const maxHigherSteps = 16;
 const maxMatchingRules = 4;
 
@@ -111,21 +112,36 @@ async function afterLastFileMs({ kv, bucket, rule, signal }: Search, match: Patt
   return current === undefined || current.record.isDeleteMarker ? 0 : current.record.modifiedAtMs + 1;
 }
 
-async function newestShardMs({ kv, bucket, rule, signal }: Search, { path }: PatternMatch): Promise<number> {
-  if (!patternOf(rule).isFolder) return 0;
-  const { versions } = await listKeys(kv, bucket, { ...firstPage, prefix: path, delimiter: '' }, { signal });
-  return Math.max(0, ...versions.map(({ modifiedAtMs }) => modifiedAtMs));
+/** In a bucket with versions, the first pages may cover only deleted checkpoints. */
+async function* pagesBelow({ kv, bucket, signal }: Search, prefix: string, delimiter: string) {
+  let after = '';
+  for (let pages = 0; pages < maxPages; pages++) {
+    const page = await listKeys(kv, bucket, { prefix, delimiter, after, limit: keysPerPage }, { signal });
+    yield page;
+    if (page.next === undefined) return;
+    after = page.next;
+  }
+}
+
+async function newestShardMs(search: Search, { path }: PatternMatch): Promise<number> {
+  if (!patternOf(search.rule).isFolder) return 0;
+  let newestMs = 0;
+  for await (const { versions } of pagesBelow(search, path, ''))
+    newestMs = Math.max(newestMs, ...versions.map(({ modifiedAtMs }) => modifiedAtMs));
+  return newestMs;
 }
 
 async function afterHigherStepsMs(search: Search, { path, step }: PatternMatch): Promise<number> {
-  const { kv, bucket, rule, signal } = search;
-  const pattern = patternOf(rule);
+  const pattern = patternOf(search.rule);
   const prefix = [...path.split('/', pattern.folders.length), pattern.namePrefix].join('/');
-  const { versions, commonPrefixes } = await listKeys(kv, bucket, { ...firstPage, prefix, delimiter: '/' }, { signal });
-  const highest = [...commonPrefixes, ...versions.map(({ key }) => key)]
-    .flatMap((name) => matchKey(pattern, name) ?? [])
-    .filter((other) => other.step > step)
-    .sort((left, right) => right.step - left.step)
-    .slice(0, maxHigherSteps);
+  let highest: PatternMatch[] = [];
+  for await (const { versions, commonPrefixes } of pagesBelow(search, prefix, '/')) {
+    highest = [...commonPrefixes, ...versions.map(({ key }) => key)]
+      .flatMap((name) => matchKey(pattern, name) ?? [])
+      .filter((other) => other.step > step)
+      .concat(highest)
+      .sort((left, right) => right.step - left.step)
+      .slice(0, maxHigherSteps);
+  }
   return Math.max(0, ...(await Promise.all(highest.map((other) => afterLastFileMs(search, other)))));
 }

@@ -1,20 +1,22 @@
 /**
- * Remembers where listings have found only delete markers and old versions. A listing that begins at such a *gap* jumps
- * to its end, if the change log shows that nothing in it has changed. So a client that repeats a request gets further
- * each time, and never misses an object.
+ * Remembers where listings have found only delete markers and old versions. A listing that begins in such a *gap* jumps
+ * to its end, if the keys that the change log names there are still deleted. So a client that repeats a request gets
+ * further each time, and never misses an object.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { compareBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { Kv, Revision } from '../kv/kv.ts';
-import { type KeyListing, type KeyQuery, listKeys } from './listing.ts';
+import type { Change, Kv, Revision } from '../kv/kv.ts';
+import { type KeyListing, type KeyQuery, listKeys, startOfListing } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { versionsIn } from './records/version.ts';
+import { listedVersionDecoder, versionTailBytes } from './records/version.ts';
 
 type Gap = {
-  /** These are values of `after`. The pages from `start` up to `end` were empty. */
-  readonly start: string;
+  /** The catalog keys from `from` up to `to` belong to deleted objects. */
+  readonly from: Uint8Array;
+  readonly to: Uint8Array;
+  /** The value of `after` with which a listing begins at `to`. */
   readonly end: string;
   readonly records: number;
   /** The gap is still empty unless it has changed since this revision. */
@@ -22,15 +24,19 @@ type Gap = {
   readonly incarnation: string;
 };
 
-const maxGaps = 1_000;
+type Check = CallOptions & { records: number; readonly maxRecords: number };
+
+const maxListings = 250;
+const maxGapsPerListing = 8;
 const changesPerRead = 500;
-/** A request reads at most this many changed records to check a gap, and fewer than the gap has. */
+/** Lifecycle rules change adjacent keys, so one read usually covers several of them. */
+const recordsPerLookUp = 16;
+/** A page reads about this many records at most to check a gap, and no more than the gap has. */
 const maxCheckedRecords = 200_000;
 
 export class ListingGaps {
   readonly #kv: Kv;
-  readonly #byStart = new BoundedMap<string, Gap>(maxGaps);
-  readonly #byEnd = new BoundedMap<string, Gap>(maxGaps);
+  readonly #byListing = new BoundedMap<string, readonly Gap[]>(maxListings);
 
   constructor(kv: Kv) {
     this.#kv = kv;
@@ -38,53 +44,89 @@ export class ListingGaps {
 
   /** Works like `listKeys`, on a view of the same store. The changes that it reads count as hidden records. */
   async list(kv: Kv, bucket: BucketRecord, query: KeyQuery, options: CallOptions): Promise<KeyListing> {
-    const nameOf = (after: string) => JSON.stringify([bucket.id, query.prefix, query.delimiter, after]);
-    const keep = (gap: Gap) => {
-      this.#byStart.set(nameOf(gap.start), gap);
-      this.#byEnd.set(nameOf(gap.end), gap);
-    };
-    const known = this.#byStart.get(nameOf(query.after));
-    const { valid, checked = 0 } = known === undefined ? {} : await this.#check(bucket, query.prefix, known, options);
-    if (valid === undefined) this.#byStart.delete(nameOf(query.after));
-    else keep(valid);
+    const listing = JSON.stringify([bucket.id, query.prefix, query.delimiter]);
+    const from = startOfListing(bucket, query);
+    const known = from && this.#furthestAround(listing, from);
+    const check = { signal: options.signal, records: 0, maxRecords: Math.min(known?.records ?? 0, maxCheckedRecords) };
+    const gap = known && (await this.#confirm(known, check));
+    if (known !== undefined) this.#replace(listing, known, gap);
 
-    const after = valid?.end ?? query.after;
-    const page = await listKeys(kv, bucket, { ...query, after }, options);
-    if (page.next !== undefined && page.versions.length + page.commonPrefixes.length === 0) {
-      const { incarnation } = await this.#kv.status(options);
-      const before = this.#byEnd.get(nameOf(after)) ?? {
-        start: after,
-        records: 0,
-        revision: page.revision,
-        incarnation,
-      };
-      const revision = Math.min(before.revision, page.revision);
-      keep({ ...before, end: page.next, records: before.records + page.hiddenRecords, revision });
+    const page = await listKeys(kv, bucket, { ...query, after: gap?.end ?? query.after }, options);
+    const end = page.versions.length + page.commonPrefixes.length === 0 ? page.next : undefined;
+    const to = end === undefined ? undefined : startOfListing(bucket, { ...query, after: end });
+    if (from !== undefined && end !== undefined && to !== undefined) {
+      const { incarnation, revision } = gap ?? (await this.#kv.status(options));
+      const range = { from: gap?.from ?? from, to, end, records: (gap?.records ?? 0) + page.hiddenRecords };
+      this.#replace(listing, range, { ...range, incarnation, revision: Math.min(revision, page.revision) });
     }
-    return { ...page, hiddenRecords: page.hiddenRecords + checked };
+    return { ...page, hiddenRecords: page.hiddenRecords + check.records };
   }
 
-  /** `valid` is the gap at the current revision, if it is certainly unchanged. */
-  async #check({ id }: BucketRecord, prefix: string, gap: Gap, options: CallOptions): Promise<Checked> {
-    const { revision, incarnation } = await this.#kv.status(options);
-    let checked = 0;
-    if (incarnation !== gap.incarnation || revision < gap.revision) return { checked };
-    const { from } = versionsIn(id, gap.start.startsWith(prefix) ? gap.start : prefix);
-    const { to } = versionsIn(id, gap.end);
-    const isInGap = (key: Uint8Array) => compareBytes(from, key) <= 0 && compareBytes(key, to) < 0;
+  #furthestAround(listing: string, key: Uint8Array): Gap | undefined {
+    const around = this.#byListing.get(listing)?.filter((gap) => contains(gap, { from: key, to: key }));
+    return around?.sort((one, other) => compareBytes(one.to, other.to)).at(-1);
+  }
+
+  /** Forgets all gaps within `range`. */
+  #replace(listing: string, range: Span, gap: Gap | undefined): void {
+    const others = (this.#byListing.get(listing) ?? []).filter((other) => !contains(range, other));
+    this.#byListing.set(listing, others.concat(gap ?? []).slice(-maxGapsPerListing));
+  }
+
+  /** Returns the gap at the current revision, if it is certainly still empty. */
+  async #confirm(gap: Gap, check: Check): Promise<Gap | undefined> {
+    const call = { signal: check.signal };
+    const { revision, incarnation } = await this.#kv.status(call);
+    if (incarnation !== gap.incarnation || revision < gap.revision) return undefined;
     for (let after = gap.revision; after < revision; ) {
-      const changes = await this.#kv.changes(after, changesPerRead, options).catch(unlessCompacted);
-      if (changes === undefined) return { checked };
-      const keys = changes.flatMap(({ puts, deletes }) => [...puts.map(({ key }) => key), ...deletes]);
-      checked += keys.length;
-      if (keys.some(isInGap) || checked > Math.min(gap.records, maxCheckedRecords)) return { checked };
+      const changes = await this.#kv.changes(after, changesPerRead, call).catch(unlessCompacted);
+      if (changes === undefined) return undefined;
+      for (const { puts, deletes } of changes) check.records += puts.length + deletes.length;
+      if (check.records > check.maxRecords || !(await this.#staysEmpty(gap, changes, check))) return undefined;
       after = changes.at(-1)?.revision ?? revision;
     }
-    return { checked, valid: { ...gap, revision } };
+    return { ...gap, revision };
+  }
+
+  /** A new version or the removal of a marker can reveal an object, but a new marker cannot. */
+  async #staysEmpty({ from, to }: Gap, changes: readonly Change[], check: Check): Promise<boolean> {
+    const isInGap = (key: Uint8Array) => compareBytes(from, key) <= 0 && compareBytes(key, to) < 0;
+    const changed = changes.flatMap(({ puts, deletes }) => [
+      ...puts.filter(({ key, value }) => isInGap(key) && !isMarker(value)).map(({ key }) => key),
+      ...deletes.filter(isInGap),
+    ]);
+    let seen: Uint8Array | undefined;
+    const isSeen = (object: Uint8Array) => seen !== undefined && compareBytes(object, seen) <= 0;
+    for (const object of changed.map(objectOf).sort(compareBytes)) {
+      if (isSeen(object)) continue;
+      const query = { from: object, to, limit: recordsPerLookUp };
+      const { entries, more } = await this.#kv.range(query, { signal: check.signal });
+      check.records += entries.length;
+      for (const { key, value } of entries) {
+        if (!isSeen(objectOf(key)) && !isMarker(value)) return false;
+        seen = objectOf(key);
+      }
+      if (!more) break;
+      if (check.records > check.maxRecords) return false;
+    }
+    return true;
   }
 }
 
-type Checked = { readonly checked: number; readonly valid?: Gap };
+type Span = Pick<Gap, 'from' | 'to'>;
+
+function contains(outer: Span, inner: Span): boolean {
+  return compareBytes(outer.from, inner.from) <= 0 && compareBytes(inner.to, outer.to) <= 0;
+}
+
+/** Returns the part of a catalog key that all versions of the object share. */
+function objectOf(key: Uint8Array): Uint8Array {
+  return key.subarray(0, -versionTailBytes);
+}
+
+function isMarker(value: Uint8Array): boolean {
+  return listedVersionDecoder.decode(value).isDeleteMarker;
+}
 
 function unlessCompacted(error: unknown): undefined {
   if (!isCopysetError(error, 'kv.compacted')) throw error;

@@ -74,6 +74,11 @@ export async function listKeys(
   return { ...rest, versions: records, next: typeof next === 'object' ? next.key : next };
 }
 
+/** The catalog key at which `listKeys` begins, or undefined if no keys are left. */
+export function startOfListing(bucket: BucketRecord, query: KeyQuery): Uint8Array | undefined {
+  return startAfter(objectSource(bucket, listedVersionDecoder), query, query.after);
+}
+
 export type VersionQuery = Grouping & {
   readonly after: { readonly key: string; readonly versionId: string | undefined } | undefined;
   readonly limit: number;

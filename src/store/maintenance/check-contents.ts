@@ -14,6 +14,7 @@ import type { RecordDecoder } from '../catalog/codec/record.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';
 import { type KeyRange, type Stored, scanRecords } from '../catalog/stored.ts';
+import type { Revision } from '../kv/kv.ts';
 import { withRetriedReads } from '../kv/retried-reads.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { walkContent } from '../object/content/manifest.ts';
@@ -30,6 +31,8 @@ type BlockWalkOptions = CallOptions & {
 };
 
 export type ContentCheck<Finding> = BlockWalkOptions & {
+  /** Older records are left out. */
+  readonly writtenAfter?: Revision;
   /** No volume is asked about the other blocks. */
   readonly isAtRisk: (block: BlockAddress, layout: ClassLayout) => boolean;
   /** A block passes if the holders that count have enough of it. */
@@ -69,6 +72,7 @@ export async function* checkContents<R extends Content, Finding>(
   const pending: Stored<R>[] = [];
   let manifests = 0;
   for await (const stored of scanRecords(withRetriedReads(kv, clock), codec, range, { signal: check.signal })) {
+    if (check.writtenAfter !== undefined && stored.revision <= check.writtenAfter) continue;
     pending.push(stored);
     if (stored.record.manifest !== undefined) manifests += 1;
     if (pending.length < recordsPerStep && manifests < atOnce) continue;

@@ -16,8 +16,8 @@ export type Risk = {
   readonly buckets: readonly BucketRecord[];
   /** The partitions of all classes, as `partitionKey` numbers them. */
   readonly partitions: ReadonlySet<number>;
-  /** The unavailable volumes that put these partitions at risk. */
-  readonly volumes: ReadonlySet<VolumeId>;
+  /** The unavailable volumes that put these partitions at risk, each with the number of its outage. */
+  readonly volumes: ReadonlySet<string>;
   /** All volumes that were unavailable, including those that do not matter. */
   readonly away: readonly VolumeId[];
   readonly unreadable: ReadonlySet<string>;
@@ -31,12 +31,13 @@ export type RiskOptions = CallOptions & { readonly holdings?: Holdings };
 export async function findRisk(storage: Storage, { holdings: given, signal }: RiskOptions): Promise<Risk> {
   const { kv } = storage.repair;
   const away = volumesAway(storage);
+  const outageOf = (id: VolumeId) => `${id} ${storage.registry.get(id)?.returns ?? 0}`;
   const unreadable = storage.unreadable.own.union(storage.unreadable.elsewhere);
   const isGeneral = storage.history?.isOld === true || unreadable.size >= maxReportedBlocks;
-  const risk = { away, unreadable, isGeneral, partitions: new Set<number>(), volumes: new Set<VolumeId>() };
+  const risk = { away, unreadable, isGeneral, partitions: new Set<number>(), volumes: new Set<string>() };
   if (!isGeneral && away.length === 0 && unreadable.size === 0) return { ...risk, buckets: [] };
   const buckets = await storage.context.buckets.all({ signal });
-  if (isGeneral) return { ...risk, buckets, volumes: new Set(away) };
+  if (isGeneral) return { ...risk, buckets, volumes: new Set(away.map(outageOf)) };
   const holdings = given ?? (await readHoldings(storage, { signal }));
   const byClass = await bucketsByClass(kv, buckets, { signal });
   const givenUp = away.filter((id) => !storage.registry.isSilent(id));
@@ -45,7 +46,7 @@ export async function findRisk(storage: Storage, { holdings: given, signal }: Ri
     const causes = partitionsAtRisk(holdings, layout, { away, givenUp });
     for (const [partition, ids] of causes) {
       risk.partitions.add(partitionKey(layout.classId, partition));
-      for (const id of ids) risk.volumes.add(id);
+      for (const id of ids) risk.volumes.add(outageOf(id));
     }
     if (causes.size > 0) for (const bucket of byClass.get(layout.classId) ?? []) endangered.add(bucket);
   }

@@ -24,7 +24,6 @@ import { seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { type ContentCheck, checkContents } from './check-contents.ts';
 import { findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
-import { SearchPosition } from './search-position.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
@@ -131,13 +130,15 @@ type Progress = {
 
 type Result = Progress & { readonly tookMs: number; readonly validUntilMs: number };
 
-/** Caches the result of the last search. If the result is outdated when it is requested, a new search starts. */
+/**
+ * Caches the result of the last search. If the result is outdated when it is requested, a new search starts. No
+ * position is stored, because another process could not tell whether the volumes had returned in between.
+ */
 export class LossSearch {
   readonly #storage: Storage;
   readonly #jobs: Jobs;
   #last: Result | undefined;
   #unfinished: Progress | undefined;
-  #hasSearched = false;
   /** The id of a search that has outlasted a caller's wait. Later callers do not wait for it. */
   #slowJob: string | undefined;
 
@@ -154,6 +155,7 @@ export class LossSearch {
     if (risk.away.length > 0 && (options.holdings?.backlog?.readPercent ?? 100) < 100) return undefined;
     if (risk.buckets.length === 0) {
       this.#unfinished = undefined;
+      this.#last = undefined;
       return nothingLost;
     }
     const { revision } = await kv.status(options);
@@ -190,37 +192,26 @@ export class LossSearch {
   async #searchWhileSteady(risk: Risk, job: JobControl): Promise<boolean> {
     const { repair } = this.#storage;
     const startedMs = repair.clock.monotonicMs();
-    const sets = [risk.partitions, risk.volumes, risk.unreadable];
-    const facts = [risk.isGeneral, ...sets.map((set) => [...set].map(String).toSorted())];
-    const position = new SearchPosition(repair, { job: 'loss-search', facts });
-    const progress = await this.#progressFor(risk, position, job);
+    const progress = await this.#progressFor(risk, job);
     this.#unfinished = progress;
     for await (const { records, next, found } of searchRisk(this.#storage, risk, progress.next, job)) {
       if (volumesAway(this.#storage).join() !== risk.away.join()) return false;
       for (const each of found) progress.lost = withObject(progress.lost, each, progress.distinct);
       progress.next = next;
       job.advance(records);
-      await position.advance(progress, job);
     }
-    await position.end(job);
     const tookMs = repair.clock.monotonicMs() - startedMs;
     this.#last = { ...progress, tookMs, validUntilMs: startedMs + restFactor * tookMs };
     this.#unfinished = undefined;
     return true;
   }
 
-  async #progressFor(risk: Risk, position: SearchPosition, call: CallOptions): Promise<Progress> {
+  async #progressFor(risk: Risk, call: CallOptions): Promise<Progress> {
     const { kv, clock } = this.#storage.repair;
     const earlier = this.#unfinished;
     if (earlier && covers(earlier, risk) && bucketAt(risk, earlier.next) >= 0) return { ...earlier, risk };
     const { revision } = await kv.status(call);
-    const stored = this.#hasSearched ? undefined : await position.resume(call);
-    this.#hasSearched = true;
-    const fresh = { risk, distinct: new Set<string>(), beganMs: clock.monotonicMs() };
-    if (stored?.lost === undefined || bucketAt(risk, stored.next) < 0)
-      return { ...fresh, revision, lost: nothingLost, next: emptyBytes };
-    const beganMs = fresh.beganMs - (clock.wallMs() - stored.beganAtMs);
-    return { ...fresh, beganMs, revision: 0, lost: stored.lost, next: stored.next };
+    return { risk, revision, lost: nothingLost, next: emptyBytes, distinct: new Set(), beganMs: clock.monotonicMs() };
   }
 }
 

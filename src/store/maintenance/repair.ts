@@ -14,6 +14,7 @@ import { repairMemory } from '../../base/memory-needs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
+import type { Revision } from '../kv/kv.ts';
 import { type ClassLayout, planOf } from '../layout/layout.ts';
 import { lackingVolumes } from '../replica/core/listed-block.ts';
 import type { Holdings } from '../replica/core/may-fail.ts';
@@ -22,7 +23,13 @@ import type { InventoryItem } from '../replica/inventory.ts';
 import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
 import { maxShortQueue } from '../replica/queue-summary.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
-import { ownRepairs, processRepairQueue, type QueueOptions, type RepairQueueReport } from '../replica/repair-queued.ts';
+import {
+  ownRepairs,
+  processRepairQueue,
+  type QueueOptions,
+  queuesUrgentRepair,
+  type RepairQueueReport,
+} from '../replica/repair-queued.ts';
 import type { Storage } from '../startup/storage.ts';
 import { repairThrottle } from './repair-throttle.ts';
 
@@ -128,10 +135,10 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
   const onPlan = (blocks: number) => expect('moves', blocks);
   const moving = movePartitions(repair, onUnit('moves'), { ...call, onPlan });
   let readingMs = 0;
-  const pauseMs = () => Math.max(queuePauseMs, Math.min(rest.maxMsIfLong, rest.factor * readingMs));
+  const restMs = () => Math.min(rest.maxMsIfLong, rest.factor * readingMs) - queuePauseMs;
   const [{ stuck }, report] = await allDone([
     moving,
-    repeatWhile(storage, moving, { ...call, pauseMs }, async () => {
+    repeatWhile(storage, moving, { ...call, restMs }, async () => {
       const beganMs = repair.clock.monotonicMs();
       const { entries, targets } = await countOwnRepairs(storage, call);
       readingMs = await timeForLongQueue(storage, beganMs, call);
@@ -146,12 +153,20 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
 
 /** Runs `work` again and again while `other` runs, and once more afterwards. Only that last run's outcome counts. */
 async function repeatWhile<T>(
-  { repair: { clock } }: Storage,
+  storage: Storage,
   other: Promise<unknown>,
-  { signal, pauseMs }: CallOptions & { readonly pauseMs: () => number },
+  { restMs, ...call }: QueueOptions & { readonly restMs: () => number },
   work: () => Promise<T>,
 ): Promise<T> {
-  while (!(await settlesWithin(other, pauseMs(), { clock, signal }))) await work().catch(throwIfBug);
+  const { kv, clock } = storage.repair;
+  const { signal } = call;
+  const endsWithin = (ms: number) => settlesWithin(other, ms, { clock, signal });
+  const workAndRest = async () => {
+    const { revision } = await kv.status({ signal });
+    await work().catch(throwIfBug);
+    await restUnlessUrgent(storage, { ms: restMs(), revision, endsWithin }, call);
+  };
+  while (!(await endsWithin(queuePauseMs))) await workAndRest().catch(throwIfBug);
   return work();
 }
 
@@ -200,6 +215,7 @@ export async function repairRound(
   const { repair } = storage;
   const call = { signal, isOwn: share.isOwn };
   await repair.room.review({ signal });
+  const { revision } = await repair.kv.status({ signal });
   const [startedMs, repairedBefore] = [repair.clock.monotonicMs(), storage.repaired.blocks];
   const stateBefore = describeState(storage);
   const isIdle = !(await hasOwnMoves(repair, call)) && (await ownRepairs(repair, call).next()).done === true;
@@ -213,9 +229,37 @@ export async function repairRound(
   const isLong = (await timeForLongQueue(storage, startedMs, call)) > 0;
   const isWaiting = isIdle || repair.room.shortages.length > 0;
   if (!isLong && (!isWaiting || tookMs < rest.minMs)) return;
-  const untilMs = repair.clock.monotonicMs() + Math.min(isLong ? rest.maxMsIfLong : rest.maxMs, rest.factor * tookMs);
-  while (repair.clock.monotonicMs() < untilMs && describeState(storage) === stateBefore)
-    await repair.clock.sleep(rest.minMs, { signal });
+  const ms = Math.min(isLong ? rest.maxMsIfLong : rest.maxMs, rest.factor * tookMs);
+  const endsWithin = async (pauseMs: number) => {
+    if (describeState(storage) === stateBefore) await repair.clock.sleep(pauseMs, { signal });
+    return describeState(storage) !== stateBefore;
+  };
+  await restUnlessUrgent(storage, { ms, revision, endsWithin }, call);
+}
+
+type Rest = {
+  readonly ms: number;
+  /** The revision before the queue was last read. */
+  readonly revision: Revision;
+  /** Waits, and returns true if the rest should end early. */
+  readonly endsWithin: (ms: number) => Promise<boolean>;
+};
+
+const changesPerPage = 500;
+
+/** Follows the change log during a rest, in a tenth of the time. If the log cannot be read, the rest ends. */
+async function restUnlessUrgent({ repair }: Storage, { ms, revision, endsWithin }: Rest, call: QueueOptions) {
+  const { kv, clock } = repair;
+  const untilMs = clock.monotonicMs() + ms;
+  let [after, pauseMs] = [revision, rest.minMs];
+  while (clock.monotonicMs() < untilMs && !(await endsWithin(pauseMs))) {
+    const beganMs = clock.monotonicMs();
+    const changes = await kv.changes(after, changesPerPage, { signal: call.signal }).catch(throwIfBug);
+    if (changes === undefined || (await queuesUrgentRepair(repair, changes, call))) return;
+    after = changes.at(-1)?.revision ?? after;
+    const minMs = changes.length < changesPerPage ? rest.minMs : 1;
+    pauseMs = Math.min(rest.maxMs, Math.max(minMs, Math.ceil(rest.factor * (clock.monotonicMs() - beganMs))));
+  }
 }
 
 /** The result changes when work may have become possible. */

@@ -6,6 +6,8 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { dayMs } from '../../base/units.ts';
 import { allJobPositions } from '../catalog/records/job-position.ts';
+import { countQueuedRepairs } from '../catalog/repair-queue.ts';
+import { processRepairQueue } from '../replica/repair-queued.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { wrapVolume } from '../volume/wrap-volume.ts';
 import { ScrubSchedule } from './scrub-schedule.ts';
@@ -28,7 +30,7 @@ async function start(scrubPeriodMs = dayMs) {
       return wrapVolume(volume, {
         read: async (address, range, call) => {
           await clock.sleep(readMs, call);
-          if (reads[at] === blocks - 5 && faults.length > 0) throw faults.pop() as Error;
+          if (at === 0 && reads[at] === blocks - 5 && faults.length > 0) throw faults.pop() as Error;
           reads[at] = (reads[at] ?? 0) + 1;
           return await volume.read(address, range);
         },
@@ -45,7 +47,7 @@ async function start(scrubPeriodMs = dayMs) {
     return { jobs, round: () => schedule.round({}).catch(throwIfBug) };
   };
   const scrubs = () => memory.registry.all().map(({ entry }) => entry.scrubs ?? 0);
-  return { kv: memory.kv, clock, run, reads, faults, startProcess, scrubs };
+  return { kv: memory.kv, repair: memory.repair, clock, run, reads, faults, startProcess, scrubs };
 }
 
 test('a scrub that is restarted again and again reads each copy once, and keeps its progress', async () => {
@@ -82,6 +84,21 @@ test('a volume that has not answered is continued after a minute', async () => {
   await run(clock.sleep(60_000));
   await run(round());
   expect([reads, scrubs()]).toEqual([Array(3).fill(blocks), [1, 1, 1]]);
+});
+
+test('a copy whose read times out twice is replaced, and the scrub moves on', async () => {
+  const { kv, repair, clock, run, reads, faults, startProcess, scrubs } = await start();
+  faults.push(new CopysetError('timeout', 'late'), new CopysetError('timeout', 'late'));
+  const { round } = startProcess();
+  await run(round());
+  expect(await countQueuedRepairs(kv)).toBe(0);
+  await run(clock.sleep(60_000));
+  await run(round());
+  expect([reads[0], scrubs(), await countQueuedRepairs(kv)]).toEqual([blocks - 1, [1, 1, 1], 1]);
+  // The read of the repair times out as well.
+  reads[0] = blocks - 5;
+  faults.push(new CopysetError('timeout', 'late'));
+  expect(await run(processRepairQueue(repair, async () => undefined))).toMatchObject({ repaired: 1 });
 });
 
 test('a scrub shortens its pauses as far as its period requires', async () => {

@@ -40,6 +40,7 @@ type OwnVolume = {
   /** This is undefined between two scrubs. */
   position: ScrubPosition | undefined;
   retryAtMs: number;
+  wasCutShort: boolean;
 };
 
 export class ScrubSchedule {
@@ -95,7 +96,13 @@ export class ScrubSchedule {
       const ageMs = Math.max(0, clock.wallMs() - (position?.beganAtMs ?? entry?.scrubbedAtMs ?? entry?.addedAtMs ?? 0));
       this.#dueMs = Math.min(this.#dueMs, clock.monotonicMs() + scrubPeriodMs - ageMs);
       this.#isUnfinished ||= position !== undefined;
-      this.#own.set(id, { id, stored, position, retryAtMs: Number.NEGATIVE_INFINITY });
+      this.#own.set(id, {
+        id,
+        stored,
+        position,
+        retryAtMs: Number.NEGATIVE_INFINITY,
+        wasCutShort: position !== undefined,
+      });
     }
   }
 
@@ -163,7 +170,7 @@ export class ScrubSchedule {
     };
     own.retryAtMs = Number.POSITIVE_INFINITY;
     try {
-      const options = { ...job, after: after && decodeAddress(after), onCopy, budgetMs };
+      const options = { ...job, after: after && decodeAddress(after), isRetry: own.wasCutShort, onCopy, budgetMs };
       if (!(await verifyVolume(storage, volume, pace, options))) return;
       await recordScrub(storage, own.id, job);
       position = { beganAtMs, isVerified: true };
@@ -172,6 +179,7 @@ export class ScrubSchedule {
       using limit = deadline(clock, lastSaveMs, 'saving the position of a scrub');
       await own.stored.save(position, limit).catch(throwIfBug);
       own.position = position;
+      own.wasCutShort = isPending(own);
       own.retryAtMs = clock.monotonicMs() + (isPending(own) ? Math.min(retryVolumeMs, scrubPeriodMs) : 0);
     }
   }

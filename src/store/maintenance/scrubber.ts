@@ -41,6 +41,7 @@ type ScrubScope = {
 type VolumeJob = JobControl &
   Pick<ScrubScope, 'deep'> & {
     readonly after?: BlockAddress | undefined;
+    readonly isRetry?: boolean;
     /** Called when a copy is verified or queued for repair. */
     readonly onCopy?: (address: BlockAddress) => Promise<void>;
     /** Returns how long each of the remaining copies may take. */
@@ -96,7 +97,7 @@ export async function verifyVolume(storage: Storage, volume: Volume, pace: PaceR
     workedSinceMs = clock.monotonicMs();
   };
   const fullCheck = job.deep === true ? 'all' : (storage.registry.get(volume.id)?.entry.scrubs ?? 0);
-  const options = { signal: job.signal, after: job.after, fullCheck } as const;
+  const options = { signal: job.signal, after: job.after, isRetry: job.isRetry, fullCheck } as const;
   const { findings, cutShort } = await scrubVolume(storage.repair, volume, onCopy, options);
   for (const finding of findings) job.find(toFinding(finding));
   if (cutShort !== undefined) job.find(unverified(volume.id, cutShort));

@@ -4,7 +4,6 @@ import { hex, utf8 } from '../../base/bytes.ts';
 import { type Clock, isMisdated } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { dayMs } from '../../base/units.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
 import { type SearchPositionRecord, searchPositionCodec } from '../catalog/records/check-positions.ts';
@@ -13,7 +12,7 @@ import type { Kv } from '../kv/kv.ts';
 /** What a search has seen longer ago than this is not believed after a restart. */
 const maxAgeMs = 2 * dayMs;
 
-type Search = { readonly job: string; readonly volume?: VolumeId | undefined; readonly facts: readonly unknown[] };
+type Search = { readonly job: string; readonly facts: readonly unknown[] };
 
 export class SearchPosition {
   readonly #stored: JobPosition<SearchPositionRecord>;
@@ -21,8 +20,8 @@ export class SearchPosition {
   readonly #cause: string;
   #beganAtMs: number;
 
-  constructor(context: { readonly kv: Kv; readonly clock: Clock }, { job, volume, facts }: Search) {
-    this.#stored = new JobPosition(context, { job, volume, codec: searchPositionCodec });
+  constructor(context: { readonly kv: Kv; readonly clock: Clock }, { job, facts }: Search) {
+    this.#stored = new JobPosition(context, { job, codec: searchPositionCodec });
     this.#clock = context.clock;
     this.#cause = hex(sha256(utf8(JSON.stringify(facts))));
     this.#beganAtMs = Math.floor(context.clock.wallMs());
@@ -36,8 +35,8 @@ export class SearchPosition {
     return found;
   }
 
-  advance({ next, lost }: Pick<SearchPositionRecord, 'next' | 'lost'>, call: CallOptions): Promise<void> {
-    return this.#stored.advance({ next, lost, cause: this.#cause, beganAtMs: this.#beganAtMs }, call);
+  advance({ next }: Pick<SearchPositionRecord, 'next'>, call: CallOptions): Promise<void> {
+    return this.#stored.advance({ next, cause: this.#cause, beganAtMs: this.#beganAtMs }, call);
   }
 
   /** A short search commits nothing, and no search fails because the catalog is read-only. */

@@ -29,7 +29,7 @@ import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } f
 import { atCommit } from '../replica/holdings.ts';
 import { HoldingsScan } from '../replica/holdings-scan.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
-import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { type RegisteredVolume, setOffline } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../startup/storage.ts';
 import { isStillReadable } from '../volume/failures.ts';
@@ -205,7 +205,7 @@ export class VolumeMonitor {
     const after = onVolumeCheck(neverLost, before, check);
     this.#seen.set(id, { health: after, addedAtMs });
     if (registered.isOffline && after.state === 'ok') noteReturn(registered);
-    registered.isOffline = after.state === 'silent' || after.state === 'gone';
+    setOffline(registered, after.state === 'silent' || after.state === 'gone');
     if (after.state === 'ok') this.#withLastCopies.delete(id);
     else registered.isUnreliable = true;
     const level = registered.isOnOtherNode ? 'debug' : 'warn';
@@ -256,7 +256,7 @@ export class VolumeMonitor {
     const seen = { result: result === 'retired' ? 'ok' : result, atMs: storage.repair.clock.monotonicMs() } as const;
     const after = onVolumeCheck(rule, before, seen);
     this.#retired.set(id, after);
-    registered.isOffline = after.state !== 'ok';
+    setOffline(registered, after.state !== 'ok');
     if (after.state === 'lost') this.#release(registered, onLost);
   }
 
@@ -413,7 +413,7 @@ export class VolumeMonitor {
 
 /** Forgets the outage of a volume that answers again. */
 export function noteReturn(registered: RegisteredVolume): void {
-  registered.isOffline = false;
+  setOffline(registered, false);
   if (registered.volume !== undefined) forgetBacklog(registered.volume);
   // An unreliable disk gets no journal, and in an idle store, no read or write would show that it works again.
   const isLocalDisk = !registered.isOnOtherNode && !isUrl(registered.entry.path);

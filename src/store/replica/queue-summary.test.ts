@@ -87,3 +87,19 @@ test('repair does not read a long queue again until it can do something', async 
   down.isOffline = false;
   expect(await work()).toHaveLength(2_001);
 });
+
+test('a reader gets its answer although the summary of a short queue ends meanwhile', async () => {
+  const { storage, both, enqueue, settle } = await startOutage(1);
+  const { kv, queue } = storage.repair;
+  await settle();
+  await enqueue(1, both);
+  const changes = kv.changes.bind(kv);
+  let calls = 0;
+  kv.changes = async (...query) => {
+    const page = await changes(...query);
+    await (++calls === 1 ? enqueue(1, both) : ending.then(() => queue.round({})));
+    return page;
+  };
+  const ending = queue.round({});
+  expect((await queue.read({})).groups).toHaveLength(3);
+});

@@ -10,7 +10,7 @@ import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
-import { allRepairs, blockOfRepairKey, firstRepairKey, repairCodec } from '../catalog/records/repair-entry.ts';
+import { blockOfRepairKey, firstRepairKey, isRepairKey, repairCodec } from '../catalog/records/repair-entry.ts';
 import type { RepairEntry } from '../catalog/repair-queue.ts';
 import type { Change, Entry, Kv, KvStatus, Revision } from '../kv/kv.ts';
 import type { Holdings } from './core/may-fail.ts';
@@ -112,9 +112,11 @@ export class QueueSummary {
     const beganMs = this.#clock.monotonicMs();
     using _ = await this.#turn.acquire(1, call);
     const status = await this.#kv.status(call);
-    if (this.#followed === undefined || !(await this.#followed.follow(status, call)))
-      this.#followed = new FollowedQueue(this.#kv, status);
-    const followed = this.#followed;
+    // A round may drop the summary while this step waits.
+    let followed = this.#followed;
+    if (followed === undefined || !(await followed.follow(status, call)))
+      followed = new FollowedQueue(this.#kv, status);
+    this.#followed = followed;
     const hasCaughtUp = followed.revision >= status.revision;
     if (hasCaughtUp) followed.caughtUpAtMs = beganMs;
     for (let pages = 0; pages < pagesPerStep && (rereads || followed.readPercent < 100); pages++)
@@ -213,10 +215,6 @@ class FollowedQueue {
       this.#reading = undefined;
     }
   }
-}
-
-function isRepairKey(key: Uint8Array): boolean {
-  return key[0] === allRepairs.from[0];
 }
 
 function partitionOfKey(key: Uint8Array): number {

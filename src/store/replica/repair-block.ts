@@ -52,6 +52,8 @@ type CopyCheck = {
   readonly state: 'good' | 'damaged' | 'missing' | 'unreachable';
   /** The content of a copy that was verified against the block's name. */
   readonly bytes?: Uint8Array;
+  /** The volume answers, but the read of this copy has timed out. It is replaced if another copy is good. */
+  readonly hangs?: boolean;
 };
 
 /**
@@ -73,9 +75,11 @@ export async function repairBlock(
 ): Promise<RepairResult> {
   if (isCodedClass(address.classId)) return checkCodedBlock(context, address, options);
   const layout = await context.layouts.current(address.classId, options);
-  const checks = await Promise.all(
+  const answers = await Promise.all(
     copysetOf(layout, address.name).map((id) => checkCopy(context, address, { ...options, id })),
   );
+  const hasSource = answers.some(({ bytes }) => bytes !== undefined);
+  const checks = answers.map((each): CopyCheck => (each.hangs && hasSource ? { ...each, state: 'damaged' } : each));
   const bad = checks.filter(({ state }) => state === 'damaged' || state === 'missing');
   const unreachable = checks.filter(({ state }) => state === 'unreachable').map(({ id }) => id);
   if (bad.length === 0) return { written: [], unrepaired: unreachable, unchecked: unreachable, bytes: 0 };
@@ -121,10 +125,12 @@ async function checkCopy(
   const { id, verify, signal } = options;
   const volume = context.registry.volume(id);
   if (volume === undefined || context.registry.isOffline(id)) return { id, state: 'unreachable' };
+  let isFound = false;
   const ask = async (call: CallOptions): Promise<CopyCheck> => {
     // A volume that missed a write, or was outside the copyset, may have an old copy whose delete is on its way.
     const found = await volume.stat(address, { ...call, keep: true });
     if (found === undefined) return { id, state: 'missing' };
+    isFound = true;
     return {
       id,
       state: 'good',
@@ -137,7 +143,7 @@ async function checkCopy(
     if (isCopysetError(error, 'block.damaged')) return { id, state: 'damaged' };
     if (isCopysetError(error, 'block.missing')) return { id, state: 'missing' };
     if (isCopysetError(error, 'request.aborted')) throw error;
-    return { id, state: 'unreachable' };
+    return { id, state: 'unreachable', hangs: isFound && isCopysetError(error, 'timeout') };
   }
 }
 

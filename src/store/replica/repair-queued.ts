@@ -10,10 +10,10 @@ import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import { codeOfClass, fragmentCount, isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { RepairRecord } from '../catalog/records/repair-entry.ts';
+import { isRepairKey, type RepairRecord, repairCodec } from '../catalog/records/repair-entry.ts';
 import { dequeueRepair, mayBeGarbage, scanRepairsIn, updateRepair } from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';
-import type { Kv } from '../kv/kv.ts';
+import type { Change, Kv } from '../kv/kv.ts';
 import { withRetriedReads } from '../kv/retried-reads.ts';
 import { type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import { seemsDecodable } from './coded/find-fragments.ts';
@@ -124,6 +124,17 @@ async function planRepair(
   if (target !== undefined && isOwn?.(target) === false) return undefined;
   const plan = { target, spare: Math.max(0, spare), lacking, mayBeLost: spare < 0 };
   return isDue?.(plan.spare) === false ? undefined : plan;
+}
+
+/** Whether these commits queue a block that has no spare, and that this process can repair now. */
+export async function queuesUrgentRepair(context: RepairContext, changes: readonly Change[], options: QueueOptions) {
+  const full = new Set(context.room.shortages.map(({ volume }) => volume));
+  for (const { value } of changes.flatMap(({ puts }) => puts.filter(({ key }) => isRepairKey(key)))) {
+    const { classId, name, volumes } = repairCodec.decode(value);
+    const plan = await planRepair(context, { classId, volumes, partition: partitionOf(name) }, options);
+    if (plan?.spare === 0 && !plan.mayBeLost && plan.lacking.some((id) => !full.has(id))) return true;
+  }
+  return false;
 }
 
 /** Makes one pass over this process's entries. Blocks that cannot be repaired now stay in the queue. */

@@ -52,6 +52,8 @@ type VolumeScrub = CallOptions & {
   readonly fullCheck?: FullCheckShare;
   /** The scrub begins behind this copy. */
   readonly after?: BlockAddress | undefined;
+  /** The last attempt ended at the first copy. If its read times out now, it counts as bad, and the scrub moves on. */
+  readonly isRetry?: boolean | undefined;
 };
 
 const pageSize = 256;
@@ -63,14 +65,16 @@ export async function scrubVolume(
   context: ScrubContext,
   volume: Volume,
   onCopy: (copy: BlockStat) => Promise<void>,
-  { fullCheck, after, ...options }: VolumeScrub = {},
+  { fullCheck, after, isRetry = false, ...options }: VolumeScrub = {},
 ): Promise<VolumeReport> {
   const findings: ScrubFinding[] = [];
+  let isSuspect = isRetry;
   try {
     for await (const stat of listCopies(context, volume, after, options)) {
       const layout = await context.layouts.find(stat.address.classId, options);
       if (layout === undefined) continue;
-      const problem = await verifyCopy(context, { volume, stat }, options);
+      const problem = await verifyCopy(context, { volume, stat, isSuspect }, options);
+      isSuspect = false;
       if (problem !== undefined)
         findings.push({ volume: volume.id, name: stat.address.name, problem: problem.message });
       if (problem !== undefined && problem.code !== 'format.unknown_version')
@@ -114,11 +118,11 @@ async function* listCopies(
   }
 }
 
-type Copy = { readonly volume: Volume; readonly stat: BlockStat };
+type Copy = { readonly volume: Volume; readonly stat: BlockStat; readonly isSuspect: boolean };
 
 async function verifyCopy(
   { clock }: ScrubContext,
-  { volume, stat }: Copy,
+  { volume, stat, isSuspect }: Copy,
   options: CallOptions,
 ): Promise<CopysetError | undefined> {
   const { address } = stat;
@@ -127,6 +131,8 @@ async function verifyCopy(
     return undefined;
   } catch (thrown) {
     const error = toCopysetError(thrown);
+    throwIfAborted(options.signal);
+    if (isSuspect && error.code === 'timeout') return error;
     if (error.code === 'request.aborted' || isVolumeUnavailable(error)) throw error;
     if (error.code !== 'block.missing') return error;
     // The block may have been deleted after it was listed.

@@ -33,6 +33,8 @@ export type RegisteredVolume = {
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
+  /** How often the volume has come back. This tells one outage from the next. */
+  returns?: number;
   /** Why the checks fail. A timeout does not replace an earlier, definite answer. */
   checkError?: CopysetError | undefined;
   /**
@@ -177,6 +179,11 @@ export class VolumeRegistry {
     const registered = this.#registry.get(id);
     return registered === undefined ? id : domainText(registered.entry.domain);
   }
+}
+
+export function setOffline(registered: RegisteredVolume, isOffline: boolean): void {
+  if (registered.isOffline && !isOffline) registered.returns = (registered.returns ?? 0) + 1;
+  registered.isOffline = isOffline;
 }
 
 const nodeText = memoize((domain: readonly string[]) => domain.slice(0, -1).join('/'));

@@ -8,14 +8,23 @@ import { hex8, utf8 } from '../../../src/base/bytes.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
-import { allVersions, bucketOfVersion, versionCodec, versionKey } from '../../../src/store/catalog/records/version.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import {
+  allVersions,
+  bucketOfVersion,
+  versionCodec,
+  versionKey,
+  versionsOf,
+} from '../../../src/store/catalog/records/version.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { firstRecord } from '../../../src/store/catalog/stored.ts';
+import type { Kv } from '../../../src/store/kv/kv.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
 import { findDoubtful } from '../../../src/store/maintenance/check-contents.ts';
 import { countLost, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
-import { repairAll } from '../../../src/store/maintenance/repair.ts';
+import { repairAll, repairRound } from '../../../src/store/maintenance/repair.ts';
 import { estimateSizes } from '../../../src/store/replica/partition-sizes.ts';
+import { setOffline } from '../../../src/store/replica/volume-registry.ts';
 import { hasCopies } from '../../../src/store/volume/has-copies.ts';
 import { sealBlock, sealNamed } from '../../../src/store/volume/stored-form.ts';
 import { wrapVolume } from '../../../src/store/volume/wrap-volume.ts';
@@ -61,12 +70,12 @@ async function start() {
       hasCopies: (addresses, call) => count(addresses, hasCopies(volume, addresses, call)),
     });
   }
-  const hooks: { beforePage?: (page: number) => void } = {};
+  const hooks: { beforePage?: (page: number) => unknown } = {};
   const range = kv.range.bind(kv);
   kv.range = async (query, call) => {
     if (query.from[0] === allVersions.from[0]) {
       counts.pages += 1;
-      hooks.beforePage?.(counts.pages);
+      await hooks.beforePage?.(counts.pages);
     }
     return await range(query, call);
   };
@@ -110,32 +119,87 @@ test('the search continues when an unrelated volume leaves', async () => {
   expect(counts.pages).toBe(5);
 });
 
-test('the search continues after a restart, with what it had found', async () => {
-  const { storage, counts, hooks, jobs, loseCopyset } = await start();
+test.each(['a restart', 'a failure'])('after %s, the search believes nothing from an earlier outage', async (cause) => {
+  const { storage, holders, hooks, jobs, loseCopyset } = await start();
   const lost = loseCopyset();
+  const earlier = new LossSearch(storage, jobs);
   hooks.beforePage = failAt(3, 'closed');
-  expect(await new LossSearch(storage, jobs).current()).toBeUndefined();
+  expect(await earlier.current()).toBeUndefined();
   await expect.poll(() => jobs.running(), patiently).toEqual([]);
-  const search = new LossSearch(storage, jobs);
-  expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: lost.length });
-  expect(counts.pages).toBe(5);
+  for (const holder of holders(lost[0] as BlockAddress)) setOffline(holder, false);
+  await storage.kv.commit({ put: [await copyOf(storage.kv, hex8(0), '!')] });
+  loseCopyset();
+  const search = cause === 'a restart' ? new LossSearch(storage, jobs) : earlier;
+  expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: lost.length + 1 });
 });
 
-test('forgetting a dead disk asks in batches, continues after a restart, and finds a last copy', async () => {
-  const { storage, blocks, holders, counts, hooks, run } = await start();
-  const last = blocks.at(-1) as BlockAddress;
-  const volumes = holders(last).slice(0, 1);
-  for (const dead of volumes) dead.isOffline = true;
-  const bad = holders(last)
-    .slice(1)
-    .map(({ entry }) => entry.id);
-  await enqueueRepairs(storage.kv, [{ ...last, volumes: bad }], 0);
-  const forget = () => run((job) => refuseOnlyCopies(storage, { volumes, subject: 'the disk', remedy: 'wait' }, job));
+/** Returns the entry of a copy of the object, and the catalog key of its source. */
+async function copyOf(kv: Kv, from: string, to: string) {
+  const { id } = (await findBucket(kv, 'models')).record;
+  const source = present(await firstRecord(kv, versionCodec, versionsOf(id, from)), 'the source');
+  const record = { ...source.record, key: to };
+  return { key: versionKey(id, record), value: versionCodec.encode(record), source: source.key };
+}
+
+/** One holder of the object with this number is dead. `spoil` queues its other copies as bad. */
+async function startForgetting(object: number) {
+  const site = await start();
+  const block = site.blocks[object + 1] as BlockAddress;
+  const others = site.holders(block);
+  const removal = { volumes: others.splice(0, 1), subject: 'the disk', remedy: 'wait' };
+  for (const dead of removal.volumes) dead.isOffline = true;
+  const spoil = () => enqueueRepairs(site.storage.kv, [{ ...block, volumes: others.map(({ entry }) => entry.id) }], 0);
+  return { ...site, spoil, forget: () => site.run((job) => refuseOnlyCopies(site.storage, removal, job)) };
+}
+
+const lastCopy = '1 object has blocks that no other volume has';
+
+test('forgetting a dead disk asks in batches, and believes nothing from an interrupted check', async () => {
+  const { counts, hooks, spoil, forget } = await startForgetting(0);
   hooks.beforePage = failAt(3, 'closed');
   await expect(forget()).rejects.toThrow('interrupted');
-  await expect(forget()).rejects.toThrow('1 object has blocks that no other volume has');
-  expect(counts.pages).toBe(5);
+  await spoil();
+  counts.calls = 0;
+  await expect(forget()).rejects.toThrow(lastCopy);
   expect(counts.calls).toBeLessThan(objects / 8);
+});
+
+test.each([0, 1_500])('forgetting notices that object %i loses its other copies during the check', async (object) => {
+  const { hooks, spoil, forget } = await startForgetting(object);
+  hooks.beforePage = (page) => page === 2 && spoil();
+  await expect(forget()).rejects.toThrow(lastCopy);
+});
+
+test('forgetting finds an object that is renamed during the check', async () => {
+  const { storage, hooks, spoil, forget } = await startForgetting(1_500);
+  await spoil();
+  const copy = await copyOf(storage.kv, hex8(1_500), '!');
+  hooks.beforePage = (page) => page === 3 && storage.kv.commit({ put: [copy], delete: [copy.source] });
+  await expect(forget()).rejects.toThrow(lastCopy);
+});
+
+test('repair ends its rest when a block with a single copy joins a long queue', async () => {
+  const { storage, blocks, holders, counts, jobs } = await start();
+  const block = blocks[0] as BlockAddress;
+  const lacking = holders(block).slice(0, 2);
+  present(lacking[0], 'a holder').isOffline = true;
+  const volumes = lacking.map(({ entry }) => entry.id);
+  const missed = blocks.map(({ name }) => (block.name.slice(0, 4) + name.slice(4)) as BlockName);
+  const entries = missed.map((name) => ({ name, classId: 3, volumes: volumes.slice(0, 1) }));
+  await enqueueRepairs(storage.kv, entries, 0);
+  await storage.layouts.refreshAll();
+  const range = storage.kv.range.bind(storage.kv);
+  storage.kv.range = (query, call) => {
+    counts.pages += 1;
+    return range(query, call);
+  };
+  let pauses = 0;
+  vi.spyOn(storage.repair.clock, 'sleep').mockImplementation(async () => {
+    counts.pages += 1;
+    await enqueueRepairs(storage.kv, [{ ...block, volumes: volumes.slice(0, ++pauses) }], 0);
+  });
+  await repairRound(storage, jobs, new AbortController().signal);
+  expect(pauses).toBe(2);
 });
 
 test('repair works on more blocks at once when more disks lack them', async () => {

@@ -106,3 +106,25 @@ test.each(['delimiter=/', 'list-type=2'])(
     expect(await list(200)).toEqual(['k00005-new']);
   },
 );
+
+test('retries get further while the deleted keys change, and behind an object that has come back', async () => {
+  const { ask, addVersions } = await start({ msPerRead: 3 });
+  await addVersions(['k00001', 'k00002', ...markers, 'z']);
+  const list = async (status: number, marker = '') =>
+    elementTexts((await ask('GET', `/bucket?marker=${marker}`, '', status)).text, 'Key');
+  const removeVersion = async (key: string, at: number) => {
+    const ids = elementTexts((await ask('GET', `/bucket?versions&prefix=${key}`)).text, 'VersionId');
+    await ask('DELETE', `/bucket/${key}?versionId=${ids[at]}`, '', 204);
+  };
+  await list(503);
+  await removeVersion('k00000', 0);
+  await removeVersion('k00001', 1);
+  await list(503);
+  await addVersions(['a', '-a', '-b']);
+  expect(await list(200)).toEqual(['z']);
+
+  await removeVersion('k00002', 0);
+  expect(await list(200)).toEqual(['k00002']);
+  await list(503, 'k09997');
+  expect(await list(200, 'k09997')).toEqual(['z']);
+});

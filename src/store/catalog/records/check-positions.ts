@@ -1,5 +1,5 @@
 /** The positions of scrubs and of the searches for missing blocks. They are stored inside job-position.ts. */
-import { bytesField, flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, flagField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const scrubFields = {
@@ -13,26 +13,12 @@ const scrubFields = {
 export type ScrubPosition = RecordOf<typeof scrubFields>;
 export const scrubPositionCodec = defineRecord('scrub position', 1, scrubFields);
 
-const exampleCodec = defineRecord('lost object', 1, {
-  bucket: required(1, textField),
-  key: required(2, textField),
-  versionId: optional(3, textField),
-  bytes: required(4, uintField),
-});
-
-const lostCodec = defineRecord('lost data', 1, {
-  blocks: required(1, uintField),
-  objects: required(2, uintField),
-  examples: required(3, listField(recordField(exampleCodec))),
-});
-
 const searchFields = {
   /** A hash of the facts on which the search depends. */
   cause: required(1, textField),
   beganAtMs: required(2, uintField),
   /** The key of the next record. */
   next: required(3, bytesField),
-  lost: optional(4, recordField(lostCodec)),
 };
 
 export type SearchPositionRecord = RecordOf<typeof searchFields>;

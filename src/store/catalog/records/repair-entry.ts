@@ -33,3 +33,7 @@ export function blockOfRepairKey(key: Uint8Array): { readonly name: BlockName; r
 }
 
 export const allRepairs = rangeOf('repair');
+
+export function isRepairKey(key: Uint8Array): boolean {
+  return key[0] === allRepairs.from[0];
+}
