@@ -35,8 +35,10 @@ import type { TargetParts } from './parts.ts';
 
 export type Position = Pick<
   TargetProgress,
-  'revision' | 'incarnation' | 'scans' | 'scanAfter' | 'handledMs' | 'pendingObjects' | 'pendingBytes'
+  'revision' | 'incarnation' | 'scans' | 'scanAfter' | 'scansAgain' | 'handledMs' | 'pendingObjects' | 'pendingBytes'
 >;
+
+type FollowerParts = Pick<TargetParts, 'kv' | 'clock' | 'jobs'>;
 
 type Scan = {
   /** The last key that was added to the backlog. */
@@ -51,17 +53,19 @@ const retriesPauseMs = 1_000;
 const never = Number.POSITIVE_INFINITY;
 
 export class Follower {
-  readonly #parts: TargetParts;
+  readonly #parts: FollowerParts;
   readonly #target: TargetRecord;
   readonly #backlog: Backlog;
   #incarnation: string;
   #revision: number;
   #coveredMs: number;
   #scan: Scan | undefined;
+  /** Whether changes were lost during this scan, so that another one must follow it. */
+  #scansAgain: boolean;
   #job: ShownJob | undefined;
   #retries: { readonly from?: Uint8Array; readonly atMs: number } = { atMs: 0 };
 
-  constructor(parts: TargetParts, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
+  constructor(parts: FollowerParts, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
     this.#parts = parts;
     this.#target = target;
     this.#backlog = backlog;
@@ -69,6 +73,7 @@ export class Follower {
     this.#revision = stored?.revision ?? 0;
     this.#coveredMs = stored?.handledMs ?? 0;
     this.#scan = stored?.scanAfter === undefined ? undefined : { after: stored.scanAfter, floorMs: stored.handledMs };
+    this.#scansAgain = stored?.scansAgain === true;
   }
 
   [Symbol.dispose](): void {
@@ -94,6 +99,7 @@ export class Follower {
       incarnation: this.#incarnation,
       scans: this.#target.scans,
       scanAfter: firstKey([this.#scan?.after, scanAfter]),
+      scansAgain: this.#scansAgain || undefined,
       handledMs: Math.min(this.#coveredMs, this.#scan?.floorMs ?? never, sinceMs),
       pendingObjects: objects,
       pendingBytes: bytes,
@@ -115,7 +121,8 @@ export class Follower {
       }
     } catch (error) {
       if (!isCopysetError(error, 'kv.compacted')) throw error;
-      this.#beginScan(revision, this.position().handledMs);
+      // A running scan goes on, because it might never reach the last keys if it started over each time.
+      this.#beginScan(revision, this.position().handledMs, this.#scan?.after);
     }
     if (this.#revision >= revision) this.#coveredMs = atMs;
   }
@@ -142,10 +149,11 @@ export class Follower {
     }
   }
 
-  #beginScan(revision: number, floorMs: number): void {
+  #beginScan(revision: number, floorMs: number, after = ''): void {
     this.#backlog.forgetLog();
     this.#revision = revision;
-    this.#scan = { after: '', floorMs };
+    this.#scan = { after, floorMs };
+    this.#scansAgain = after !== '';
   }
 
   /** The next page does not wait for all earlier keys, because some may be huge, or may not fit into the target. */
@@ -156,6 +164,10 @@ export class Follower {
     for (const [key, bytes] of sizes)
       this.#backlog.add(key, { sinceMs: floorMs, revision: never, bytes, scanAfter: after });
     this.#scan = end === undefined ? undefined : { after: end, floorMs };
+    if (end === undefined && this.#scansAgain) {
+      this.#scan = { after: '', floorMs };
+      this.#scansAgain = false;
+    }
     if (end === undefined) return this.#endJob();
     this.#job ??= this.#parts.jobs?.show({ kind: 'target-scan', bucket: bucket.name, unit: 'records' });
     this.#job?.advance(sizes.length);

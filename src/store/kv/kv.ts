@@ -29,8 +29,7 @@
  *
  * Costs, apart from the logarithm of the store's size (conformance/costs.conformance.ts)
  * - `get` and `status` cost the same in every store.
- * - `range` and `changes` cost what a page costs, however much follows it. Only etcd's `changes` also costs the rest of
- *   the log (docs/decisions/etcd-ranges.md).
+ * - `range` and `changes` cost what a page costs, however much follows it.
  * - `commit` costs what it expects and changes. A range that is empty as expected counts as one key.
  * - `trim` costs what it deletes, and works in batches, so that no length of the log causes a timeout.
  * - Deleted keys stop costing once the log is trimmed and the database has cleaned up.

@@ -76,6 +76,8 @@ const progressFields = {
   problem: optional(11, textField),
   /** What `problem` advises. */
   remedy: optional(12, enumField(['remove'])),
+  /** Whether changes were lost during the running scan, so that another one must follow it. */
+  scansAgain: optional(13, flagField),
 };
 
 export type TargetProgress = RecordOf<typeof progressFields>;

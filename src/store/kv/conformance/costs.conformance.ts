@@ -13,7 +13,6 @@ export type Meter = {
   readonly cleanUp?: () => Promise<unknown>;
 };
 
-const sizes = { small: 10_000, large: 200_000 };
 /** A call that visits the whole store costs twenty times as much. */
 const allowedFactor = 4;
 const callsPerRound = 20;
@@ -38,7 +37,8 @@ const calls: Readonly<Record<string, (kv: Kv) => Promise<unknown>>> = {
 };
 
 /** `kv` must be empty, and the only user of what `meter` measures. */
-export async function expectStatedCosts(kv: Kv, meter: Meter): Promise<void> {
+export async function expectStatedCosts(kv: Kv, meter: Meter, smallSize = 10_000): Promise<void> {
+  const sizes = { small: smallSize, large: 20 * smallSize };
   const write = (keys: readonly Uint8Array[]) => ({ put: keys.map((key) => ({ key, value: new Uint8Array(40) })) });
   // Databases plan their queries at the first call, while the store is empty.
   for (const call of Object.values(calls)) await call(kv);

@@ -7,7 +7,7 @@ const range = { key: utf8('b'), rangeEnd: utf8('e') };
 const newest = 9;
 
 function record(name: string, revision = newest) {
-  return { key: utf8(name), value: withChecksum(utf8(name), utf8('value')), revision, created: 2 };
+  return { key: utf8(name), value: withChecksum(utf8(name), utf8('value')), revision, created: 2, version: 1 };
 }
 
 test.each([

@@ -24,7 +24,8 @@ export type Read = {
 
 export type Range = { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
 
-export type EtcdRecord = { key: Uint8Array; value: Uint8Array; revision: Revision; created: Revision };
+/** `version` counts the writes of the key since its creation. */
+export type EtcdRecord = { key: Uint8Array; value: Uint8Array; revision: Revision; created: Revision; version: number };
 /** `count` is the number of keys in the whole range. etcd has visited them all. */
 export type Page = { records: EtcdRecord[]; more: boolean; count: number };
 
@@ -43,7 +44,7 @@ const fields = {
   event: { type: 1, kv: 2 },
   watchResponse: { events: 11 },
   header: { cluster: 1, member: 2, revision: 3 },
-  keyValue: { key: 1, createRevision: 2, modRevision: 3, value: 5 },
+  keyValue: { key: 1, createRevision: 2, modRevision: 3, version: 4, value: 5 },
   rangeResponse: { kvs: 2, more: 3, count: 4 },
   responseOp: { responseRange: 1, responseTxn: 4 },
   txnResponse: { header: 1, succeeded: 2, responses: 3 },
@@ -64,7 +65,7 @@ export function decodeWatchAnswer(bytes: Uint8Array): WatchAnswer {
 
 /** Returns the records without their checksums. Throws `catalog.damaged` unless all of them can answer the read. */
 export function verifiedRecords(read: Read, records: readonly EtcdRecord[], newest: Revision): EtcdRecord[] {
-  return records.map(({ key, value: stored, revision, created }, at) => {
+  return records.map(({ key, value: stored, revision, created, version }, at) => {
     const value = verifiedValue(key, stored);
     const previous = records[at - 1];
     const isAtEdge = at === 0 || at === records.length - 1;
@@ -73,7 +74,7 @@ export function verifiedRecords(read: Read, records: readonly EtcdRecord[], newe
     // etcd assigns the revisions, so the checksum cannot cover them.
     if (created < 1 || created > revision || revision > newest)
       throw new CopysetError('catalog.damaged', 'etcd returned a record of the catalog with an impossible revision');
-    return { key, value, revision, created };
+    return { key, value, revision, created, version };
   });
 }
 
@@ -164,7 +165,7 @@ function readEvent(reader: BinaryReader): WatchEvent {
 }
 
 function readRecord(reader: BinaryReader): EtcdRecord {
-  const record: EtcdRecord = { key: emptyBytes, value: emptyBytes, revision: 0, created: 0 };
+  const record: EtcdRecord = { key: emptyBytes, value: emptyBytes, revision: 0, created: 0, version: 0 };
   for (const end = endOfMessage(reader); reader.pos < end; ) {
     // etcd passes on fields that it does not know, so a damaged tag can have a known number and another type.
     const tag = reader.uint32();
@@ -172,6 +173,7 @@ function readRecord(reader: BinaryReader): EtcdRecord {
     else if (tag === bytesTag(fields.keyValue.value)) record.value = reader.bytes();
     else if (tag === numberTag(fields.keyValue.modRevision)) record.revision = readNumber(reader);
     else if (tag === numberTag(fields.keyValue.createRevision)) record.created = readNumber(reader);
+    else if (tag === numberTag(fields.keyValue.version)) record.version = readNumber(reader);
     else reader.skip(tag & 7);
   }
   return record;

@@ -1,4 +1,4 @@
-/** Reads the change log from a watch on past revisions. The events of one revision are one change. */
+/** Reads the end of the change log from a watch. The events of one revision are one change. */
 import { Steps } from '../../../base/async/steps.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -10,22 +10,20 @@ import type { WatchAnswer } from './answers.ts';
 import { decodeSum, sumOfKeys } from './key-sums.ts';
 import type { KeySpace } from './transaction.ts';
 
-/** The number of pages that are taken from an answer that has arrived anyway (read-ahead.ts). */
-const maxPages = 5;
+export type WantedChanges = { readonly after: Revision; readonly upTo: Revision; readonly limit: number };
 
 /**
- * Collects changes until the revision `upTo` is reached or at least a page is complete. `upTo` must be a revision that
+ * Collects changes until the revision `upTo` is reached or a page is complete. `upTo` must be a revision that
  * has events. Every revision ends with a put of the head key, whose sum shows a missing or damaged event.
  */
 export async function collectChanges(
   responses: AsyncIterable<WatchAnswer>,
   { space, clock }: { readonly space: KeySpace; readonly clock: Clock },
-  { upTo, limit }: { readonly upTo: Revision; readonly limit: number },
+  { upTo, limit }: WantedChanges,
 ): Promise<Change[]> {
   const steps = new Steps(clock);
   const changes: Change[] = [];
   let bytes = 0;
-  const hasPages = (pages: number) => changes.length >= pages * limit || bytes >= pages * maxPageBytes;
   let open: { revision: Revision; puts: Put[]; deletes: Uint8Array[] } | undefined;
   let completed = 0;
   let skippedSum = 0;
@@ -51,14 +49,13 @@ export async function collectChanges(
           changes.push(open);
           bytes += bytesOfChange(open);
         }
-        if (hasPages(maxPages) || revision === upTo) return changes;
+        if (changes.length >= limit || bytes >= maxPageBytes || revision === upTo) return changes;
         open = undefined;
         skippedSum = 0;
         completed = revision;
         if (steps.isPauseDue()) await steps.pause();
       }
     }
-    if (hasPages(1)) return changes;
   }
   return [];
 }
@@ -78,6 +75,6 @@ function checkNotCancelled({ canceled, compactRevision, cancelReason }: WatchAns
   if (canceled) throw new CopysetError('kv.unreachable', `etcd cancelled a watch: ${cancelReason}`);
 }
 
-function outOfOrder(): CopysetError {
+export function outOfOrder(): CopysetError {
   return new CopysetError('catalog.damaged', "etcd returned the catalog's changes incompletely or out of order");
 }

@@ -30,17 +30,24 @@ describe.skipIf(missing !== undefined)('the costs of etcd', { timeout: 300_000 }
     await using stack = new AsyncDisposableStack();
     const etcd = stack.adopt(await startEtcd('--unsafe-no-fsync'), (each) => each.stop());
     const meter = stack.use(await EtcdMeter.start(etcd.endpoint));
-    const kv = stack.adopt(await openEtcdKv({ ...options, endpoints: [meter.endpoint] }), (each) => each.close());
-    // etcd does not count what a watch reads. Windows differ in size, so the resolution is one window for each call.
-    await expectStatedCosts(kv, { read: async () => meter.total.visitedKeys, resolution: 20 * 1_024 });
+    const keysPerWindow = 64;
+    const kv = await openEtcdKv({ ...options, keysPerWindow, endpoints: [meter.endpoint] });
+    stack.defer(() => kv.close());
+    // Windows differ in size, so the resolution is one window for each call.
+    await expectStatedCosts(kv, { read: async () => meter.total.visitedKeys, resolution: 20 * keysPerWindow }, 1_000);
   });
 
-  test('reading many small changes costs etcd no more than writing them', async () => {
+  // etcd does not count what a watch reads, but it allocates memory for each record.
+  test('a page of changes costs the same in a long log', async () => {
     const { kv, metric } = await newStore();
-    for (let at = 0; at < 200; at++) await kv.commit({ put: puts(`k${at}`, 100, 100) });
-    const writing = await metric('process_cpu_seconds_total');
-    expect(await kv.changes(0, 200)).toHaveLength(200);
-    expect((await metric('process_cpu_seconds_total')) - writing).toBeLessThan(writing);
+    const allocationsAfter = async (commits: number) => {
+      for (let at = 0; at < commits; at++) await kv.commit({ put: puts(`k${at}`, 100, 1_000) });
+      const before = await metric('go_memstats_mallocs_total');
+      expect(await kv.changes(0, 10)).toHaveLength(10);
+      return (await metric('go_memstats_mallocs_total')) - before;
+    };
+    const inShortLog = await allocationsAfter(50);
+    expect(await allocationsAfter(200)).toBeLessThan(2 * inShortLog);
   });
 
   test('records that exceed one answer can be read, and not every trim compacts them', async () => {

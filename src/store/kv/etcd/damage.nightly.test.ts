@@ -233,6 +233,17 @@ describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () =>
     await expect.poll(changesAfterWrite, { ...waiting, interval: 300 }).toMatchObject(damaged);
   });
 
+  test.each(['entry', 'head'])('a reader that is far behind notices a lost %s', async (lost) => {
+    const { etcd, kv, since } = await startAlone();
+    const revision = await write(kv, '1', 'victim');
+    for (let at = 0; at < 20; at++) await write(kv, 'x'.repeat(400_000), 'large');
+    const head = Buffer.concat([utf8('store/c'), Buffer.of(0x10, since, 0x18, revision)]);
+    await flipBitInEtcd(etcd.folder, lost === 'head' ? head : 'store/dvictim');
+    await etcd.restart();
+    await firstResult(() => kv.status());
+    await expect(kv.changes(since, 1)).rejects.toMatchObject(damaged);
+  });
+
   test('an old value that a damaged key has revived can be dropped without loss', async () => {
     const { etcd, kv } = await startAlone();
     await flip(etcd, key);

@@ -1,7 +1,7 @@
 /**
  * The catalog in etcd, for deployments with several machines. Concurrent commits are sent in one etcd transaction and
  * get the same revision. Reads from the same event loop iteration are batched in the same way. Reads are linearizable,
- * revisions are etcd's own (increasing, with gaps), and changes come from watches.
+ * revisions are etcd's own (increasing, with gaps), and changes come from its history.
  *
  * The incarnation is the cluster id. A cluster restored from a backup needs a new `--initial-cluster-token`. With the
  * old token it has the same id, and lost revisions go unnoticed.
@@ -34,13 +34,13 @@ import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import type { EtcdRecord, Read, WatchAnswer } from './answers.ts';
-import { collectChanges, compactionIn } from './changes.ts';
+import { collectChanges, compactionIn, type WantedChanges } from './changes.ts';
 import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
 import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-records.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import type { Damage } from './exclusions.ts';
 import { LogSize } from './log-size.ts';
-import { ReadAhead } from './read-ahead.ts';
+import { isFarBehind, readOldChanges } from './old-changes.ts';
 import { readRange } from './read-range.ts';
 import { Reserve } from './reserve.ts';
 import { compactionPauseMs, readSpace, type SpaceUsage } from './space.ts';
@@ -84,8 +84,8 @@ type LogBounds = {
 const defaultCallTimeoutMs = 5_000;
 const maxReadsPerCall = 100;
 /**
- * An etcd request is limited to 1.5 MiB, and keys can occur in it twice. A commit that is larger than `maxBatchBytes`
- * is sent alone.
+ * An etcd request is limited to 1.5 MiB, and keys can occur in it three times. A commit that is larger than
+ * `maxBatchBytes` is sent alone.
  */
 const queueLimits = {
   maxQueuedCommits: 10_000,
@@ -122,7 +122,6 @@ export class EtcdKv implements Kv {
   readonly #space: KeySpace;
   readonly #windows: Windows;
   readonly #logSize: LogSize;
-  readonly #readAhead = new ReadAhead();
   readonly #reserve: Reserve;
   readonly #inFlight = new InFlight();
   readonly #reads = new GroupedReads(maxReadsPerCall, (reads: readonly Read[]) => this.#client.read(reads));
@@ -189,10 +188,7 @@ export class EtcdKv implements Kv {
       if (after >= logBounds.newest) return [];
       // Revisions before `logBounds.first` belong to other users of the cluster.
       const start = Math.max(after, logBounds.first - 1);
-      const { cluster, newest: upTo } = logBounds;
-      const changes =
-        this.#readAhead.nextPage({ cluster, after }, limit) ??
-        this.#readAhead.firstPageOf(await this.#collect(start, { upTo, limit }, options), limit, cluster);
+      const changes = await this.#collect({ after: start, upTo: logBounds.newest, limit }, options);
       await this.#refuseCompacted(start, options);
       // The member may have been excluded during the watch.
       checkNotTrimmed(after, { trimmedTo: this.#client.doubtedTo });
@@ -225,7 +221,6 @@ export class EtcdKv implements Kv {
       const { first, newest, trimmedTo, cluster } = await this.#boundsOfOneSource(options);
       const compacted = newest === 0 ? 0 : await this.#compactedTo(Math.max(first - 1, trimmedTo), options);
       const status = { revision: newest, trimmedTo: Math.max(trimmedTo, compacted), incarnation: cluster };
-      this.#readAhead.trim(status.trimmedTo);
       const logBytes = await this.#logSize.estimate(Math.max(first - 1, status.trimmedTo), newest);
       return logBytes === undefined ? status : { ...status, logBytes };
     });
@@ -359,20 +354,21 @@ export class EtcdKv implements Kv {
   }
 
   /** After damage, the log is cut, so that no reader stays in front of a damaged change for ever. */
-  async #collect(after: Revision, until: { upTo: Revision; limit: number }, options: CallOptions): Promise<Change[]> {
+  async #collect(wanted: WantedChanges, options: CallOptions): Promise<Change[]> {
+    const { after } = wanted;
     const space = this.#space;
     const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1) };
     const collect = (responses: AsyncIterable<WatchAnswer>) =>
-      collectChanges(responses, this.#client.options, until).catch(async (error: unknown) => {
+      collectChanges(responses, this.#client.options, wanted).catch(async (error: unknown) => {
         // A compaction removes events too, and must not make the member a suspect.
         if (isCopysetError(error, 'catalog.damaged')) await this.#refuseCompacted(after, options);
         throw error;
       });
     try {
+      if (await isFarBehind(this.#client, wanted)) return await readOldChanges(this.#client, wanted, options);
       return await this.#client.history(request, collect, options).catch((error: unknown) => {
         if (!isCopysetError(error, 'request.too_large')) throw error;
-        // Fragments are the last resort, because etcd takes quadratic time to fill each one.
-        return this.#client.history({ ...request, fragment: true }, collect, options);
+        return readOldChanges(this.#client, wanted, options);
       });
     } catch (error) {
       if (!isCopysetError(error, 'catalog.damaged')) throw error;

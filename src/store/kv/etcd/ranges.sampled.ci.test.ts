@@ -4,7 +4,7 @@ import { sized } from '../../../../test/support/size.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
-import { type Change, type Kv, maxPageBytes, type Revision } from '../kv.ts';
+import { type Change, type Commit, type Kv, maxPageBytes, type Revision } from '../kv.ts';
 import { openEtcdKv } from './etcd-kv.ts';
 
 const missing = whyNoEtcd();
@@ -144,17 +144,35 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
     expect(bytes / maxPageBytes).toBeCloseTo(1, 1);
   });
 
-  test('one watch serves several pages of a long log, whose size is known', async () => {
-    const { meter, writer, reader } = await newStore(1_024);
-    const keys = keysIn(0, 300);
-    for (const key of keys) await writer.commit({ put: [{ key, value: new Uint8Array(5_000) }] });
-    expect(((await reader.status()).logBytes ?? 0) / (300 * 5_000)).toBeCloseTo(1, 1);
-    const changes: Change[] = [];
-    const { watches } = await meter.measure(async () => {
-      while (changes.length < keys.length) changes.push(...(await reader.changes(changes.at(-1)?.revision ?? 0, 30)));
+  test('a reader that is far behind gets the same changes without a watch, and the log has a known size', async () => {
+    const { meter, writer, reader } = await newStore(16);
+    const { writer: stranger } = await newStore(16);
+    const random = seededRandom(1);
+    const anyCommit = (): Commit => {
+      const start = random.integer(40);
+      const keys = keysIn(start, start + 4);
+      const put = keys.splice(random.integer(5)).map((key) => ({ key, value: utf8(`${random.float()}`) }));
+      return { expect: [{ kind: 'absent', key: utf8(keyAt(random.integer(80))) }], put, delete: keys };
+    };
+    for (let round = 0; round < 40; round++) {
+      await Promise.all(Array.from({ length: 6 }, () => writer.commit(anyCommit())));
+      await stranger.commit(anyCommit());
+    }
+    let watched: readonly Change[] = [];
+    const near = await meter.measure(async () => {
+      watched = await reader.changes(0, 1_000);
     });
-    expect(changes.map(({ puts }) => puts[0]?.key)).toEqual(keys);
-    expect(watches).toBe(2);
+    const { revision } = await writer.status();
+    for (const key of keysIn(0, 300)) await writer.commit({ put: [{ key, value: new Uint8Array(20_000) }] });
+    const changes: Change[] = [];
+    const far = await meter.measure(async () => {
+      for (let limit = 1; changes.length < watched.length; limit *= 8)
+        changes.push(...(await reader.changes(changes.at(-1)?.revision ?? 0, limit)));
+    });
+    expect(changes.filter((change) => change.revision <= revision)).toEqual(watched);
+    expect([near.watches, far.watches]).toEqual([1, 0]);
+    await writer.trim(revision);
+    expect(((await reader.status()).logBytes ?? 0) / (300 * 20_000)).toBeCloseTo(1, 1);
   });
 
   test('a verification is linear, and outlasts failed pages and compactions', async () => {

@@ -181,10 +181,10 @@ export function newGroup(space: KeySpace): (commit: Commit) => boolean {
   };
 }
 
-/** Returns an upper bound. A key is sent at most twice, and a delete also has a placeholder with the prefix. */
+/** Returns an upper bound. A key is sent at most three times, and a delete also has a placeholder with the prefix. */
 function encodedKeyBytes({ writes, reads }: AccessedKeys, space: KeySpace): number {
   const keys = [...writes, ...reads.flatMap(({ from, to }) => (to === undefined ? [from] : [from, to]))];
-  return keys.reduce((sum, key) => sum + 2 * key.length + 3 * space.head.byteLength + framingBytes, 0);
+  return keys.reduce((sum, key) => sum + 3 * key.length + 3 * space.head.byteLength + framingBytes, 0);
 }
 
 /** A boundary is among the writes twice, because it takes two operations. */
@@ -211,7 +211,6 @@ function within(range: Interval): (key: string) => boolean {
 type Placeholder = (writes: Commit) => RequestOp;
 
 export function groupTransaction(commits: readonly Commit[], space: KeySpace): Transaction {
-  const head = commits.some((commit) => countWrites(commit) > 0) ? [putOf(space.head, encodeHead(commits))] : [];
   let placeholders = 0;
   const placeholder: Placeholder = (writes) => putOf(space.placeholder(placeholders++), encodeSum(sumOfKeys(writes)));
   const inner = commits.map((commit) => {
@@ -220,6 +219,8 @@ export function groupTransaction(commits: readonly Commit[], space: KeySpace): T
     if (commits.length > 1 && compare.length > 0 && countWrites(commit) > 0) failure.push(placeholder(commit));
     return { compare, success: effects(commit, space, placeholder), failure };
   });
+  const hasWrites = commits.some((commit) => countWrites(commit) > 0);
+  const head = hasWrites ? [putOf(space.head, encodeHead(commits, placeholders))] : [];
   const [first] = inner;
   if (first !== undefined && inner.length === 1) return { ...first, success: [...first.success, ...head] };
   return { success: [...inner.map((value): RequestOp => ({ request: { case: 'requestTxn', value } })), ...head] };
