@@ -202,6 +202,14 @@ export const issueCodes = {
     'A site or a target is more than 15 minutes behind.',
     'Check the network and the bandwidth limit.',
   ),
+  'replication.backlog_large': warning(
+    'The log or the tombstones that another site lacks are close to a limit.',
+    'Let that site catch up, remove it from the bucket, or raise the limit in the message.',
+  ),
+  'replication.backlog_dropped': warning(
+    'The log or the tombstones that another site lacks were dropped.',
+    'Bring that site back. It scans the bucket, and may ask for `copyset bucket rejoin`.',
+  ),
   'replication.home_unreachable': problem(
     'The home of a bucket does not answer.',
     'Bring it back, or run `copyset failover --from`.',

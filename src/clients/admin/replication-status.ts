@@ -63,7 +63,7 @@ export type BucketReplicationStatus = {
   readonly hold?: 'moving' | 'taking-over' | 'restored' | undefined;
   /** Full sentences that say what is wrong with the home or the arbiter, and what to do. */
   readonly problem?: string | undefined;
-  /** The parts of `problem`, with their codes. */
+  /** The parts of `problem` with their codes, and the warnings about sites that are far behind. */
   readonly issues: readonly Issue[];
 };
 

@@ -13,11 +13,13 @@
  * Step 1 does not wait for a replica that only follows and lacks more removals than a log may hold. If that replica
  * needs a dropped tombstone, its scan finds a version that the home does not know, and its link stops.
  *
- * If the tombstones of all buckets exceed their limit in bytes, the buckets with the most also drop young tombstones.
- * If that is not enough, their step 1 waits only for writers and the standby.
+ * If the tombstones of all buckets exceed their limit in bytes, young ones that all readers have are dropped, too. If
+ * those that readers lack exceed it on their own, step 1 waits only for writers and the standby in the buckets with
+ * the most. The status warns of that at least one round earlier.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
+import { dayMs } from '../../base/units.ts';
 import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
 import { type LinkReport, noReport } from '../../store/catalog/records/link.ts';
 import { tombstoneCodec, tombstonesIn } from '../../store/catalog/records/tombstone.ts';
@@ -27,15 +29,17 @@ import {
   isWriter,
   type ReplicatedBucket,
   readersOf,
+  readLink,
   readLinkReports,
   sourcesOf,
   waitsToWrite,
 } from '../../store/catalog/replicated.ts';
+import { insertedOrigin } from '../../store/catalog/stamps.ts';
 import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
 import type { Revision } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { catchUpWith } from './catch-up.ts';
-import { largestBeyond } from './core/largest.ts';
+import { largestBeyond, warningRatio } from './core/largest.ts';
 import { isAwaitedStandby, ticketOf } from './core/roles.ts';
 import { lookUpVersions } from './link/messages.ts';
 import { changeReport } from './link/reports.ts';
@@ -46,72 +50,155 @@ import { findUnchanged } from './roles/store-roles.ts';
 const tombstonesPerLookup = 512;
 const deletesPerCommit = 32;
 const maxCatchUpMs = 10 * 60_000;
+/**
+ * Only its tombstone keeps an undo from using the id of an inserted version again, which the other sites would ignore.
+ * That tombstone outlasts the undo window by this time, because a replica that was down begins its window late.
+ */
+const keepInsertedMs = 30 * dayMs;
 
-type Tombstone = Stored<VersionName>;
+type Tombstone = Stored<VersionName> & { readonly revision: Revision };
 type Reports = ReadonlyMap<string, Stored<LinkReport>>;
 
 type Rules = { readonly keepMs: number; readonly waitsForFollowers: boolean };
 
-/** Resolves with whether the tombstones exceeded their limit after the old ones had been dropped. */
+/** The tombstones that a bucket still has. Some reader lacks `lackedBytes` of them. */
+type Remainder = { bytes: number; lackedBytes: number; lastRevision: Revision };
+
+/** Resolves with whether the tombstones were close to their limit after the old ones had been dropped. */
 export async function dropAllTombstones(parts: SiteParts, options: CallOptions): Promise<boolean> {
   const { context, limits, log } = parts;
-  const sizes = new Map<ReplicatedBucket, number>();
-  const dropIn = async (buckets: readonly ReplicatedBucket[], rules: Rules) => {
-    for (const bucket of buckets)
-      sizes.set(bucket, (await dropTombstones(parts, bucket, rules, options).catch(ignorePassing)) ?? 0);
-    return largestBeyond(sizes, limits.maxLogBytes);
+  const remainders = new Map<ReplicatedBucket, Remainder>();
+  const dropIn = async (bucket: ReplicatedBucket, rules: Rules) => {
+    const remainder = await dropTombstones(parts, bucket, rules, options).catch(ignorePassing);
+    if (remainder !== undefined) remainders.set(bucket, remainder);
   };
-  const all = await context.buckets.where(isReplicated, options);
-  const largest = await dropIn(all, { keepMs: limits.keepTombstonesMs, waitsForFollowers: true });
-  for (const { name } of largest)
-    log.warn('Tombstones are dropped early, because they exceed max-log-bytes.', { bucket: name });
-  const stillLarge = await dropIn(largest, { keepMs: 0, waitsForFollowers: true });
-  await dropIn(
-    stillLarge.filter((bucket) => largest.includes(bucket)),
-    { keepMs: 0, waitsForFollowers: false },
-  );
-  return largest.length > 0;
+  const beyond = (size: 'bytes' | 'lackedBytes', maxBytes: number) => {
+    const sizes = remainders.entries().map(([bucket, remainder]) => [bucket, remainder[size]] as const);
+    return largestBeyond(sizes, maxBytes);
+  };
+  const totalBytes = () => remainders.values().reduce((sum, { bytes }) => sum + bytes, 0);
+
+  for (const bucket of await context.buckets.where(isReplicated, options))
+    await dropIn(bucket, { keepMs: limits.keepTombstonesMs, waitsForFollowers: true });
+  const isClose = totalBytes() > limits.maxLogBytes * warningRatio;
+  for (const bucket of beyond('bytes', 0)) {
+    if (totalBytes() <= limits.maxLogBytes) break;
+    log.warn('Tombstones are dropped early, because they exceed max-log-bytes.', { bucket: bucket.name });
+    await dropIn(bucket, { keepMs: 0, waitsForFollowers: true });
+  }
+  for (const bucket of beyond('lackedBytes', limits.maxLogBytes)) {
+    const reports = await readLinkReports(context.kv, bucket, options);
+    const hasWarned = reports.values().some(({ record }) => record.holdsTombstones === true);
+    if (hasWarned) await dropIn(bucket, { keepMs: 0, waitsForFollowers: false });
+  }
+  const atRisk = new Set(beyond('lackedBytes', limits.maxLogBytes * warningRatio));
+  for (const [bucket, { lastRevision }] of remainders)
+    await markHolders(parts, bucket, atRisk.has(bucket) ? lastRevision : 0, options).catch(ignorePassing);
+  return isClose;
 }
 
-/** Resolves with the size of the tombstones that the rules keep, or with undefined if none may be dropped now. */
 async function dropTombstones(
   parts: SiteParts,
   bucket: ReplicatedBucket,
   rules: Rules,
   options: CallOptions,
-): Promise<number | undefined> {
+): Promise<Remainder> {
   const kv = withRetriedReads(parts.context.kv, parts.context.clock);
   const { sites } = bucket;
-  // The replay of a scan may bring versions that only their tombstones keep out. So may the logs of other writers,
-  // which a home with a hold or a site that waits to become a writer may have yet to read.
-  if (sites.isIncomplete === true || sites.hold !== undefined) return undefined;
-  if (waitsToWrite(sites)) return undefined;
   const reports = await readLinkReports(kv, bucket, options);
+  const receivedTo = leastReceived(reports, readersOf(sites));
   const upTo = await receivedByAll(parts, bucket, { ...rules, reports }, options);
-  const maxRemovedMs = parts.context.stamps.passedMs() - rules.keepMs;
+  const passedMs = parts.context.stamps.passedMs();
+  const keepMsOf = ({ site }: VersionName) =>
+    Math.max(rules.keepMs, site >= insertedOrigin ? parts.limits.undoWindowMs + keepInsertedMs : 0);
+  // This is read after `upTo`, which therefore excludes the tombstones that a later phase of a scan brings.
+  let isBlocked = await needsAllTombstones(parts, bucket, options);
   // Only a writer needs steps 2 and 3. It runs them once, when it finds the first tombstone to drop.
   let isAgreed = !isWriter(sites);
-  const drop = async (candidates: readonly Tombstone[]) => {
-    const tombstones = [...(await droppedByHome(parts, bucket, candidates, options))];
-    while (tombstones.length > 0) {
-      const some = tombstones.splice(0, deletesPerCommit);
-      const expect = [unchanged(await findUnchanged(kv, bucket, options)), ...some.map(unchanged)];
-      await kv.commit({ expect, delete: some.map(({ key }) => key) }, options);
-    }
+  const remainder = { bytes: 0, lackedBytes: 0, lastRevision: 0 };
+  const keep = ({ key, value, revision }: Tombstone) => {
+    const bytes = key.byteLength + value.byteLength;
+    remainder.bytes += bytes;
+    if (revision > receivedTo) remainder.lackedBytes += bytes;
+    remainder.lastRevision = Math.max(remainder.lastRevision, revision);
   };
-  let keptBytes = 0;
+  const drop = async (candidates: readonly Tombstone[]) => {
+    // The tombstones are still counted if another site does not answer.
+    isAgreed ||= (await agreeWithWriters(parts, bucket, reports, options).catch(ignorePassing)) === true;
+    const dropped = isAgreed ? await droppedByHome(parts, bucket, candidates, options).catch(ignorePassing) : undefined;
+    if (dropped === undefined) isBlocked = true;
+    else await deleteTombstones(parts, bucket, dropped, options);
+    for (const tombstone of new Set(candidates).difference(new Set(dropped))) keep(tombstone);
+  };
   const old: Tombstone[] = [];
   for await (const tombstone of scanRecords(kv, tombstoneCodec, tombstonesIn(bucket.id), options)) {
-    if (tombstone.revision > upTo || tombstone.record.removedAtMs > maxRemovedMs) {
-      keptBytes += tombstone.key.byteLength + tombstone.value.byteLength;
-      continue;
-    }
-    isAgreed ||= await agreeWithWriters(parts, bucket, reports, options);
-    if (!isAgreed) return undefined;
-    if (old.push(tombstone) === tombstonesPerLookup) await drop(old.splice(0));
+    const isYoung = tombstone.record.removedAtMs > passedMs - keepMsOf(tombstone.record);
+    if (isBlocked || tombstone.revision > upTo || isYoung) keep(tombstone);
+    else if (old.push(tombstone) === tombstonesPerLookup) await drop(old.splice(0));
   }
   if (old.length > 0) await drop(old);
-  return keptBytes;
+  return remainder;
+}
+
+/**
+ * The replay of a scan may bring versions that only their tombstones keep out. So may the logs of other writers, which
+ * a home with a hold or a site that waits to become a writer may have yet to read. A first copy that still adds
+ * versions has no tombstone from beyond its position in the log, so neither the log nor a page can bring those back.
+ */
+async function needsAllTombstones({ context }: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions) {
+  if (sites.hold !== undefined) return true;
+  if (sites.isIncomplete !== true) return waitsToWrite(sites);
+  const scan = (await readLink(context.kv, id, sites.home, options))?.scan;
+  return scan?.isFirst !== true || scan.phase !== 'add';
+}
+
+/** Deletes the tombstones, after noting that in the reports of the readers that lack some of them. */
+async function deleteTombstones(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  tombstones: readonly Tombstone[],
+  options: CallOptions,
+): Promise<void> {
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const last = Math.max(0, ...tombstones.map(({ revision }) => revision));
+  const note = ({ revision, droppedTo = 0 }: LinkReport) =>
+    last > Math.max(revision, droppedTo) ? { droppedTo: last } : undefined;
+  await noteInReports(parts, bucket, note, options);
+  for (let at = 0; at < tombstones.length; at += deletesPerCommit) {
+    const some = tombstones.slice(at, at + deletesPerCommit);
+    const expect = [unchanged(await findUnchanged(kv, bucket, options)), ...some.map(unchanged)];
+    await kv.commit({ expect, delete: some.map(({ key }) => key) }, options);
+  }
+}
+
+/** Marks the readers that are furthest behind if they have not reached `lastRevision`, and unmarks all others. */
+async function markHolders(parts: SiteParts, bucket: ReplicatedBucket, lastRevision: Revision, options: CallOptions) {
+  const least = leastReceived(await readLinkReports(parts.context.kv, bucket, options), readersOf(bucket.sites));
+  const note = ({ revision, holdsTombstones = false }: LinkReport) => {
+    const holds = revision <= least && revision < lastRevision;
+    return holds === holdsTombstones ? undefined : { holdsTombstones: holds };
+  };
+  await noteInReports(parts, bucket, note, options);
+}
+
+/** `note` returns the fields to change in a reader's report, or undefined. */
+async function noteInReports(
+  { context: { kv } }: SiteParts,
+  bucket: ReplicatedBucket,
+  note: (report: LinkReport) => Pick<LinkReport, 'holdsTombstones' | 'droppedTo'> | undefined,
+  options: CallOptions,
+): Promise<void> {
+  const reports = await readLinkReports(kv, bucket, options);
+  for (const to of readersOf(bucket.sites)) {
+    const first = { ...noReport, site: to, siteNumber: 0 };
+    if (note(reports.get(to)?.record ?? first) === undefined) continue;
+    const withNote = (report: LinkReport = first) => ({ ...report, ...note(report) });
+    await changeReport(kv, { bucket, from: bucket.sites.self, to }, withNote, options);
+  }
+}
+
+function leastReceived(reports: Reports, readers: readonly string[]): Revision {
+  return Math.min(...readers.map((site) => reports.get(site)?.record.revision ?? 0));
 }
 
 /** Runs step 1. Resolves with the revision of this site's catalog up to which the readers have every change. */
@@ -130,7 +217,7 @@ async function receivedByAll(
     return isListedWriter || (isWorthWaiting && missingRemovals <= limits.maxLogChanges);
   };
   const waitedFor = readersOf(sites).filter(isWaitedFor);
-  return Math.min(revision, ...waitedFor.map((site) => reports.get(site)?.record.revision ?? 0));
+  return Math.min(revision, leastReceived(reports, waitedFor));
 }
 
 /** Runs step 4. Resolves with those of the tombstones that the home has dropped, or with all of them in the home. */

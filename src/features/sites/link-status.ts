@@ -18,10 +18,11 @@ import {
   sourcesOf,
 } from '../../store/catalog/replicated.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
+import { warnAboutBacklogs } from './backlog-warnings.ts';
 import { remedyOf } from './link/problems.ts';
 import { pendingOf } from './link/record-progress.ts';
 import { isSilent } from './link/reports.ts';
-import { isInLog } from './log/trim-log.ts';
+import { isInLog, type SourceState } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
 import { readResults } from './verify/results.ts';
 
@@ -32,10 +33,15 @@ export async function readStatus(
   arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
-  return mapBounded(await parts.context.buckets.where(isReplicated, options), bucketsAtOnce, async (bucket) => {
+  const buckets = await parts.context.buckets.where(isReplicated, options);
+  const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(parts, bucket, options));
+  const withLogs = sources.filter((source): source is SourceState => source.head !== undefined);
+  const warnings = warnAboutBacklogs(parts, withLogs);
+  return mapBounded(sources, bucketsAtOnce, async (source) => {
+    const { bucket } = source;
     const { sites } = bucket;
     const { home, self, epoch, hold, standby } = sites;
-    const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
+    const links = [...(await linksTo(parts, bucket, options)), ...linksFrom(parts, source)];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
     const verifications = await readResults(parts, bucket, options);
     const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
@@ -54,7 +60,7 @@ export async function readStatus(
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
-      issues,
+      issues: [...issues, ...(warnings.get(bucket.name) ?? [])],
       problem: issues.map(({ message }) => message).join(' ') || undefined,
     };
   });
@@ -93,12 +99,22 @@ function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): str
   return 'This site takes over by itself if the home stops reporting to the arbiter as well.';
 }
 
-async function linksFrom({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
-  const readers = readersOf(bucket.sites);
-  if (readers.length === 0) return [];
-  const reports = await readLinkReports(context.kv, bucket, options);
-  const head = (await readRecord(context.kv, logHeadCodec, logHeadKey(bucket.id), options))?.record;
-  return readers.map((to) => {
+type Source = Omit<SourceState, 'head'> & { readonly head: SourceState['head'] | undefined };
+
+async function readSource(
+  { context: { kv } }: SiteParts,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<Source> {
+  if (readersOf(bucket.sites).length === 0) return { bucket, reports: new Map(), head: undefined };
+  const reports = await readLinkReports(kv, bucket, options);
+  return { bucket, reports, head: await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options) };
+}
+
+function linksFrom({ wallMs }: SiteParts, source: Source) {
+  const { bucket, reports } = source;
+  const head = source.head?.record;
+  return readersOf(bucket.sites).map((to) => {
     const stored = reports.get(to)?.record;
     const pending = head === undefined ? {} : pendingOf(stored, head.end);
     const mustScan = stored !== undefined && head !== undefined && !isInLog(stored, head);

@@ -210,8 +210,8 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
   let workedMs = 0;
   jobs.every('tombstones', { ...scanning, pauseMs: () => pauseOfTombstones(limits, workedMs) }, async (call) => {
     const beganMs = context.clock.monotonicMs();
-    const wasOverLimit = state.mayHaveRecords && (await dropAllTombstones(parts, call));
-    workedMs = wasOverLimit ? 0 : context.clock.monotonicMs() - beganMs;
+    const wasNearLimit = state.mayHaveRecords && (await dropAllTombstones(parts, call));
+    workedMs = wasNearLimit ? 0 : context.clock.monotonicMs() - beganMs;
   });
   return linking;
 }

@@ -9,10 +9,13 @@ import { CopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner, Round } from '../../base/jobs/runner.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../clients/admin/target-service.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
+import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
   allTargetStates,
   allTargets,
+  copiesAt,
   retriesAt,
   retryCodec,
   statesOfTarget,
@@ -176,9 +179,21 @@ export class Targets {
       const [first] = (await kv.range({ ...allTargetStates, from, limit: 1 }, options)).entries;
       if (first === undefined) return;
       const id = targetOfState(first.key);
-      const isListed = (await list()).some((target) => target.id === id);
-      if (!isListed && (await isRemoved(id))) await deleteRange(kv, statesOfTarget(id), [], options);
+      const target = (await list()).find((each) => each.id === id);
+      if (target !== undefined) await this.#forgetDeletedBucket(target, options);
+      else if (await isRemoved(id)) await deleteRange(kv, statesOfTarget(id), [], options);
       from = statesOfTarget(id).to;
+    }
+  }
+
+  /** Deletes the records of the target's objects if its bucket is gone. The target itself stays in the status. */
+  async #forgetDeletedBucket({ id, bucket, bucketId }: TargetRecord, options: CallOptions): Promise<void> {
+    const { kv } = this.#parts;
+    if ((await readRecord(kv, bucketCodec, bucketKey(bucket), options))?.record.id === bucketId) return;
+    const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
+    for (const range of [copiesAt(id), retriesAt(id)]) {
+      const { entries } = await kv.range({ ...range, limit: 1 }, options);
+      if (entries.length > 0 && (await isDeleted(bucketId))) await deleteRange(kv, range, [], options);
     }
   }
 }

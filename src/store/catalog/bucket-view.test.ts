@@ -6,6 +6,7 @@ import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { BucketView, recordingBucketChanges } from './bucket-view.ts';
 import { addBucket, changeBucket, listBuckets, removeBucket } from './buckets.ts';
 import type { BucketRecord } from './records/bucket.ts';
+import { bucketChangesKey } from './records/bucket-changes.ts';
 
 /** The view and the writer share only the database, like two nodes. */
 async function start(buckets: number) {
@@ -51,4 +52,14 @@ test('a view finds a repaired record after ten minutes', async () => {
   await add('repaired', database);
   time.nowMs += 600_000;
   expect(await view.all()).toHaveLength(2);
+});
+
+test('a view scans while the record of changes is unreadable, and the next change replaces that record', async () => {
+  const { database, view, add, costOf } = await start(1);
+  await add('before');
+  await database.commit({ put: [{ key: bucketChangesKey, value: Uint8Array.of(1) }] });
+  expect(await view.all()).toHaveLength(2);
+  await add('after');
+  expect(await view.all()).toHaveLength(3);
+  expect(await costOf(() => view.all())).toMatchObject({ entries: 1 });
 });

@@ -9,6 +9,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { shareNextCall } from '../../base/async/shared-call.ts';
 import { successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { memoize } from '../../base/memoize.ts';
 import type { Random } from '../../base/random.ts';
@@ -39,7 +40,7 @@ export function recordingBucketChanges(kv: Kv, random: Random): Kv {
       { key: bucketChangesKey, value: bucketChangesCodec.encode({ id, recent }) },
     ];
     for (let tries = 0; tries < maxConflicts && name !== undefined && others.length === 0; tries++) {
-      const last = await readRecord(kv, bucketChangesCodec, bucketChangesKey, options);
+      const last = await readRecord(kv, bucketChangesCodec, bucketChangesKey, options).catch(ignoreDamage);
       if (last === undefined) break;
       const recent = [...last.record.recent, { after: last.record.id, name }].slice(-maxRecentChanges);
       const recorded = { ...commit, expect: [...expect, unchanged(last)], put: putWith(recent) };
@@ -57,6 +58,11 @@ export function recordingBucketChanges(kv: Kv, random: Random): Kv {
     maxOpsPerCommit: kv.limits.maxOpsPerCommit - 2,
     maxCommitBytes: kv.limits.maxCommitBytes - 2 * maxRecordBytes,
   });
+}
+
+/** The record of changes only saves work. While it is unreadable, views scan, and the next change replaces it. */
+function ignoreDamage(error: unknown): undefined {
+  if (!isCopysetError(error, 'catalog.damaged', 'format.damaged', 'format.unknown_version')) throw error;
 }
 
 function changedBuckets({ put = [], delete: deletes = [] }: Commit): string[] {
@@ -112,9 +118,15 @@ export class BucketView {
     return indexById(await this.all(options));
   }
 
-  async #update(options: CallOptions): Promise<Buckets> {
+  async #readChanges(options: CallOptions) {
     const { entries, doubtedTo } = await this.#kv.range({ ...only(bucketChangesKey), limit: 1 }, options);
-    const changes = entries[0] && bucketChangesCodec.decode(entries[0].value);
+    return { changes: entries[0] && bucketChangesCodec.decode(entries[0].value), doubtedTo };
+  }
+
+  async #update(options: CallOptions): Promise<Buckets> {
+    const read = await this.#readChanges(options).catch(ignoreDamage);
+    if (read === undefined) return listBuckets(this.#kv, options);
+    const { changes, doubtedTo } = read;
     const known = this.#snapshot;
     const nowMs = this.#clock.monotonicMs();
     const isUsable = known !== undefined && known.doubtedTo === doubtedTo && nowMs < known.scannedAtMs + maxAgeMs;

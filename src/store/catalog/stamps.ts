@@ -13,6 +13,12 @@ import { asRead, readRecord } from './stored.ts';
 /** Counter values per millisecond. */
 export const stampsPerMs = 1024;
 
+/**
+ * An undo inserts versions into a key's history with old stamps, so only a tombstone shows that such an id was used.
+ * These ids have the highest node number, by which their tombstones are recognized and kept longer.
+ */
+export const insertedOrigin = 0xff00;
+
 export type Stamp = { readonly stamp: number; readonly modifiedAtMs: number };
 
 /** A server's source is `StoreDate` (maintenance/store-date.ts). A plain clock is trusted for both dates. */

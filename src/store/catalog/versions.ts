@@ -70,8 +70,8 @@ export type PutVersion = {
   readonly endedPartBytes?: number;
   /** Without this, the version causes no event. */
   readonly event?: EventCause | undefined;
-  /** The stamp and the time of the version, if they are not to be the next ones. */
-  readonly place?: Partial<Stamp> | undefined;
+  /** The stamp, the time and the origin of the version, if they are not to come from `stamps`. */
+  readonly place?: Partial<Stamp & Pick<Stamps, 'origin'>> | undefined;
   /** The version gets this id, unless that has become unusable. */
   readonly reservedId?: ReservedId | undefined;
   /** Called before each attempt to commit the version. It may reject to prevent that. */
@@ -177,17 +177,18 @@ async function planNewVersion(
   const isJudged = bucket.checkpointRules !== undefined && !request.version.isDeleteMarker;
   const earliestMs = isJudged ? await earliestDateMs(kv, bucket, request.version.key, options) : 0;
   const stamp = stamps.next(current?.record.stamp);
+  const { origin = stamps.origin, ...place } = request.place ?? {};
   const version: VersionRecord = {
     ...request.version,
     stamp: stamp.stamp,
     modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
-    ...request.place,
+    ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
-    site: stamps.origin,
+    site: origin,
     isNull: bucket.versioning !== 'enabled',
     maxNullStamp: maxNullStampAfter(bucket, current?.record),
     ...(isReplicated(bucket) && {
-      site: stamps.origin | bucket.sites.selfNumber,
+      site: origin | bucket.sites.selfNumber,
       homeEpoch: bucket.sites.epoch,
       parentStamp: current?.record.stamp,
       parentSite: current?.record.site,

@@ -285,6 +285,11 @@ describe.concurrent('a target in a directory', () => {
     await source.until({ state: 'paused', problem: expect.stringContaining('bucket was deleted') });
     expect(await place.read()).toEqual({ a: '1' });
     await expect(source.add({ url: place.url })).rejects.toThrow('a bucket photos that was deleted');
+    await source.crash();
+    source.elect();
+    // Only the token of the run and the progress remain.
+    const records = async () => (await source.storage.kv.range({ ...allTargetStates, limit: 3 })).entries;
+    await vi.waitFor(async () => expect(await records()).toHaveLength(2), patiently);
   });
 });
 

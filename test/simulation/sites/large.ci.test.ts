@@ -4,8 +4,10 @@ import { dayMs } from '../../../src/base/units.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { allLogBatches } from '../../../src/store/catalog/records/bucket-log.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
-import { bodyOf } from '../../support/bodies.ts';
-import { addVersions, allInSync, bytesIn, running } from './large.ts';
+import { realIdOf } from '../../../src/store/catalog/stamps.ts';
+import { remedyByHand } from '../../support/advice.ts';
+import { countRecords } from './checks.ts';
+import { addBuckets, addVersions, allInSync, bytesIn, putIn, running } from './large.ts';
 import { tellRoles } from './roles-story.ts';
 import { type Story, tell } from './story.ts';
 import { bucket } from './world.ts';
@@ -13,37 +15,21 @@ import { bucket } from './world.ts';
 const two = { replicas: ['b'], onCommit: () => undefined };
 const longKey = (at: number) => `${at}`.padEnd(500, '-');
 
-function putIn(sites: Story, name: string, key: string) {
-  const client = sites.replication().guard(sites.store());
-  return client.put(name, key, { headers: { metadata: {} }, body: bodyOf(Buffer.from(key)) });
+async function warnings(sites: Story) {
+  return { issues: (await sites.replication().status()).flatMap(({ issues }) => issues) };
 }
 
-async function addBuckets(sites: Story, names: readonly string[]): Promise<void> {
-  for (const name of names) {
-    await sites.store().createBucket(name);
-    await sites.replication().replicate(name, { sites: ['b'] });
-  }
-  await allInSync(sites);
+async function warningText(sites: Story): Promise<string> {
+  return (await warnings(sites)).issues.map(({ message }) => message).join(' ');
 }
 
-test('idle links share one call, and still pass on writes, also to a standby after a restart of the home', () =>
-  tellRoles({ ...two, roles: { standby: 'b' } }, async (sites) => {
-    await addBuckets(
-      sites,
-      Array.from({ length: 34 }, (_, at) => `idle-${at}`),
-    );
-    await sites.clock.sleep(15_000);
-    sites.network.calls.clear();
-    await sites.clock.sleep(11_000);
-    expect(sites.network.calls.get('log')).toBeUndefined();
-    await putIn(sites, 'idle-7', 'key');
-    await allInSync(sites);
-    expect(await sites.text('b', 'key', 'idle-7')).toBe('key');
-    sites.home.crash();
-    await sites.home.start();
-    await sites.write('a', 'confirmed');
-    expect(sites.keys('b')).toEqual(['confirmed']);
-  }));
+async function undoAll(sites: Story) {
+  return (await Array.fromAsync(sites.replication('b').undo.undoDeletes({ bucket, prefix: '', sinceMs: 0 }))).at(-1);
+}
+
+function untilWarned(sites: Story, text: string): Promise<void> {
+  return sites.until(`the status says "${text}"`, async () => (await warningText(sites)).includes(text));
+}
 
 test('buckets that are not replicated cost the jobs and the status nothing', () =>
   tellRoles(two, async (sites) => {
@@ -88,7 +74,9 @@ test('the log is not kept for a replica that has been silent for over a month', 
       return bytesIn(sites, 'a', allLogBatches);
     };
     for (const days of [0, 29]) expect(await logBytesAfter(days)).toBeGreaterThan(0);
+    expect(await warningText(sites)).toContain('silent for 30 days');
     expect(await logBytesAfter(31)).toBe(0);
+    expect(await warningText(sites)).toContain('will scan the whole bucket');
   }));
 
 test('kept versions stay within their bytes, and the status says that some were given up', () =>
@@ -116,6 +104,8 @@ test.each([
     async (sites) => {
       sites.site('b').crash();
       for (let at = 0; at < 10; at++) await sites.put(longKey(0));
+      await untilWarned(sites, areKept ? 'can fill the catalog' : 'they will be dropped');
+      expect(await bytesIn(sites, 'a', rangeOf('tombstone'))).toBeGreaterThan(5_000);
       await sites.clock.sleep(20_000);
       expect((await bytesIn(sites, 'a', rangeOf('tombstone'))) > 5_000).toBe(areKept);
     },
@@ -131,4 +121,79 @@ test('a first copy ends while clients keep adding keys at the end', () =>
       await addVersions(sites, 1, () => `key-${at}`);
       await sites.clock.sleep(50);
     }
+  }));
+
+const tight = { ...two, limits: { maxLogBytes: 10_000, keepTombstonesMs: 100_000 } };
+
+test('the status warns while a log is close to its limit', () =>
+  tellRoles(tight, async (sites) => {
+    sites.cutOff('b');
+    for (let at = 0; at < 10; at++) await sites.put(longKey(at));
+    const catchUp = () => {
+      sites.heal();
+      return allInSync(sites);
+    };
+    await remedyByHand('replication.backlog_large', () => warnings(sites), catchUp);
+  }));
+
+test('tombstones that all sites have are dropped before those that a replica lacks', () =>
+  tellRoles(tight, async (sites) => {
+    const others = ['one', 'two'];
+    await addBuckets(sites, others);
+    for (const name of others) for (let at = 0; at < 5; at++) await putIn(sites, name, longKey(0));
+    await allInSync(sites);
+    sites.cutOff('b');
+    for (let at = 0; at < 8; at++) await sites.put(longKey(0));
+    await sites.clock.sleep(55_000);
+    expect(countRecords(sites.home, 'tombstone')).toBe(7);
+  }));
+
+test('both sites say that tombstones were dropped, until the replica has rejoined', () =>
+  tellRoles(tight, async (sites) => {
+    await sites.put(longKey(0));
+    await allInSync(sites);
+    sites.cutOff('b');
+    for (let at = 0; at < 12; at++) await sites.put(longKey(0));
+    await untilWarned(sites, 'has dropped tombstones');
+    sites.heal();
+    expect(await sites.stoppedIn('b')).toContain('It was probably deleted');
+    const rejoin = async () => {
+      await sites.replication('b').rejoin(bucket);
+      await allInSync(sites);
+    };
+    await remedyByHand('replication.backlog_dropped', () => warnings(sites), rejoin);
+  }));
+
+test('a second undo does not reuse an id, although tombstones are dropped at once', () =>
+  tellRoles({ ...two, limits: { keepTombstonesMs: 0 } }, async (sites) => {
+    await sites.store().changeBucket(bucket, { versioning: 'enabled' });
+    for (let at = 0; at < 2; at++) await sites.put('key');
+    // Both undos draw the same distance from the original.
+    running(sites, 'a').context.random.integer = () => 0;
+    const deleteAndUndo = async () => {
+      for (const older of sites.history.stateOf(sites.home).versions.slice(1))
+        await sites.store().delete(bucket, 'key', { versionId: realIdOf(older) });
+      await sites.clock.sleep(5_000);
+      return undoAll(sites);
+    };
+    expect(await deleteAndUndo()).toMatchObject({ restored: 1 });
+    expect(await deleteAndUndo()).toMatchObject({ restored: 0, failed: 1 });
+  }));
+
+test('a first copy follows the log between large versions, drops tombstones, and postpones the undo window', () =>
+  tell({ ...two, limits: { maxLogBytes: 4_000, keepTombstonesMs: 0, undoWindowMs: 4_000 } }, async (sites) => {
+    for (let at = 100; at < 200; at++) await sites.put(`key-${at}`, 4_000);
+    sites.network.slowRate = 1;
+    await sites.replicate('b');
+    await sites.until('the copy has begun', () => sites.keys('b').length > 0);
+    await sites.store().delete(bucket, 'key-100');
+    for (let at = 0; at < 6; at++) {
+      await sites.put(longKey(0));
+      await sites.clock.sleep(2_000);
+      await sites.until('the log is read', async () => (await bytesIn(sites, 'a', allLogBatches)) < 1_100);
+    }
+    await sites.until('the delete has arrived', () => !sites.keys('b').includes('key-100'));
+    await sites.until('tombstones are dropped', () => countRecords(sites.site('b'), 'tombstone') < 5);
+    expect(sites.keys('b')).not.toContain('key-199');
+    expect(await undoAll(sites)).toMatchObject({ restored: 1 });
   }));

@@ -4,6 +4,7 @@ import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { versionCodec, versionKey } from '../../../src/store/catalog/records/version.ts';
 import { commitEach, type KeyRange, scanPages } from '../../../src/store/catalog/stored.ts';
 import { deleteMarker } from '../../../src/store/catalog/versions.ts';
+import { bodyOf } from '../../support/bodies.ts';
 import type { Story } from './story.ts';
 import { bucket } from './world.ts';
 
@@ -31,4 +32,17 @@ export function allInSync(sites: Story): Promise<void> {
   return sites.until('all links are in sync', async () =>
     (await sites.replication().status()).every(({ links }) => links.every(({ state }) => state === 'in-sync')),
   );
+}
+
+export function putIn(sites: Story, name: string, key: string) {
+  const client = sites.replication().guard(sites.store());
+  return client.put(name, key, { headers: { metadata: {} }, body: bodyOf(Buffer.from(key)) });
+}
+
+export async function addBuckets(sites: Story, names: readonly string[]): Promise<void> {
+  for (const name of names) {
+    await sites.store().createBucket(name);
+    await sites.replication().replicate(name, { sites: ['b'] });
+  }
+  await allInSync(sites);
 }

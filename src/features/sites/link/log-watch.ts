@@ -8,7 +8,7 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { readAllHeads } from '../log/read-log.ts';
+import { LogEnds } from '../log/log-ends.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { watchLogs } from './messages.ts';
@@ -66,14 +66,12 @@ export class LogWatch {
 }
 
 export function serveLogWatch({ context: { kv, clock }, writer }: SiteParts): PeerMethod {
+  const ends = new LogEnds(kv, clock);
   return answering(watchLogs, async ({ logs }, _, { signal }) => {
     const grown = Promise.withResolvers<void>();
     using listeners = new DisposableStack();
     for (const { id } of logs) listeners.use(writer.listen(id, () => grown.resolve()));
-    const findChanged = async () => {
-      const heads = await readAllHeads(kv, { signal });
-      return logs.filter(({ id, nonce }) => heads.get(id)?.record.end.nonce !== nonce).map(({ id }) => id);
-    };
+    const findChanged = () => ends.findChanged(logs, { signal });
     const changed = await findChanged();
     const hasGrown = changed.length === 0 && (await settlesWithin(grown.promise, maxWaitMs, { clock, signal }));
     return { changed: hasGrown ? await findChanged() : changed };

@@ -178,8 +178,10 @@ const pageFields = { ...scanFields, after: optional(3, bytesField) };
 /** `isLast` ends the bucket. An empty page may never come, because clients can keep adding keys at the end. */
 const answerOfPageFields = { ...seenFields, isLast: required(2, flagField) };
 
-/** Returns the next versions in key order. */
-export const readVersions = question('versions', pageFields, {
+const versionPageFields = { ...pageFields, maxContentBytes: optional(4, uintField) };
+
+/** Returns the next versions in key order. The page ends when their sizes reach `maxContentBytes`. */
+export const readVersions = question('versions', versionPageFields, {
   ...answerOfPageFields,
   versions: required(1, listField(recordField(versionCodec))),
 });
@@ -204,7 +206,12 @@ export const countVersions = question('count', pageFields, {
 export const lookUpVersions = question(
   'lookup',
   { ...scanFields, versions: required(3, listField(recordField(versionNameCodec))), classId: optional(4, uintField) },
-  { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))) },
+  {
+    ...seenFields,
+    states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))),
+    /** Whether the source has dropped tombstones that the caller lacked. */
+    hasDropped: required(2, flagField),
+  },
 );
 
 /** This long call fails if damage may hide records of the source's catalog. It precedes setting versions aside. */

@@ -35,11 +35,16 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
 }
 
 /** `what` names something that only the replica has, such as `a version of s3://bucket/key`. */
-export function diverged(link: LinkEnds, what: string): CopysetError {
+export function diverged(link: LinkEnds, what: string, { hasDropped = false } = {}): CopysetError {
+  const cause = hasDropped
+    ? 'It was probably deleted: the home has dropped tombstones that the replica lacked, because they exceeded ' +
+      'max-log-bytes or max-log-changes. Restoring such versions after the rejoin would undo their deletes.'
+    : 'This happens after a failover, after a restore, and if the replica was an independent bucket.';
   return stopUntil(
     'rejoin',
-    `The replica of bucket ${link.bucket} in site ${link.replica} has ${plain(what)} that the home does not know. This`,
-    `happens after a failover, after a restore, and if the replica was an independent bucket. ${rejoinAdvice(link)}`,
+    `The replica of bucket ${link.bucket} in site ${link.replica} has ${plain(what)} that the home does not know.`,
+    cause,
+    rejoinAdvice(link),
   );
 }
 

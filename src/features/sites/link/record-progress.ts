@@ -115,7 +115,10 @@ function changeReportOf(
     // A site that was rebuilt has a new number, and the report of its predecessor does not apply to it. A report with
     // the number 0 applies to any site of that name, because a new home has made the report before the first contact.
     const before = stored?.siteNumber === peer.number || stored?.siteNumber === 0 ? stored : undefined;
-    return { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
+    const report = change(before);
+    const { holdsTombstones, droppedTo = 0 } = before ?? {};
+    const tombstones = { holdsTombstones, droppedTo: droppedTo > report.revision ? droppedTo : undefined };
+    return { ...report, ...tombstones, site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
   };
   return changeReport(context.kv, { bucket, from: bucket.sites.self, to: peer.name }, next, options);
 }

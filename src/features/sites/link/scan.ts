@@ -17,7 +17,8 @@
  * serving clients.
  *
  * A *first copy* begins with an empty bucket, and can take weeks. It has no old checkpoint to lose, so it skips step 4,
- * and interrupts steps 3 and 5 to follow the log. The home's log then stays short, however busy the bucket is.
+ * and interrupts steps 3 and 5 to follow the log. The home's log then stays short, however busy the bucket is. If the
+ * log is trimmed anyway, the next scan runs all steps, and interrupts steps 2 and 4 as well.
  *
  * The link's record stores the phase and the last key, so an interrupted scan continues where it stopped.
  */
@@ -56,6 +57,8 @@ const readsAtOnce = 16;
 const deletesPerCommit = 64;
 /** A first copy follows the log when it is this far behind, or by a quarter of a limit if that is less. */
 const maxUnreadBytes = MiB / 4;
+/** A first copy learns how far it is behind with each page, so a page must not take long to fetch. */
+const maxContentBytesPerPage = 256 * MiB;
 
 /** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
@@ -66,10 +69,11 @@ export async function beginScan(run: LinkRun): Promise<void> {
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
   // last chance to notice a restore.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
-  const isFirst = await isFirstCopy(run);
-  const scan = { phase: 'check', isFirst, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
+  const wasEmpty = await isCopyEmpty(run);
+  const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
+  const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
-    link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan },
+    link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan, lastScan: run.link.token },
     bucket: {
       ...withSettings(run, head.bucket),
       sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },
@@ -77,7 +81,7 @@ export async function beginScan(run: LinkRun): Promise<void> {
   }));
 }
 
-async function isFirstCopy({ parts, bucket, merges, link, call }: LinkRun): Promise<boolean> {
+async function isCopyEmpty({ parts, bucket, merges, link, call }: LinkRun): Promise<boolean> {
   const { kv } = parts.context;
   if (merges || link.rejoin?.isRunning === true || !(await isEmpty(kv, bucket, call))) return false;
   return (await kv.range({ ...tombstonesIn(bucket.id), limit: 1 }, call)).entries.length === 0;
@@ -104,7 +108,7 @@ async function receivePages(run: LinkRun, pages: Pages): Promise<boolean> {
 export async function continueScan(run: LinkRun): Promise<void> {
   const isMultiPrimary = run.bucket.sites.writers !== undefined;
   if (run.link.scan?.phase === 'check') {
-    if (!run.merges) await compareOwnVersions(run);
+    if (!run.merges && !(await compareOwnVersions(run))) return;
     await enter(run, { phase: 'add', ...(await countSourceVersions(run)) });
   }
   if (run.link.scan?.phase === 'add') {
@@ -113,7 +117,7 @@ export async function continueScan(run: LinkRun): Promise<void> {
     await enter(run, { phase: 'remove' });
   }
   if (run.link.scan?.phase === 'remove') {
-    if (!onlyMerges(run)) await compareOwnVersions(run);
+    if (!onlyMerges(run) && !(await compareOwnVersions(run))) return;
     if (!onlyMerges(run) && isMultiPrimary) await forgetTombstones(run);
     await enter(run, { phase: 'tombstones' });
   }
@@ -125,9 +129,9 @@ export async function continueScan(run: LinkRun): Promise<void> {
   }
 }
 
-/** A first copy has only what the source has sent, so it cannot have diverged, and the log brings its removals. */
+/** A copy that was empty cannot have diverged, and the log brings its removals. */
 function onlyMerges({ merges, link }: LinkRun): boolean {
-  return merges || link.scan?.isFirst === true;
+  return merges || link.scan?.wasEmpty === true;
 }
 
 /**
@@ -156,8 +160,8 @@ async function* pagesOfTombstones(run: LinkRun, call: CallOptions): ReturnType<P
 
 /** Commits the beginning of the next phase, which starts at the first key. */
 function enter(run: LinkRun, next: Pick<ScanState, 'phase'> & Partial<ScanState>): Promise<void> {
-  const { seen, isFirst } = present(run.link.scan, 'the state of the scan');
-  return run.transact(() => ({ link: { scan: { seen, isFirst, leftVersions: 0, leftBytes: 0, ...next } } }));
+  const { seen, isFirst, wasEmpty } = present(run.link.scan, 'the state of the scan');
+  return run.transact(() => ({ link: { scan: { seen, isFirst, wasEmpty, leftVersions: 0, leftBytes: 0, ...next } } }));
 }
 
 /** Marks the bucket as complete. Call this when the replay has reached its end. */
@@ -171,18 +175,18 @@ export function endScan(run: LinkRun): Promise<void> {
   });
 }
 
-/** Runs the phase `check` or the phase `remove`. */
-async function compareOwnVersions(run: LinkRun): Promise<void> {
+/** Runs the phase `check` or the phase `remove`. Resolves with false if it should follow the log first. */
+async function compareOwnVersions(run: LinkRun): Promise<boolean> {
   const { context, bucket } = run.parts;
   using job = run.parts.jobs?.show({ kind: 'site-scan', bucket: bucket.name, unit: 'records' });
   for (let isConfirmed = false; ; ) {
     const scan = present(run.link.scan, 'the state of the scan');
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
-    const { entries } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
-    if (entries.length === 0) return;
+    const { entries, more } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
+    if (entries.length === 0) return true;
     const records = entries.map(({ value }) => versionCodec.decode(value));
     const versions = records.map(nameOf);
-    const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
+    const { states, seen, hasDropped } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
     if (!isConfirmed && run.link.rejoin?.isRunning === true && states.includes('unknown')) {
       await run.confirmSource();
       isConfirmed = true;
@@ -191,7 +195,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     // The home has never had these versions, or has dropped their tombstones. They may be the only copies of writes.
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)
-        throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
+        throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`, { hasDropped });
       await setAside(run, version);
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
@@ -204,6 +208,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     await run.transact(() => ({ link: { scan: { ...scan, seen, after: entries.at(-1)?.key } } }));
     run.parts.onProgress();
     job?.advance(entries.length);
+    if (more && shouldFollowLog(run, { ...scan, seen })) return false;
   }
 }
 
@@ -256,8 +261,10 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): ReturnType<Pages
   let scan = present(run.link.scan, 'the state of the scan');
   // A rejoin counts what it changes, and so compares one version at a time.
   const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
+  const maxContentBytes = scan.isFirst ? Math.min(maxContentBytesPerPage, run.parts.limits.maxLogBytes) : undefined;
   for (;;) {
-    const { versions, seen, isLast } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
+    const request = { after: scan.after, seen: scan.seen, maxContentBytes };
+    const { versions, seen, isLast } = await run.ask(readVersions, request, call);
     // An empty page says that the source has no further versions, so the replay must reach this position, too.
     if (versions.length === 0) yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));

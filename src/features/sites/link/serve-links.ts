@@ -15,11 +15,18 @@ import {
   contentDecoder,
   listedVersionDecoder,
   type VersionName,
+  type VersionRecord,
   versionCodec,
   versionKey,
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
-import { type ReplicatedBucket, readersOf, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
+import {
+  type ReplicatedBucket,
+  readersOf,
+  readLink,
+  readLinkReports,
+  readOwnReport,
+} from '../../../store/catalog/replicated.ts';
 import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { CatchUp } from '../catch-up.ts';
@@ -84,10 +91,7 @@ export function serveLinks(source: Source): PeerMethod[] {
     serving(reportProgress, (progress, { bucket, peer, signal }) =>
       recordProgress(source, { bucket, peer, progress }, { signal }),
     ),
-    serving(readVersions, async ({ id, after, seen }, call) => {
-      const { records: versions, isLast } = await readPage(kv, versionCodec, rangeAfter(versionsIn(id), after), call);
-      return { versions, isLast, seen: await coverAnswer(call, seen) };
-    }),
+    serving(readVersions, answerVersions),
     serving(readTombstones, async ({ id, after, seen }, call) => {
       const { records: removed, isLast } = await readPage(
         kv,
@@ -101,7 +105,8 @@ export function serveLinks(source: Source): PeerMethod[] {
     serving(lookUpVersions, async (request, call) => {
       const options = { signal: call.signal };
       const states = await mapBounded(request.versions, lookupsAtOnce, (each) => lookUp(kv, request, each, options));
-      return { states, seen: await coverAnswer(call, request.seen) };
+      const report = (await readLinkReports(kv, call.bucket, options)).get(call.peer.name)?.record;
+      return { states, hasDropped: report?.droppedTo !== undefined, seen: await coverAnswer(call, request.seen) };
     }),
   ];
 }
@@ -171,6 +176,18 @@ async function checkBeforeScan({ seen, floor }: ReturnType<typeof readHead.reque
   throw new CopysetError('site.unreachable', `Site ${self} has not reached site ${home} since it started`);
 }
 
+async function answerVersions(request: ReturnType<typeof readVersions.request.decode>, call: Call) {
+  const { id, after, seen, maxContentBytes = Number.POSITIVE_INFINITY } = request;
+  let contentBytes = 0;
+  const endsPage = ({ bytes }: VersionRecord) => {
+    contentBytes += bytes;
+    return contentBytes >= maxContentBytes;
+  };
+  const range = rangeAfter(versionsIn(id), after);
+  const { records, isLast } = await readPage(call.source.context.kv, versionCodec, range, { ...call, endsPage });
+  return { versions: records, isLast, seen: await coverAnswer(call, seen) };
+}
+
 async function pollLog({ id, after, seen, waitMs }: ReturnType<typeof readLog.request.decode>, call: Call) {
   const { source, bucket } = call;
   const { context, writer } = source;
@@ -202,13 +219,14 @@ export async function readPage<R>(
   kv: Kv,
   codec: RecordCodec<R>,
   range: KeyRange,
-  { signal }: CallOptions,
+  { signal, endsPage }: CallOptions & { readonly endsPage?: (record: R) => boolean },
 ): Promise<{ records: R[]; isLast: boolean }> {
   const records: R[] = [];
   let bytes = 0;
   for await (const { record, value } of scanRecords(kv, codec, range, { signal })) {
     bytes += value.byteLength;
-    if (records.push(record) === recordsPerPage || bytes >= bytesPerPage) return { records, isLast: false };
+    if (records.push(record) === recordsPerPage || bytes >= bytesPerPage || endsPage?.(record))
+      return { records, isLast: false };
   }
   return { records, isLast: true };
 }

@@ -41,7 +41,7 @@ export type SourceState = {
 const whenSpaceIsNeeded = { maxSilenceMs: 30_000, maxLagMs: 10 * 60_000 };
 
 /** A replica that is silent for this long may never return, so the log stops keeping deleted data for it. */
-const maxSilenceMs = 30 * dayMs;
+export const maxSilenceMs = 30 * dayMs;
 
 /** Returns the size of the batches that some reader still needs. */
 export function neededBytes({ bucket, head, reports }: SourceState): number {
@@ -49,7 +49,7 @@ export function neededBytes({ bucket, head, reports }: SourceState): number {
   return Math.max(0, ...known.map((report) => unreadBytes(report, head.record)));
 }
 
-function unreadBytes(report: LinkReport, head: LogHead): number {
+export function unreadBytes(report: LinkReport, head: LogHead): number {
   return isInLog(report, head) ? head.end.recordBytes - (report.applied?.recordBytes ?? 0) : 0;
 }
 

@@ -17,6 +17,7 @@ import {
   tallyKey,
 } from '../../../store/catalog/records/kept.ts';
 import { versionCodec, versionsIn } from '../../../store/catalog/records/version.ts';
+import { readLink } from '../../../store/catalog/replicated.ts';
 import {
   collectRecords,
   emptyRange,
@@ -67,16 +68,32 @@ export class KeptVersionsMonitor {
     for (const tally of tallies) {
       const bucket = buckets.get(tally.bucketId);
       if (bucket === undefined && !(await isDeleted(tally.bucketId))) continue;
-      await this.#expire(tally, { isOrphan: bucket === undefined, isTooLarge: tooLarge.includes(tally) }, options);
+      const blockedAtMs = bucket && (await this.#noteFirstCopy(tally, bucket, options));
+      await this.#expire(
+        { ...tally, blockedAtMs },
+        { isOrphan: bucket === undefined, isTooLarge: tooLarge.includes(tally) },
+        options,
+      );
       if (bucket !== undefined) await this.#judge(tally, bucket, options);
       if (tally.oldestMs === undefined) await this.#dropIfUnused(tally.bucketId, bucket === undefined, options);
     }
     return true;
   }
 
+  /** An undo waits for the end of a first copy. Resolves with the last time at which such a copy was running. */
+  async #noteFirstCopy({ blockedAtMs = 0 }: Tally, { id, sites }: BucketRecord, options: CallOptions) {
+    const { context, limits } = this.#parts;
+    const nowMs = context.stamps.nowMs();
+    const isRecent = nowMs - blockedAtMs < limits.undoWindowMs * overdueRatio;
+    if (sites?.isIncomplete !== true || limits.undoWindowMs === 0 || isRecent) return blockedAtMs;
+    if ((await readLink(context.kv, id, sites.home, options))?.scan?.isFirst !== true) return blockedAtMs;
+    await changeTally(this.#parts, id, { update: (tally) => ({ ...tally, blockedAtMs: nowMs }) }, options);
+    return nowMs;
+  }
+
   /** A bucket that keeps too much gives up at most a quarter in each round, from the older half of its time. */
   async #expire(
-    { bucketId, oldestMs, recordBytes }: Tally,
+    { bucketId, oldestMs, recordBytes, blockedAtMs = 0 }: Tally,
     { isOrphan, isTooLarge }: { readonly isOrphan: boolean; readonly isTooLarge: boolean },
     options: CallOptions,
   ): Promise<void> {
@@ -85,7 +102,8 @@ export class KeptVersionsMonitor {
     const nowMs = Math.floor(wallMs());
     const expiredMs = context.stamps.passedMs() - limits.undoWindowMs;
     const needsSpace = isSpaceNeeded();
-    const isDue = isOrphan || needsSpace || oldestMs <= expiredMs - limits.undoWindowMs * overdueRatio;
+    const isOverdue = Math.max(oldestMs, blockedAtMs) <= expiredMs - limits.undoWindowMs * overdueRatio;
+    const isDue = isOrphan || needsSpace || isOverdue;
     if (!isDue && !isTooLarge) return;
     const selection = isDue
       ? { upToMs: isOrphan || needsSpace ? Number.POSITIVE_INFINITY : expiredMs }

@@ -25,7 +25,7 @@ import {
   versionNameCodec,
 } from '../../../store/catalog/records/version.ts';
 import { isReplicated, isWriter, requireHome } from '../../../store/catalog/replicated.ts';
-import { realIdOf, stampsPerMs } from '../../../store/catalog/stamps.ts';
+import { insertedOrigin, realIdOf, stampsPerMs } from '../../../store/catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import {
   type NewVersion,
@@ -215,11 +215,13 @@ export class Restorer {
       condition: () => undefined,
       expect: [unchanged(bucket), ...stillCurrent(bucket.record, found)],
     };
-    const site = stamps.origin | (isReplicated(bucket.record) ? bucket.record.sites.selfNumber : 0);
+    const isInserted = !becomesCurrent || sites?.writers !== undefined;
+    const origin = isInserted ? insertedOrigin : stamps.origin;
+    const site = origin | (isReplicated(bucket.record) ? bucket.record.sites.selfNumber : 0);
     const placedAt = (stamp: number, more: { readonly modifiedAtMs?: number }) => {
       const name = { key: version.key, stamp, site };
       const isFree = [absent(versionKey(id, name)), absent(tombstoneKey(id, name))];
-      return { ...write, place: { stamp, ...more }, expect: [...write.expect, ...isFree] };
+      return { ...write, place: { stamp, origin, ...more }, expect: [...write.expect, ...isFree] };
     };
     const { modifiedAtMs } = version;
     if (!becomesCurrent) {
@@ -231,7 +233,7 @@ export class Restorer {
     // sorts right after its original, so that it cannot hide that write. The distance is random, because a version that
     // is restored twice needs two ids.
     const above = Math.max(version.stamp, current?.stamp ?? 0);
-    const stamp = sites?.writers === undefined ? stamps.next(above).stamp : above + 1 + random.integer(stampsPerMs);
+    const stamp = isInserted ? above + 1 + random.integer(stampsPerMs) : stamps.next(above).stamp;
     if (version.isDeleteMarker) return placedAt(stamp, { modifiedAtMs });
     return { ...placedAt(stamp, {}), event: { name: 'ObjectCreated:Copy', origin: undefined } };
   }

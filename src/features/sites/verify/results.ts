@@ -9,7 +9,7 @@ import {
   verificationKey,
   verificationsOf,
 } from '../../../store/catalog/records/verification.ts';
-import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { type ReplicatedBucket, readLink } from '../../../store/catalog/replicated.ts';
 import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { SiteParts } from '../parts.ts';
 
@@ -46,14 +46,16 @@ export async function openPosition({ context: { kv } }: SiteParts, { id, sites }
   const { self, home, epoch } = sites;
   const read = () => readRecord(kv, verificationCodec, verificationKey(id, self), call);
   const { position, sinceMs } = (await read())?.record ?? {};
+  const lastScan = (await readLink(kv, id, home, call))?.lastScan;
   const save = async (reached: Omit<VerificationPosition, 'home' | 'epoch'>) => {
     const stored = await read();
     // A verification on request may have ended the period.
     if (stored === undefined || stored.record.sinceMs !== sinceMs) return;
-    const value = verificationCodec.encode({ ...stored.record, position: { ...reached, home, epoch } });
+    const value = verificationCodec.encode({ ...stored.record, position: { ...reached, home, epoch, lastScan } });
     await kv.commit({ expect: [unchanged(stored)], put: [{ key: stored.key, value }] }, call);
   };
-  return { start: position?.home === home && position.epoch === epoch ? position : undefined, save };
+  const isValid = position?.home === home && position.epoch === epoch && position.lastScan === lastScan;
+  return { start: isValid ? position : undefined, save };
 }
 
 function firstRecord({ wallMs }: SiteParts, replica: string): VerificationRecord {

@@ -124,8 +124,9 @@ async function compare(home: Partner, tally: Tally, options: VerifyOptions): Pro
   const comparison = new Comparison(await runBeside(home, { signal }));
   await comparison.settle();
   const position = isScheduled ? await openPosition(parts, bucket, { signal }) : undefined;
-  if (position?.start === undefined) await verifySettings(comparison, tally, repair);
-  else tally.continueFrom(position.start);
+  await verifySettings(comparison, tally, repair);
+  const foundInSettings = tally.outcome().found;
+  if (position?.start !== undefined) tally.continueFrom(position.start);
   using job = parts.jobs?.show({
     kind: 'site-verify',
     bucket: bucket.name,
@@ -143,7 +144,8 @@ async function compare(home: Partner, tally: Tally, options: VerifyOptions): Pro
     tally.versions += versions;
     onProgress?.(tally.versions);
     job?.advance(versions);
-    if (last !== undefined) await position?.save({ ...tally.outcome(), after: last }).catch(throwIfBug);
+    const found = tally.outcome().found - foundInSettings;
+    if (last !== undefined) await position?.save({ versions: tally.versions, found, after: last }).catch(throwIfBug);
   }
   // The link may have stopped meanwhile.
   await comparison.settle();
@@ -181,7 +183,7 @@ class Tally {
 
   continueFrom({ versions, found }: Pick<Outcome, 'versions' | 'found'>): void {
     this.versions = versions;
-    this.#left.count = found;
+    this.#left.count += found;
   }
 
   add(difference: Difference): void {

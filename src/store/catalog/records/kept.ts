@@ -64,6 +64,8 @@ const tallyFields = {
   oldestMs: optional(4, uintField),
   /** When a version was last given up early, or not kept at all, for lack of space. */
   givenUpAtMs: optional(5, uintField),
+  /** When a first copy last prevented an undo. The window of all kept versions begins no earlier. */
+  blockedAtMs: optional(9, uintField),
   /** The oldest comes first. features/sites/undo/losses.ts explains them. */
   losses: required(6, listField(recordField(defineRecord('loss of objects', 1, lossFields)))),
   /** This is set while the losses count as a mass deletion. */

@@ -32,8 +32,10 @@ const scanFields = {
   /** The next two fields estimate what the phase `add` still has to compare. */
   leftVersions: required(4, uintField),
   leftBytes: required(5, uintField),
-  /** The copy was empty when the scan began. Such a scan may follow the log before the replay, up to `seen`. */
+  /** The copy began empty, and was never complete. Such a scan may follow the log before the replay, up to `seen`. */
   isFirst: optional(6, flagField),
+  /** The copy was empty when this very scan began, so it has missed no removal. */
+  wasEmpty: optional(8, flagField),
   /** The phase `check` has counted the source's versions up to this catalog key. */
   countedTo: optional(7, bytesField),
 };
@@ -68,6 +70,8 @@ const linkFields = {
   endOfNext: optional(6, logPositionField),
   /** The running scan. Invariant: a link that scans has a position. */
   scan: optional(4, recordField(defineRecord('scan', 1, scanFields))),
+  /** The token that the record had before the last scan began. It tells one scan from another. */
+  lastScan: optional(7, textField),
   /** The running or the last rejoin. */
   rejoin: optional(5, recordField(defineRecord('rejoin', 1, rejoinFields))),
 };
@@ -115,6 +119,10 @@ const reportFields = {
   savedBytes: optional(13, uintField),
   /** The code of what `problem` advises; see `LinkRemedy`. */
   remedy: optional(14, textField),
+  /** In the source, this is set while the reader lacks tombstones that come close to their limit in bytes. */
+  holdsTombstones: optional(15, flagField),
+  /** The source has dropped tombstones up to this revision. The field is removed when `revision` reaches it. */
+  droppedTo: optional(16, uintField),
 };
 
 /** The state of a link at the last contact. The source and the reader each have their own report. */

@@ -10,12 +10,13 @@ import { defineRecord, optional, type RecordOf, required } from '../codec/record
 const positionFields = {
   /** The catalog key of the last version that was compared. */
   after: required(1, bytesField),
-  /** The versions and the differences up to there. */
+  /** The versions and their differences up to there. */
   versions: required(2, uintField),
   found: required(3, uintField),
-  /** The position counts only for this home and epoch. */
+  /** The position counts only for this home and epoch, and until the link scans again. */
   home: required(4, textField),
   epoch: required(5, uintField),
+  lastScan: optional(6, textField),
 };
 
 export type VerificationPosition = RecordOf<typeof positionFields>;
