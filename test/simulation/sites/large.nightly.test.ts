@@ -157,11 +157,14 @@ test('a first copy whose log was trimmed once ends with its second scan, and has
     await addVersions(sites, 100, (at) => `more-${at}`);
     await sites.clock.sleep(5_000);
     await sites.site('b').start();
+    let hasFollowedLog = false;
     for (let at = 0; !sites.logs.some((line) => line.includes('scan of the bucket ended')); at++) {
       expect(sites.scans).toBeLessThan(3);
       await sites.put(`busy-${at}`);
       await sites.clock.sleep(1_500);
+      hasFollowedLog ||= sites.keys('b').includes('busy-20') && !sites.keys('b').includes('more-99');
     }
+    expect(hasFollowedLog).toBe(true);
     expect(sites.scans).toBe(2);
     expect(await verifySites(sites.replication(), {})).toMatchObject([{ state: 'equal' }]);
   }));

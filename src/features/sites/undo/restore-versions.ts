@@ -143,9 +143,10 @@ export class Restorer {
       const stored = await findBucket(kv, bucket.name, options);
       requireHome(stored.record);
       if (stored.record.id !== bucket.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
+      const distance = 1 + parts.context.random.integer(stampsPerMs);
       let mayCommit = Promise.resolve(true);
       const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) => {
-        const task = { ...restoration, bucket: stored, batch, downloader, mayCommit };
+        const task = { ...restoration, bucket: stored, batch, downloader, distance, mayCommit };
         const result = this.#restoreOne(task, options).catch(asFailure);
         if (batch.isInOrder === true)
           mayCommit = result.then(
@@ -226,7 +227,8 @@ export class Restorer {
     const { modifiedAtMs } = version;
     if (!becomesCurrent) {
       if (current === undefined || versioning !== 'enabled') return undefined;
-      return placedAt(Math.min(version.stamp, current.stamp) - 1 - random.integer(stampsPerMs), { modifiedAtMs });
+      if (version.stamp < current.stamp) return placedAt(version.stamp - task.distance, { modifiedAtMs });
+      return placedAt(current.stamp - 1 - random.integer(stampsPerMs), { modifiedAtMs });
     }
     if ((current && idOf(current)) !== (after && idOf(after))) return undefined;
     // In a multi-primary bucket, another writer may have a newer version that has not arrived yet. The restored version
@@ -266,6 +268,8 @@ type Task = Restoration & {
   readonly bucket: Stored<BucketRecord>;
   readonly batch: Batch;
   readonly downloader: Downloader | undefined;
+  /** How far below its original an older version is inserted. A batch shares it, so that they keep their order. */
+  readonly distance: number;
   /** Resolves when the restoration may commit, or with false if it must not. Its blocks are stored meanwhile. */
   readonly mayCommit: Promise<boolean>;
 };
