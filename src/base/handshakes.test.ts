@@ -1,13 +1,14 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, createServer } from 'node:tls';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { testCertificate } from '../../test/support/test-certificate.ts';
 import { afterTurn } from './clock.ts';
 import { paceHandshakes } from './handshakes.ts';
 
-test('a turn works on at most 32 handshakes, and silent clients hold up no others', async () => {
-  using stack = new DisposableStack();
+async function connectSilently(count: number) {
+  const stack = new DisposableStack();
+  onTestFinished(() => stack.dispose());
   let [inThisTurn, most] = [0, 0];
   const countHello = () => {
     most = Math.max(most, ++inThisTurn);
@@ -21,7 +22,7 @@ test('a turn works on at most 32 handshakes, and silent clients hold up no other
   await once(server.listen(0, '127.0.0.1'), 'listening');
   stack.defer(() => void server.close());
   const sockets: Socket[] = [];
-  while (sockets.length < 160) {
+  while (sockets.length < count) {
     const socket = stack.adopt(connect((server.address() as AddressInfo).port, '127.0.0.1'), (each) => each.destroy());
     await Promise.all([once(server, 'connection'), once(socket, 'connect')]);
     sockets.push(socket);
@@ -32,6 +33,23 @@ test('a turn works on at most 32 handshakes, and silent clients hold up no other
     secure.write('hello');
     expect(String(await once(secure, 'data'))).toBe('hello');
   };
-  await Promise.all(sockets.slice(40, -40).map(echo));
-  expect(most).toBeLessThanOrEqual(32);
+  return { sockets, echo, mostPerTurn: () => most };
+}
+
+test('a turn works on at most 32 handshakes', async () => {
+  const { sockets, echo, mostPerTurn } = await connectSilently(360);
+  await Promise.all(sockets.filter((_, at) => at % 3 === 0).map(echo));
+  expect(mostPerTurn()).toBeLessThanOrEqual(32);
+});
+
+test('silent clients delay a handshake on a busy server by few turns', async () => {
+  const { sockets, echo } = await connectSilently(450);
+  let turns = 0;
+  const busy = setInterval(() => {
+    turns++;
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12);
+  });
+  onTestFinished(() => clearInterval(busy));
+  await echo(sockets[400] as Socket);
+  expect(turns).toBeLessThan(20);
 });

@@ -1,22 +1,28 @@
 /**
  * Limits the TLS handshakes that one turn of the event loop works on. Each costs about a millisecond, and thousands of
- * clients can send their messages at the same moment. So only a few of their sockets are read at a time: the newest
- * ones, and some of the others in rotation. A silent client thus holds no place for which another one must wait.
+ * clients can send their messages at the same moment. So once enough handshakes have done work, the other sockets are
+ * not read for the rest of the turn. Silent sockets do not count.
+ *
+ * Node does not report the first step of TLS 1.2, and stopping a socket takes time too. So only some hundred sockets
+ * are read at all: those that have last connected or done work, and the others in rotation.
  */
 import type { Server, Socket } from 'node:net';
-import { systemClock } from './clock.ts';
+import { afterTurn, systemClock } from './clock.ts';
 import { setReading, socketBelow } from './socket-handle.ts';
 
 /** The connections that may wait to be accepted. Node's default is 511, and Linux allows `net.core.somaxconn`. */
 export const listenBacklog = 4096;
 
-const socketsPerGroup = 16;
-const rotationMs = 2;
+const handshakesPerTurn = 32;
+const newestSockets = 16;
+const socketsPerRotation = 256;
+const rotationMs = 10;
 
 /** Applies the limit to a server of node:tls or node:https. */
 export function paceHandshakes(server: Server): void {
   const handshakes = new Handshakes();
   server.on('connection', (socket) => handshakes.begin(socket));
+  server.on('keylog', (_: Buffer, secure: Socket) => handshakes.noteWork(socketBelow(secure)));
   server.prependListener('secureConnection', (secure: Socket) => handshakes.end(socketBelow(secure)));
 }
 
@@ -25,30 +31,65 @@ export class Handshakes {
   readonly #inTurn = new Set<Socket>();
   /** The sockets that are not read, in the order of their turns. */
   readonly #waiting = new Set<Socket>();
+  /** The sockets that have done work in this turn of the event loop, and those that are stopped until it ends. */
+  readonly #worked = new Set<Socket>();
+  readonly #stopped = new Set<Socket>();
   #isRotating = false;
+  /** Whether sockets were stopped since the last rotation. They then keep their places. */
+  #wasBusy = false;
 
   begin(socket: Socket): void {
+    socket.once('close', () => this.#forget(socket));
+    this.#addNewest(socket);
+  }
+
+  /** Call this when the handshake computes its keys. */
+  noteWork(socket: Socket): void {
+    if (this.#inTurn.delete(socket)) this.#addNewest(socket);
+    if (this.#worked.has(socket)) return;
+    if (this.#worked.size === 0) afterTurn(() => this.#endTurn());
+    if (this.#worked.add(socket).size < handshakesPerTurn) return;
+    this.#wasBusy = true;
+    for (const other of this.#newest.union(this.#inTurn).difference(this.#worked)) {
+      this.#stopped.add(other);
+      if (!other.destroyed) setReading(other, false);
+    }
+  }
+
+  end(socket: Socket): void {
+    this.#forget(socket);
+    this.noteWork(socket);
+  }
+
+  #forget(socket: Socket): void {
+    if ((this.#waiting.has(socket) || this.#stopped.has(socket)) && !socket.destroyed) setReading(socket, true);
+    for (const group of [this.#newest, this.#inTurn, this.#waiting, this.#stopped]) group.delete(socket);
+  }
+
+  #endTurn(): void {
+    for (const socket of this.#stopped) if (!this.#waiting.has(socket) && !socket.destroyed) setReading(socket, true);
+    this.#stopped.clear();
+    this.#worked.clear();
+  }
+
+  #addNewest(socket: Socket): void {
     this.#newest.add(socket);
-    socket.once('close', () => this.end(socket));
     // A new TLS socket starts to read in the next tick, even if it was stopped before.
     process.nextTick(() => this.#makeRoom());
   }
 
-  end(socket: Socket): void {
-    this.#newest.delete(socket);
-    this.#inTurn.delete(socket);
-    if (this.#waiting.delete(socket) && !socket.destroyed) setReading(socket, true);
-  }
-
   #makeRoom(): void {
-    if (this.#newest.size <= socketsPerGroup) return;
+    if (this.#newest.size <= newestSockets) return;
     this.#move(1, this.#newest, this.#waiting);
     if (!this.#isRotating) this.#rotate();
   }
 
   #rotate(): void {
-    this.#move(socketsPerGroup, this.#inTurn, this.#waiting);
-    this.#move(socketsPerGroup, this.#waiting, this.#inTurn);
+    const excess = this.#inTurn.size + this.#waiting.size - socketsPerRotation;
+    if (excess > 0 && !this.#wasBusy) this.#move(excess, this.#inTurn, this.#waiting);
+    this.#wasBusy = false;
+    if (this.#worked.size < handshakesPerTurn)
+      this.#move(socketsPerRotation - this.#inTurn.size, this.#waiting, this.#inTurn);
     this.#isRotating = this.#waiting.size > 0;
     if (this.#isRotating) systemClock.timer(rotationMs, () => this.#rotate());
   }

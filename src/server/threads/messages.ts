@@ -217,7 +217,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   acquireLock: { args: 1, options: { accessKey: true } },
   renewLock: { args: 1, options: {} },
   releaseLock: { args: 1, options: { accessKey: true } },
-  listLocks: { args: 2, options: {} },
+  listLocks: { args: 2, options: { requester: true } },
   listCheckpointRules: { args: 1, options: { requester: true } },
   listCheckpoints: { args: 2, options: { requester: true } },
   latestCheckpoint: { args: 2, options: { requester: true } },

@@ -4,10 +4,11 @@
  * further each time, and never misses an object.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { TeamQueue } from '../../base/async/team-queue.ts';
 import { compareBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { Change, Kv, Revision } from '../kv/kv.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { Change, Kv, KvStatus, Revision } from '../kv/kv.ts';
 import { type KeyListing, type KeyQuery, listKeys, startOfListing } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { listedVersionDecoder, versionTailBytes } from './records/version.ts';
@@ -24,7 +25,9 @@ type Gap = {
   readonly incarnation: string;
 };
 
-type Check = CallOptions & { records: number; readonly maxRecords: number };
+type Listing = { readonly team: string; readonly name: string };
+/** `records` counts what the check has read. */
+type Check = CallOptions & { records: number };
 
 const maxListings = 250;
 const maxGapsPerListing = 8;
@@ -36,20 +39,26 @@ const maxCheckedRecords = 200_000;
 
 export class ListingGaps {
   readonly #kv: Kv;
-  readonly #byListing = new BoundedMap<string, readonly Gap[]>(maxListings);
+  /** The gaps of each team by the names of their listings, the least recently used first. */
+  readonly #byTeam = new Map<string, Map<string, readonly Gap[]>>();
+  /** One check reads the change log at a time. The admission of requests limits how many wait. */
+  readonly #turns: TeamQueue = new TeamQueue(() => this.#turns.held === 0);
 
   constructor(kv: Kv) {
     this.#kv = kv;
   }
 
   /** Works like `listKeys`, on a view of the same store. The changes that it reads count as hidden records. */
-  async list(kv: Kv, bucket: BucketRecord, query: KeyQuery, options: CallOptions): Promise<KeyListing> {
-    const listing = JSON.stringify([bucket.id, query.prefix, query.delimiter]);
+  async list(
+    kv: Kv,
+    bucket: BucketRecord,
+    query: KeyQuery,
+    { team, ...options }: CallOptions & Pick<Listing, 'team'>,
+  ): Promise<KeyListing> {
+    const listing = { team, name: JSON.stringify([bucket.id, query.prefix, query.delimiter]) };
     const from = startOfListing(bucket, query);
-    const known = from && this.#furthestAround(listing, from);
-    const check = { signal: options.signal, records: 0, maxRecords: Math.min(known?.records ?? 0, maxCheckedRecords) };
-    const gap = known && (await this.#confirm(known, check));
-    if (known !== undefined) this.#replace(listing, known, gap);
+    const check = { signal: options.signal, records: 0 };
+    const gap = from && (await this.#confirmedAround(listing, from, check));
 
     const page = await listKeys(kv, bucket, { ...query, after: gap?.end ?? query.after }, options);
     const end = page.versions.length + page.commonPrefixes.length === 0 ? page.next : undefined;
@@ -62,34 +71,69 @@ export class ListingGaps {
     return { ...page, hiddenRecords: page.hiddenRecords + check.records };
   }
 
-  #furthestAround(listing: string, key: Uint8Array): Gap | undefined {
-    const around = this.#byListing.get(listing)?.filter((gap) => contains(gap, { from: key, to: key }));
+  async #confirmedAround(listing: Listing, key: Uint8Array, check: Check): Promise<Gap | undefined> {
+    const before = this.#furthestAround(listing, key);
+    if (before === undefined) return undefined;
+    const call = { signal: check.signal };
+    const status = await this.#kv.status(call);
+    if (status.revision < before.revision) return void this.#replace(listing, before, undefined);
+    await this.#turns.take(listing.team, 1, call);
+    // An earlier turn may have confirmed or dropped the gap, so concurrent requests share one check.
+    const known = this.#furthestAround(listing, key);
+    let gap: Gap | undefined;
+    try {
+      gap = known && (await this.#confirm(known, status, check));
+      return gap;
+    } finally {
+      // A check that has failed drops the gap, so that no client can have it repeated.
+      if (known !== undefined) this.#replace(listing, known, gap);
+      this.#turns.release(listing.team, 1);
+    }
+  }
+
+  #furthestAround({ team, name }: Listing, key: Uint8Array): Gap | undefined {
+    const around = this.#byTeam
+      .get(team)
+      ?.get(name)
+      ?.filter((gap) => contains(gap, { from: key, to: key }));
     return around?.sort((one, other) => compareBytes(one.to, other.to)).at(-1);
   }
 
   /** Forgets all gaps within `range`. */
-  #replace(listing: string, range: Span, gap: Gap | undefined): void {
-    const others = (this.#byListing.get(listing) ?? []).filter((other) => !contains(range, other));
-    this.#byListing.set(listing, others.concat(gap ?? []).slice(-maxGapsPerListing));
+  #replace({ team, name }: Listing, range: Span, gap: Gap | undefined): void {
+    const own = getOrCreate(this.#byTeam, team, () => new Map<string, readonly Gap[]>());
+    const others = (own.get(name) ?? []).filter((other) => !contains(range, other));
+    own.delete(name);
+    own.set(name, others.concat(gap ?? []).slice(-maxGapsPerListing));
+    this.#makeRoom();
   }
 
-  /** Returns the gap at the current revision, if it is certainly still empty. */
-  async #confirm(gap: Gap, check: Check): Promise<Gap | undefined> {
+  /** The team with the most listings loses one. */
+  #makeRoom(): void {
+    if (this.#byTeam.values().reduce((sum, { size }) => sum + size, 0) <= maxListings) return;
+    const [team, own] = this.#byTeam.entries().reduce((most, each) => (each[1].size > most[1].size ? each : most));
+    own.delete(own.keys().next().value as string);
+    if (own.size === 0) this.#byTeam.delete(team);
+  }
+
+  /** Returns the gap at this revision or a later one, if it is certainly still empty. */
+  async #confirm(gap: Gap, { revision, incarnation }: KvStatus, check: Check): Promise<Gap | undefined> {
     const call = { signal: check.signal };
-    const { revision, incarnation } = await this.#kv.status(call);
-    if (incarnation !== gap.incarnation || revision < gap.revision) return undefined;
-    for (let after = gap.revision; after < revision; ) {
+    if (incarnation !== gap.incarnation || revision - gap.revision > budgetOf(gap)) return undefined;
+    let after = gap.revision;
+    while (after < revision) {
       const changes = await this.#kv.changes(after, changesPerRead, call).catch(unlessCompacted);
       if (changes === undefined) return undefined;
       for (const { puts, deletes } of changes) check.records += puts.length + deletes.length;
-      if (check.records > check.maxRecords || !(await this.#staysEmpty(gap, changes, check))) return undefined;
+      if (check.records > budgetOf(gap) || !(await this.#staysEmpty(gap, changes, check))) return undefined;
       after = changes.at(-1)?.revision ?? revision;
     }
-    return { ...gap, revision };
+    return { ...gap, revision: after };
   }
 
   /** A new version or the removal of a marker can reveal an object, but a new marker cannot. */
-  async #staysEmpty({ from, to }: Gap, changes: readonly Change[], check: Check): Promise<boolean> {
+  async #staysEmpty(gap: Gap, changes: readonly Change[], check: Check): Promise<boolean> {
+    const { from, to } = gap;
     const isInGap = (key: Uint8Array) => compareBytes(from, key) <= 0 && compareBytes(key, to) < 0;
     const changed = changes.flatMap(({ puts, deletes }) => [
       ...puts.filter(({ key, value }) => isInGap(key) && !isMarker(value)).map(({ key }) => key),
@@ -107,10 +151,14 @@ export class ListingGaps {
         seen = objectOf(key);
       }
       if (!more) break;
-      if (check.records > check.maxRecords) return false;
+      if (check.records > budgetOf(gap)) return false;
     }
     return true;
   }
+}
+
+function budgetOf({ records }: Gap): number {
+  return Math.min(records, maxCheckedRecords);
 }
 
 type Span = Pick<Gap, 'from' | 'to'>;

@@ -67,11 +67,11 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
     get: (key, options) => despiteLapse(lease, () => get(key, options), options),
     // These calls neither use the cache nor change a setting.
     range: (query, options) => despiteLapse(lease, () => kv.range(query, options), options),
-    changes: kv.changes.bind(kv),
+    changes: (after, limit, options) => despiteLapse(lease, () => kv.changes(after, limit, options), options),
     trim: kv.trim.bind(kv),
     verify: kv.verify.bind(kv),
     confirmReads: kv.confirmReads.bind(kv),
-    status: kv.status.bind(kv),
+    status: (options) => despiteLapse(lease, () => kv.status(options), options),
     close: kv.close.bind(kv),
   };
 }

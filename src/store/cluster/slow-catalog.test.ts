@@ -48,6 +48,7 @@ test('calls wait during a short lapse, and fail at once in a long one', async ()
   node.stalledToMs = 6_000;
   await pass(5_000);
   const calls = [node.kv.get(key), node.kv.range({ from: key, limit: 1 }), node.kv.commit({ delete: [key] })];
+  await run(Promise.all([node.kv.status(), node.kv.changes(0, 1)]));
   expect(await run(Promise.all(calls))).toMatchObject([undefined, { entries: [] }, { committed: true }]);
   expect(time.nowMs).toBeLessThan(6_100);
 

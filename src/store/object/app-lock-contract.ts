@@ -1,5 +1,6 @@
 /** The part of the object API with which applications exclude each other. The guarantees of store.ts apply. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Requester } from '../../base/async/fair-shares.ts';
 import type { HeldLock, LockQuery } from '../catalog/app-locks.ts';
 import type { Fence } from '../catalog/fences.ts';
 import type { AppLockRecord } from '../catalog/records/app-lock.ts';
@@ -28,5 +29,9 @@ export type AppLocks = {
   readonly renewLock: (lock: HeldLock, options?: CallOptions) => Promise<LockInfo>;
   /** Rejects with `precondition_failed` if the lock was lost. */
   readonly releaseLock: (lock: HeldLock, options: ByAccessKey) => Promise<void>;
-  readonly listLocks: (bucket: string, query: LockQuery, options?: CallOptions) => Promise<readonly LockInfo[]>;
+  readonly listLocks: (
+    bucket: string,
+    query: LockQuery,
+    options?: CallOptions & { readonly requester?: Requester | undefined },
+  ) => Promise<readonly LockInfo[]>;
 };

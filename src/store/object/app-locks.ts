@@ -9,6 +9,7 @@ import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
 import { type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
+import { readingFor } from '../kv/large-reads.ts';
 import type { AppLocks, ByAccessKey, LockInfo, NewLock } from './app-lock-contract.ts';
 import type { ObjectContext } from './context.ts';
 import { checkKey } from './names.ts';
@@ -39,7 +40,8 @@ export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
     },
     renewLock: async (lock, options = {}) => infoOf(await renewLock(catalog, lock, options)),
     releaseLock: (lock, options) => inTurn(options, (call) => releaseLock(catalog, lock, call)),
-    listLocks: async (bucket, query, options = {}) => (await listLocks(kv, bucket, query, options)).map(infoOf),
+    listLocks: async (bucket, query, { requester, signal } = {}) =>
+      (await listLocks(readingFor(kv, requester?.team), bucket, query, { signal })).map(infoOf),
   };
 }
 

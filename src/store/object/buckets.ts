@@ -34,6 +34,7 @@ import type {
   BucketChange,
   BucketInfo,
   BucketOptions,
+  Charged,
   ListPage,
   ListQuery,
   NewBucket,
@@ -195,11 +196,12 @@ export async function listObjects(
   context: Pick<ObjectContext, 'kv'> & { readonly gaps: ListingGaps },
   bucketName: string,
   query: ListQuery,
-  options: CallOptions,
+  options: CallOptions & Charged,
 ): Promise<ListPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
   if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
-  const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(context.kv, bucket, query, options);
+  const call = { signal: options.signal, team: options.requester?.team ?? '' };
+  const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(context.kv, bucket, query, call);
   return { objects: versions, commonPrefixes, next, hiddenRecords };
 }
 

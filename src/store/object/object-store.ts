@@ -32,7 +32,12 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
     requester === undefined
       ? context
-      : { ...context, memory: context.memory.forRequester(requester), pace: context.teamLimiter.paceOf(requester) };
+      : {
+          ...context,
+          kv: readingFor(context.kv, requester.team),
+          memory: context.memory.forRequester(requester),
+          pace: context.teamLimiter.paceOf(requester),
+        };
   const gaps = new ListingGaps(context.kv);
   const listing = ({ requester }: Charged) => ({ ...context, gaps, kv: readingFor(context.kv, requester?.team) });
   const hashShares = new HashShares(context.clock);

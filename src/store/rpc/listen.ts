@@ -165,6 +165,7 @@ class SocketPort implements RpcPort {
         this.#handshakes.end(socket);
         this.#greet(FramedSocket.encrypted(secure), newcomer, service);
       });
+      this.#handshakes.noteWork(socket);
     });
   }
 

@@ -199,7 +199,7 @@ function wrapCatalog({ kv: opened, history, meter, cluster, random, clock }: Sto
     return problem === undefined ? objectKv.commit(change, options) : Promise.reject(problem);
   };
   const checked = cluster === undefined ? objectKv : withCommit(objectKv, commit);
-  // Listings name their team. The large reads of all other requests share one turn, apart from the background jobs.
+  // Listings and transfers name their team. All other requests share one turn, apart from the background jobs.
   return { kv, objectKv, clientKv: readingFor(checked, 'other requests') };
 }
 

@@ -68,9 +68,9 @@ const listLocks = {
   action: 's3:ListBucket',
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
-  async handle({ target, query, store, signal }) {
+  async handle({ target, query, store, requester, signal }) {
     const page = { prefix: query.get('prefix') ?? '', after: query.get('after') ?? '', limit: locksPerPage };
-    const locks = await store.listLocks(target.bucket, page, { signal });
+    const locks = await store.listLocks(target.bucket, page, { requester, signal });
     return jsonReply({ locks: locks.map(describe), next: locks[locksPerPage - 1]?.name });
   },
 } as const satisfies Operation<BucketTarget>;

@@ -65,6 +65,7 @@ export class Gate {
     const secure = new TLSSocket(socket, options as TLSSocketOptions);
     closeOnError(secure);
     this.#handshakes.begin(socket);
+    secure.on('keylog', () => this.#handshakes.noteWork(socket));
     secure.once('secure', () => {
       this.#handshakes.end(socket);
       if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();

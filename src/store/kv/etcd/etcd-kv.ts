@@ -14,6 +14,7 @@ import { InFlight } from '../../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { type Random, systemRandom } from '../../../base/random.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import {
@@ -34,6 +35,7 @@ import { checkNotTrimmed } from '../log-rules.ts';
 import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import type { EtcdRecord, Read, WatchAnswer } from './answers.ts';
+import { BoundarySecret } from './boundary-secret.ts';
 import { collectChanges, compactionIn, type WantedChanges } from './changes.ts';
 import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
 import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-records.ts';
@@ -69,6 +71,7 @@ export type EtcdKvOptions = {
   readonly user?: EtcdUser | undefined;
   readonly callTimeoutMs?: number;
   readonly clock?: Clock;
+  readonly random?: Random;
   /** Tests use small windows. All clients of a store must use the same number. */
   readonly keysPerWindow?: number;
 };
@@ -120,6 +123,7 @@ export class EtcdKv implements Kv {
   readonly limits = commonLimits;
   readonly #client: EtcdClient;
   readonly #space: KeySpace;
+  readonly #secret: BoundarySecret;
   readonly #windows: Windows;
   readonly #logSize: LogSize;
   readonly #reserve: Reserve;
@@ -131,7 +135,7 @@ export class EtcdKv implements Kv {
   #isCompactionOwed = false;
   #closing: Promise<void> | undefined;
 
-  constructor({ endpoints, managed, prefix, tls, user, keysPerWindow, ...timing }: EtcdKvOptions) {
+  constructor({ endpoints, managed, prefix, tls, user, keysPerWindow, random, ...timing }: EtcdKvOptions) {
     const { callTimeoutMs = defaultCallTimeoutMs, clock = systemClock } = timing;
     this.#space = new KeySpace(prefix, { ownsCluster: managed !== undefined, keysPerWindow });
     this.#reserve = new Reserve((call) => this.#readSpace(call), clock);
@@ -144,7 +148,8 @@ export class EtcdKv implements Kv {
       callTimeoutMs,
       clock,
     });
-    this.#windows = new Windows(this.#space, clock, async (read) => (await this.#client.readHints([read]))[0]);
+    this.#secret = new BoundarySecret(this.#client, random ?? systemRandom);
+    this.#windows = new Windows(this.#space, clock, async (read) => (await this.#secret.readWith([read]))[0]);
     this.#logSize = new LogSize(this.#client);
   }
 
@@ -163,7 +168,7 @@ export class EtcdKv implements Kv {
       const rangeEnd = to === undefined ? this.#space.end : this.#space.inside(to);
       const isAlone = query.isUrgent === true || isLargeRead(query);
       const read = (window: Read) => this.#read(window, options, isAlone);
-      const source = { space: this.#space, windows: this.#windows, read };
+      const source = { space: this.#space, windows: this.#windows, read, isUrgent: query.isUrgent === true };
       const page = await readRange(source, { key: this.#space.inside(from), rangeEnd }, limit, options);
       const { doubtedTo } = this.#client;
       return doubtedTo > 0 ? { ...page, doubtedTo } : page;
@@ -174,6 +179,7 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkCommit(commit, this.limits);
       await this.#reserve.admit(commit, options);
+      if (this.#space.secret === undefined) await this.#secret.establish();
       const result = await (commit.isUrgent === true ? this.#urgentCommits : this.#commits).submit(commit, options);
       if (result.committed) this.#windows.noteCommit(commit);
       return result;

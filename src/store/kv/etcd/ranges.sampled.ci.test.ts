@@ -55,11 +55,11 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
   afterAll(() => etcd.stop());
 
   /** Only the reader's calls pass the meter. */
-  async function newStore(keysPerWindow: number) {
+  async function newStore(keysPerWindow: number, random = seededRandom(1)) {
     const stack = new AsyncDisposableStack();
     onTestFinished(() => stack.disposeAsync());
     const meter = stack.use(await EtcdMeter.start(etcd.endpoint));
-    const options = { prefix: utf8(`store ${++stores}/`), keysPerWindow, callTimeoutMs: 60_000 };
+    const options = { prefix: utf8(`store ${++stores}/`), keysPerWindow, random, callTimeoutMs: 60_000 };
     const open = async ({ endpoint }: { endpoint: string }) =>
       stack.adopt(await openEtcdKv({ ...options, endpoints: [endpoint] }), (kv) => kv.close());
     return { meter, writer: await open(etcd), reader: await open(meter) };
@@ -114,6 +114,56 @@ describe.skipIf(missing !== undefined)('ranges in etcd', () => {
     });
     expect(work.visitedKeys).toBeLessThan(400);
     expect(work.transactions).toBeLessThan(8);
+  });
+
+  test('the boundaries depend on the secret of the store', async () => {
+    const visited = new Set<number>();
+    for (const seed of [1, 2, 3]) {
+      const { meter, writer, reader } = await newStore(4, seededRandom(seed));
+      await fill(writer, 100);
+      visited.add((await meter.measure(() => reader.range({ from: utf8(keyAt(20)), limit: 1 }))).visitedKeys);
+    }
+    expect(visited.size).toBeGreaterThan(1);
+  });
+
+  test('no boundary outlasts its entry, even if another client deletes many at once', async () => {
+    const { meter, writer, reader } = await newStore(2);
+    const keys = keysIn(0, 60);
+    await Promise.all(keys.map((key) => writer.commit({ put: [{ key, value: key }] })));
+    await reader.commit({ delete: keys });
+    const { visitedKeys } = await meter.measure(() => reader.range({ ...everything, limit: 1 }));
+    expect(visitedKeys, 'only the secret is left').toBe(1);
+  });
+
+  test('a long list is read in pages, and an urgent read passes its outdated part in few calls', async () => {
+    const { meter, writer, reader } = await newStore(1);
+    const batches = Array.from({ length: 42 }, (_, at) => keysIn(50 * at, 50 * at + 50));
+    for (const keys of batches) await writer.commit({ put: keys.map((key) => ({ key, value: key })) });
+    const readLate = () => reader.range({ from: utf8(keyAt(2_010)), limit: 1 });
+    expect((await meter.measure(readLate)).transactions).toBe(3);
+    expect((await meter.measure(readLate)).visitedKeys).toBe(2);
+    for (const keys of batches.slice(0, 10)) await writer.commit({ delete: keys });
+    const { transactions } = await meter.measure(async () => {
+      const front = await reader.range({ ...everything, limit: 1, isUrgent: true });
+      expect(front).toMatchObject({ entries: [{ key: utf8(keyAt(500)) }], more: true });
+    });
+    expect(transactions).toBeLessThan(20);
+  });
+
+  test('an urgent read does not wait for the list, and no read fails with it', async () => {
+    const { meter, writer, reader } = await newStore(32);
+    await fill(writer, 100);
+    const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<'refuse'>()];
+    meter.beforeTransaction = () => {
+      meter.beforeTransaction = undefined;
+      asked.resolve();
+      return answer.promise;
+    };
+    const ordinary = reader.range({ ...everything, limit: 1 });
+    await asked.promise;
+    expect((await reader.range({ ...everything, limit: 1, isUrgent: true })).entries).toHaveLength(1);
+    answer.resolve('refuse');
+    expect((await ordinary).entries).toHaveLength(1);
   });
 
   test('a client notices that another one has filled a window', async () => {

@@ -18,10 +18,12 @@ type RangeSource = {
   readonly space: KeySpace;
   readonly windows: Windows;
   readonly read: (read: Read) => Promise<VerifiedPage>;
+  /** An urgent read never waits for the list of boundaries. */
+  readonly isUrgent: boolean;
 };
 
 const maxAttempts = 5;
-/** So many empty windows show that other clients have deleted boundaries. */
+/** So many empty windows show that other clients have deleted boundaries. Each further one doubles the width. */
 const maxEmptyWindows = 3;
 
 export async function readRange(
@@ -30,7 +32,7 @@ export async function readRange(
   limit: number,
   call: CallOptions,
 ): Promise<RangeResult> {
-  if (source.windows.areOutdated) await source.windows.load(call);
+  if (source.windows.areOutdated && !source.isUrgent) await source.windows.tryToLoad(call);
   else source.windows.loadSoonIfOld();
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
     try {
@@ -46,7 +48,7 @@ export async function readRange(
 
 /** Resolves with undefined if the member has changed, because the first one may have been excluded for damage. */
 async function readSnapshot(
-  { space, windows, read }: RangeSource,
+  { space, windows, read, isUrgent }: RangeSource,
   { key: from, rangeEnd }: Range,
   limit: number,
   call: CallOptions,
@@ -59,10 +61,11 @@ async function readSnapshot(
   let emptyWindows = 0;
   for (let key = from; ; ) {
     const wanted = isFull() ? 1 : Math.min(limit - entries.length, fitting);
-    const window = windows.first({ key, rangeEnd }, wanted);
+    const width = wanted + space.keysPerWindow * (2 ** Math.max(0, emptyWindows - maxEmptyWindows) - 1);
+    const window = windows.first({ key, rangeEnd }, width);
     const pinned = first && { revision: BigInt(first.revision) };
     const page = await readAtMost(wanted, (records) => read({ ...window, limit: records, ...pinned }));
-    windows.noteAnswer(page, wanted);
+    windows.noteAnswer(page, width);
     first ??= page;
     if (page.member !== first.member) return undefined;
     const { revision } = first;
@@ -76,6 +79,7 @@ async function readSnapshot(
     if (!page.more && equalBytes(window.rangeEnd, rangeEnd)) return { entries, revision, more: false };
     key = page.more ? successor(present(page.records.at(-1), 'the last record of a page').key) : window.rangeEnd;
     fitting = recordsFilling(maxPageBytes - bytes, page) ?? fitting;
-    if (page.records.length === 0 && ++emptyWindows === maxEmptyWindows) await windows.load(call);
+    emptyWindows = page.records.length === 0 ? emptyWindows + 1 : 0;
+    if (emptyWindows === maxEmptyWindows && !isUrgent) await windows.loadAfterEmptyWindows(call);
   }
 }

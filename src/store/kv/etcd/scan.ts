@@ -36,7 +36,7 @@ export async function scan(
   let entries = 0;
   let wanted = firstReadRecords;
   for (let key: Uint8Array | undefined = space.all.key; key !== undefined; ) {
-    if (windows.areOutdated) await windows.load({});
+    if (windows.areOutdated) await windows.load();
     const window = windows.first({ key, rangeEnd }, wanted);
     const answers = Array.from(await readAtMost(wanted, (limit) => readPages({ ...window, limit })));
     const pages = answers.map(([contents, answer]) => addPage(contents, window, answer, space));

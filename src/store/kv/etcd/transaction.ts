@@ -9,9 +9,9 @@
  */
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { present } from '../../../base/assert.ts';
-import { concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
+import { asBuffer, concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash.ts';
 import { withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
 import type { Commit, CommitResult, Entry, Expectation, Revision } from '../kv.ts';
@@ -44,10 +44,6 @@ const ownOperations = 4;
 const maxGroupKeyBytes = 768 * 1024;
 /** This is more than the encoding adds to any write or expectation. */
 const framingBytes = 80;
-/** The largest commit has room for this many more operations. Only keys that were chosen for it need more. */
-const maxBoundariesPerCommit = 8;
-/** A CRC is linear, so regular keys have regular CRCs. Multiplying by this odd number scatters them. */
-const scatter = 0x9e3779b1;
 
 type BoundaryChange = { readonly key: Uint8Array; readonly isDeleted: boolean };
 type KeySpaceOptions = { readonly ownsCluster?: boolean; readonly keysPerWindow?: number | undefined };
@@ -60,6 +56,7 @@ type KeySpaceOptions = { readonly ownsCluster?: boolean; readonly keysPerWindow?
  * - `d` + key is an entry;
  * - `m` lists the addresses that the cluster's members had when they were last seen (own-cluster.ts);
  * - `r` exists while a client has the turn to compare the members (turn.ts);
+ * - `s` is the secret of the hash that chooses the boundaries;
  * - `t` is the revision to which the change log was trimmed;
  * - `v` + a member's id is the start time of its last process that was compared (referee.ts);
  * - `x` is written when the change log is cut, and `x` + `ID STATE` marks a damaged member (exclusions.ts).
@@ -71,6 +68,9 @@ export class KeySpace {
   readonly boundaries: Range;
   /** The average distance between boundaries. */
   readonly keysPerWindow: number;
+  /** The value of `secretKey`, once it is known. Without it, nobody can tell which keys are boundaries. */
+  secret: Uint8Array | undefined;
+  readonly secretKey: Uint8Array;
   readonly head: Uint8Array;
   readonly addresses: Uint8Array;
   readonly turn: Uint8Array;
@@ -89,6 +89,7 @@ export class KeySpace {
     this.boundaries = { key: concatBytes(prefix, utf8('b')), rangeEnd: this.head };
     this.keysPerWindow = keysPerWindow;
     this.addresses = concatBytes(prefix, utf8('m'));
+    this.secretKey = concatBytes(prefix, utf8('s'));
     this.trimmed = concatBytes(prefix, utf8('t'));
     this.turn = concatBytes(prefix, utf8('r'));
     this.marks = concatBytes(prefix, utf8('x'));
@@ -106,11 +107,13 @@ export class KeySpace {
 
   /** Returns the boundaries among the entries that the commit writes. */
   boundariesIn({ put = [], delete: deletes = [] }: Commit): BoundaryChange[] {
-    const isBoundary = (key: Uint8Array) => Math.imul(crc32c(key), scatter) >>> 0 < 2 ** 32 / this.keysPerWindow;
+    const secret = present(this.secret, 'the secret of the boundaries');
+    const isBoundary = (key: Uint8Array) => asBuffer(sha256(secret, key)).readUInt32BE() < 2 ** 32 / this.keysPerWindow;
     const changes: BoundaryChange[] = [];
     for (const key of deletes) if (isBoundary(key)) changes.push({ key, isDeleted: true });
     for (const { key } of put) if (isBoundary(key)) changes.push({ key, isDeleted: false });
-    return changes.slice(0, maxBoundariesPerCommit);
+    // Even the largest commit has room for 24 boundaries. The chance that it has more is below 1 in 10^50.
+    return changes.slice(0, maxOperations - ownOperations - put.length - deletes.length);
   }
 
   compared(id: string): Uint8Array {
@@ -129,6 +132,7 @@ export class KeySpace {
       this.head,
       this.addresses,
       this.turn,
+      this.secretKey,
       this.trimmed,
       this.compared(''),
       this.marks,

@@ -4,7 +4,7 @@
  * missing, outdated or damaged costs time, but changes no result. docs/decisions/etcd-ranges.md has the reasons.
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { compareBytes, equalBytes } from '../../../base/bytes.ts';
+import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Commit } from '../kv.ts';
@@ -12,9 +12,10 @@ import { bytesOfEntry } from '../pages.ts';
 import { type Page, type Range, type Read, zeroKey } from './answers.ts';
 import type { KeySpace } from './transaction.ts';
 
-/** From this age on, the list is read again in the background. At twice this age, reads wait for that. */
+/** From this age on, the list is read again in the background. At twice this age, most reads wait for that. */
 const reloadAfterMs = 30_000;
 const minReloadPauseMs = 1_000;
+const boundariesPerPage = 2_000;
 /** By chance, one window in ten million has this many times the average number of keys. */
 const crowdedFactor = 16;
 
@@ -46,6 +47,8 @@ export class Windows {
   /** The keys of the entries that are boundaries, in order and without the prefix. */
   #boundaries: Uint8Array[] = [];
   #loadedAtMs = Number.NEGATIVE_INFINITY;
+  /** Until this time, reads make do with the list as it is. */
+  #pausedToMs = Number.NEGATIVE_INFINITY;
   #loading: Promise<void> | undefined;
 
   /** `read` need not verify its answer. */
@@ -55,20 +58,37 @@ export class Windows {
     this.#read = read;
   }
 
-  /** Whether the caller must await `load` before it asks for a window. */
+  /** Whether the caller should wait for a new list before it asks for a window. */
   get areOutdated(): boolean {
     return this.#ageMs >= 2 * reloadAfterMs;
   }
 
-  load({ signal }: CallOptions): Promise<void> {
+  load(): Promise<void> {
     this.#loading ??= this.#load().finally(() => {
       this.#loading = undefined;
     });
-    return raceAbort(this.#loading, signal);
+    return this.#loading;
+  }
+
+  /** Keeps the old list if the new one cannot be read. */
+  async tryToLoad({ signal }: CallOptions): Promise<void> {
+    if (this.#clock.monotonicMs() < this.#pausedToMs) return;
+    const loading = this.load().catch((error: unknown) => {
+      throwIfBug(error);
+      this.#pause();
+    });
+    await raceAbort(loading, signal);
   }
 
   loadSoonIfOld(): void {
-    if (this.#ageMs >= reloadAfterMs && this.#loading === undefined) void this.load({}).catch(throwIfBug);
+    if (this.#ageMs >= reloadAfterMs && this.#loading === undefined) void this.tryToLoad({});
+  }
+
+  /** The new list may have the same empty windows, so the next reads do not ask for it again. */
+  async loadAfterEmptyWindows(call: CallOptions): Promise<void> {
+    const before = this.#boundaries;
+    await this.tryToLoad(call);
+    if (this.#boundaries !== before) this.#pause();
   }
 
   /** Returns the beginning of the range, which probably has enough records. It is never empty unless the range is. */
@@ -103,6 +123,10 @@ export class Windows {
     }
   }
 
+  #pause(): void {
+    this.#pausedToMs = this.#clock.monotonicMs() + minReloadPauseMs;
+  }
+
   get #ageMs(): number {
     return this.#clock.monotonicMs() - this.#loadedAtMs;
   }
@@ -124,8 +148,14 @@ export class Windows {
 
   async #load(): Promise<void> {
     const { boundaries } = this.#space;
-    const page = await this.#read({ ...boundaries, keysOnly: true });
-    const keys = (page?.records ?? []).map(({ key }) => key.subarray(boundaries.key.byteLength));
+    const keys: Uint8Array[] = [];
+    for (let from = boundaries.key; ; ) {
+      const page = await this.#read({ ...boundaries, key: from, keysOnly: true, limit: BigInt(boundariesPerPage) });
+      for (const { key } of page?.records ?? []) keys.push(key.subarray(boundaries.key.byteLength));
+      const last = page?.records.findLast(({ key }) => compareBytes(key, from) >= 0);
+      if (page?.more !== true || last === undefined) break;
+      from = successor(last.key);
+    }
     // A damaged key can be out of order.
     this.#boundaries = keys.sort(compareBytes);
     this.#loadedAtMs = this.#clock.monotonicMs();

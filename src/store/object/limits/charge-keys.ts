@@ -1,4 +1,5 @@
 /** A request that lists or deletes many keys costs more than others, so it counts as several requests. */
+import { isCopysetError } from '../../../base/errors.ts';
 import type { Membership } from '../../../base/team.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import type { ObjectStore } from '../store.ts';
@@ -6,6 +7,8 @@ import type { ObjectStore } from '../store.ts';
 const keysPerRequest = 100;
 /** A delete marker or an old version that a listing passes over is read, but not sent. */
 const hiddenPerKey = 4;
+/** Nobody knows how much an interrupted listing has read, so it costs as much as a full page. */
+const requestsPerInterruption = 10;
 
 /** Returns the store for one request. The charge delays the team's next requests, and never this one. */
 export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<ObjectStore> {
@@ -18,15 +21,23 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
     if (requests > 0) await store.chargeRequests(member, requests);
     return result;
   };
+  const chargeInterruption = async (error: unknown) => {
+    if (isCopysetError(error, 'request.aborted', 'timeout'))
+      await store.chargeRequests(member, requestsPerInterruption);
+    throw error;
+  };
   return {
     delete: (...query) => charge(store.delete(...query), () => 1),
     list: (...query) =>
       charge(
-        store.list(...query),
+        store.list(...query).catch(chargeInterruption),
         (page) => page.objects.length + page.commonPrefixes.length + (page.hiddenRecords ?? 0) / hiddenPerKey,
       ),
     listVersions: (...query) =>
-      charge(store.listVersions(...query), (page) => page.versions.length + page.commonPrefixes.length),
+      charge(
+        store.listVersions(...query).catch(chargeInterruption),
+        (page) => page.versions.length + page.commonPrefixes.length,
+      ),
     listCheckpoints: (...query) => charge(store.listCheckpoints(...query), (page) => page.checkpoints.length),
     listUploads: (...query) =>
       charge(store.listUploads(...query), (page) => page.uploads.length + page.commonPrefixes.length),

@@ -61,3 +61,11 @@ test('four delete markers that a listing passes over count like a key', async ()
   await chargingKeys(store, requester).list('bucket', { prefix: '', delimiter: '', after: '', limit: 100 });
   expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(2, 0);
 });
+
+test('a listing that is interrupted costs a full page', async () => {
+  const { store, run } = await start();
+  const query = { prefix: '', delimiter: '', after: '', limit: 1 };
+  const listing = chargingKeys(store, requester).list('bucket', query, { signal: AbortSignal.abort() });
+  await expect(listing).rejects.toMatchObject({ code: 'request.aborted' });
+  expect((await run(store.payForRequest(requester, 0))) / 1000).toBeCloseTo(9, 0);
+});

@@ -40,6 +40,7 @@ describe.skipIf(process.platform !== 'linux')('a volume that is kept open, on Li
     const second = await open();
     expect(second.contents === first.contents).toBe(true);
     await expect(first.put(block)).rejects.toMatchObject({ code: 'closed' });
+    await expect(first.markFile?.write(utf8('late'), {})).rejects.toMatchObject({ code: 'closed' });
     await first.close();
     const newToken = await second.deleteToken();
     expect(await second.delete(block.address, { token })).toBe(false);

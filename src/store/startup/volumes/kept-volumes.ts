@@ -176,6 +176,12 @@ function loanOf(volume: Volume, { isCurrent, onReplaced, end }: Loan): Volume {
     throw new CopysetError('closed', `volume ${volume.id} is closed`);
   };
   return wrapVolume(volume, {
+    markFile: volume.markFile && {
+      read: async (options) => lent().markFile?.read(options),
+      write: async (bytes, options) => lent().markFile?.write(bytes, options),
+    },
+    locate: volume.locate && (async (address, range, options) => lent().locate?.(address, range, options)),
+    reportDamage: volume.reportDamage && ((...report) => (isCurrent() ? volume.reportDamage?.(...report) : undefined)),
     put: async (block, options) => {
       const result = await lent().put(block, options);
       if (result === 'stored') onReplaced(block.address);
