@@ -11,6 +11,7 @@ import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/re
 import { collectRecords, firstRecord } from '../../src/store/catalog/stored.ts';
 import { trashBlocks } from '../../src/store/catalog/trash.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
+import { until } from '../../test/support/until.ts';
 import { keyAt } from '../catalog/keys.ts';
 import { bucket } from '../load/endpoint.ts';
 import { formatWhole } from '../statistics.ts';
@@ -34,6 +35,7 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
   try {
     const { id } = (await findBucket(catalog.kv, bucket)).record;
     await multiply(catalog.kv, id, objects, signal);
+    if (store.kind === 'etcd') await untilCatalogIsCopied(store, signal);
     await leaveGarbage(catalog.kv, id);
   } finally {
     await catalog.close();
@@ -66,6 +68,17 @@ export async function multiply(kv: Kv, bucketId: BucketId, objects: number, sign
     const rate = formatWhole((1000 * next) / (performance.now() - startedMs));
     console.error(`${formatWhole(next)} of ${formatWhole(objects)} objects, ${rate}/s`);
   }
+}
+
+/** A store that has grown slowly has a current copy of its catalog. Writing that copy must not count for other jobs. */
+async function untilCatalogIsCopied(store: Store, signal: AbortSignal): Promise<void> {
+  const filledAtMs = Date.now();
+  const isCopied = async () => {
+    const { catalogCopies = [] } = await store.admin.status({}, { signal });
+    return catalogCopies.every(({ ageMs }) => ageMs !== undefined && Date.now() - ageMs > filledAtMs);
+  };
+  await until('the copy of the catalog', isCopied, { withinMs: 45 * 60_000, pollMs: 5_000 });
+  console.error(`The catalog's copy was current after ${formatWhole((Date.now() - filledAtMs) / 1000)} s.`);
 }
 
 /** A collection verifies the whole catalog only if it has a block to delete, and that is the costly case. */

@@ -79,6 +79,8 @@ async function recordProcesses({ store, meter, record }: Trial): Promise<void> {
     { name: 'memory of the server, MiB', value: serverBytes / MiB },
     { name: 'peak of the server, MiB', value: meter.peak.serverBytes / MiB },
   );
+  if (store.kind !== 'sqlite')
+    record({ name: 'lapses of the lease', value: await store.metric('copyset_lease_lapses_total') });
   if (store.kind !== 'etcd') return;
   record(
     { name: 'memory of etcd, MiB', value: databaseBytes / MiB },

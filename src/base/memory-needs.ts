@@ -9,7 +9,7 @@ export const indexBytesPerBlock = 80;
 /** The space that a small object takes in etcd's file. */
 export const etcdFileBytesPerObject = 300;
 /** The peak of etcd's heap, for each byte that is in use in its file. */
-export const etcdMemoryPerFileByte = 2;
+export const etcdMemoryPerFileByte = 3;
 /** The program with its heap and the caches of the catalog. */
 const programBytes = 512 * MiB;
 /** The repair queue and the moves of partitions each take this share of the budget on top of it, or their minimum. */

@@ -96,7 +96,7 @@ export const issueCodes = {
     'etcd is close to its quota.',
     'Run `copyset catalog migrate`. For an external etcd, you can also run `etcdctl defrag` or raise the quota.',
   ),
-  'catalog.large': warning('The etcd that Copyset runs is half full.', 'Run `copyset catalog migrate`.'),
+  'catalog.large': warning('The etcd that Copyset runs is a third full.', 'Run `copyset catalog migrate`.'),
   'catalog.member_down': problem("A server of the catalog's database does not answer.", 'Start it.'),
   'catalog.damaged': problem(
     'A record of the catalog is damaged, or the members of etcd differ and no majority agrees. No blocks are deleted.',

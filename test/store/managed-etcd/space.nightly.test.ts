@@ -27,7 +27,7 @@ const untilLogged = (machine: Machine, text: string) =>
   expect.poll(() => machine.program?.err, patience).toContain(text);
 
 test(
-  'at half of the quota, status names the command that moves the running site to PostgreSQL',
+  'long before the quota is reached, status names the command that moves the running site to PostgreSQL',
   async () => {
     await using stack = new AsyncDisposableStack();
     const url = String(stack.adopt(await postgres.start(), (engine) => engine.stop()).options.catalog);

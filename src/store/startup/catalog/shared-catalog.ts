@@ -24,7 +24,8 @@ import type { OpenCatalog } from './open-catalog.ts';
 const checkSpaceEveryMs = 60_000;
 /** An operator who has freed space waits for the problem to end. */
 const recheckSpaceMs = 5_000;
-const adviseMoveAt = 0.5;
+/** With the default quota, this is just below the ten million objects that etcd is tested with. */
+const adviseMoveAt = 1 / 3;
 const warnAt = 0.8;
 
 /** An open database. `close` also stops the local PostgreSQL server, if one was started for the database. */
