@@ -43,6 +43,8 @@ export class ListingGaps {
   readonly #byTeam = new Map<string, Map<string, readonly Gap[]>>();
   /** One check reads the change log at a time. The admission of requests limits how many wait. */
   readonly #turns: TeamQueue = new TeamQueue(() => this.#turns.held === 0);
+  /** The last incarnation that was seen. A gap needs one from before its page, because a failover may lose markers. */
+  #incarnation: string | undefined;
 
   constructor(kv: Kv) {
     this.#kv = kv;
@@ -59,12 +61,13 @@ export class ListingGaps {
     const from = startOfListing(bucket, query);
     const check = { signal: options.signal, records: 0 };
     const gap = from && (await this.#confirmedAround(listing, from, check));
+    this.#incarnation ??= (await this.#kv.status(options)).incarnation;
+    const { incarnation = this.#incarnation, revision = Number.POSITIVE_INFINITY } = gap ?? {};
 
     const page = await listKeys(kv, bucket, { ...query, after: gap?.end ?? query.after }, options);
     const end = page.versions.length + page.commonPrefixes.length === 0 ? page.next : undefined;
     const to = end === undefined ? undefined : startOfListing(bucket, { ...query, after: end });
     if (from !== undefined && end !== undefined && to !== undefined) {
-      const { incarnation, revision } = gap ?? (await this.#kv.status(options));
       const range = { from: gap?.from ?? from, to, end, records: (gap?.records ?? 0) + page.hiddenRecords };
       this.#replace(listing, range, { ...range, incarnation, revision: Math.min(revision, page.revision) });
     }
@@ -76,6 +79,7 @@ export class ListingGaps {
     if (before === undefined) return undefined;
     const call = { signal: check.signal };
     const status = await this.#kv.status(call);
+    this.#incarnation = status.incarnation;
     if (status.revision < before.revision) return void this.#replace(listing, before, undefined);
     await this.#turns.take(listing.team, 1, call);
     // An earlier turn may have confirmed or dropped the gap, so concurrent requests share one check.

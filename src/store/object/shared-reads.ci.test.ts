@@ -3,6 +3,8 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { putVersions } from '../../../test/support/many-records.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { isLargeRead, type Kv, withCommit } from '../kv/kv.ts';
 import { createObjectStore } from './object-store.ts';
 
@@ -54,6 +56,30 @@ test('a change log that is longer than the gap is not read', async () => {
   const { kv, log, list } = await startWithGap();
   for (let at = 0; at < 10_200; at++) await putVersions(kv, 'bucket', ['other']);
   expect([await list(), log.reads]).toEqual([0, 0]);
+});
+
+test('a failover during a page leaves no gap that hides the keys whose markers it has lost', async () => {
+  const [before, after] = [await start(), await start()];
+  const keys = Array.from({ length: 10_100 }, (_, at) => `deleted-${at}`);
+  await putVersions(
+    before.kv,
+    'bucket',
+    keys.map((key) => `-${key}`),
+  );
+  await putVersions(after.kv, 'bucket', keys);
+  let { kv } = before;
+  const gaps = new ListingGaps({
+    ...withCommit(after.kv, after.kv.commit.bind(after.kv)),
+    status: async () => ({ ...(await kv.status()), incarnation: kv === before.kv ? 'old' : 'new' }),
+  });
+  const range: Kv['range'] = (...query) => {
+    kv = after.kv;
+    return before.kv.range(...query);
+  };
+  const { record: bucket } = await findBucket(before.kv, 'bucket');
+  const list = (view: Kv) => gaps.list(view, bucket, { prefix: '', delimiter: '', after: '', limit: 1 }, { team: '' });
+  expect((await list({ ...withCommit(kv, kv.commit.bind(kv)), range })).versions).toEqual([]);
+  expect((await list(after.kv)).versions).toMatchObject([{ key: 'deleted-0' }]);
 });
 
 test('the listings of one team do not evict the gap of another', { timeout: 120_000 }, async () => {
