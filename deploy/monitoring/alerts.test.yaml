@@ -411,6 +411,17 @@ tests:
           - { labels: '{alertname="CopysetArbiterUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetUnreplicatedWrites"}', value: 1 }
 
+  - name: the backlogs of all buckets for one site cause one alert
+    interval: 1m
+    input_series:
+      - { series: 'copyset_link_backlog{job="copyset-a", bucket="m", from="a", to="b", state="large"}', values: "1x10" }
+      - { series: 'copyset_link_backlog{job="copyset-a", bucket="n", from="a", to="b", state="large"}', values: "1x10" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="CopysetReplicationBacklog"}', value: 1 }
+
   - name: sites that differ or are not verified
     interval: 1m
     input_series:

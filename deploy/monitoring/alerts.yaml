@@ -242,6 +242,14 @@ groups:
           summary: "The catalog of site {{ $labels.from }} keeps {{ $value | humanize }} changes for site {{ $labels.to }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetmanypendingchanges
 
+      - alert: CopysetReplicationBacklog
+        expr: count by (from, to, state) (max by (bucket, from, to, state) (copyset_link_backlog))
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Site {{ $labels.from }} reports a {{ $labels.state }} backlog for site {{ $labels.to }} in {{ $value }} buckets"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetreplicationbacklog
+
       - alert: CopysetStandbyNotReady
         expr: count by (standby) (min by (bucket, standby) (copyset_standby_ready) == 0)
         for: 2m

@@ -21,7 +21,12 @@ import { defineCheckpoints } from '../../features/checkpoints/metrics.ts';
 import { defineEdges } from '../../features/edge/metrics.ts';
 import { defineWebhooks } from '../../features/events/metrics.ts';
 import { defineConflicts } from '../../features/sites/metrics/conflict-metrics.ts';
-import { defineLinks, defineRoles, defineVerifications } from '../../features/sites/metrics/link-metrics.ts';
+import {
+  defineBacklogs,
+  defineLinks,
+  defineRoles,
+  defineVerifications,
+} from '../../features/sites/metrics/link-metrics.ts';
 import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
@@ -79,6 +84,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineClocks(gauge, own);
   defineEncryption(own);
   defineLinks(gauge, own, clock);
+  defineBacklogs(gauge);
   defineVerifications(gauge);
   defineRoles(gauge, own);
   defineEdges(gauge);

@@ -62,6 +62,7 @@ const siteMetrics = [
   'copyset_edge_used_bytes',
   'copyset_edge_pinned_missing_bytes',
   'copyset_edge_saved_bytes',
+  'copyset_link_backlog',
   'copyset_link_state',
   'copyset_link_lag_seconds',
   'copyset_link_pending_bytes',

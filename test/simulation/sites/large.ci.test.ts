@@ -1,6 +1,8 @@
 /** Replication with many buckets, busy buckets, and records that outgrow their space in the catalog. */
 import { expect, test } from 'vitest';
+import type { Sample } from '../../../src/base/observe/metrics/metrics.ts';
 import { dayMs } from '../../../src/base/units.ts';
+import { defineBacklogs } from '../../../src/features/sites/metrics/link-metrics.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { allLogBatches } from '../../../src/store/catalog/records/bucket-log.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
@@ -21,6 +23,13 @@ async function warnings(sites: Story) {
 
 async function warningText(sites: Story): Promise<string> {
   return (await warnings(sites)).issues.map(({ message }) => message).join(' ');
+}
+
+async function backlogSamples(sites: Story) {
+  const status = { replication: await sites.replication().status() };
+  const samples: Sample[] = [];
+  defineBacklogs((_name, _help, read) => samples.push(...read(status)));
+  return samples;
 }
 
 async function undoAll(sites: Story) {
@@ -156,12 +165,34 @@ test('both sites say that tombstones were dropped, until the replica has rejoine
     for (let at = 0; at < 12; at++) await sites.put(longKey(0));
     await untilWarned(sites, 'has dropped tombstones');
     sites.heal();
+    const labels = { bucket, from: 'a', to: 'b', state: 'dropped' };
+    expect(await backlogSamples(sites)).toContainEqual({ value: 1, labels });
     expect(await sites.stoppedIn('b')).toContain('It was probably deleted');
     const rejoin = async () => {
       await sites.replication('b').rejoin(bucket);
       await allInSync(sites);
     };
     await remedyByHand('replication.backlog_dropped', () => warnings(sites), rejoin);
+    expect(await backlogSamples(sites)).not.toContainEqual({ value: 1, labels });
+  }));
+
+test('objects whose tombstones were dropped are restored only by force', () =>
+  tellRoles(tight, async (sites) => {
+    await sites.put('deleted');
+    await allInSync(sites);
+    sites.cutOff('b');
+    await sites.store().delete(bucket, 'deleted');
+    for (let at = 0; at < 14; at++) await sites.put(longKey(0));
+    await untilWarned(sites, 'has dropped tombstones');
+    sites.heal();
+    await sites.stoppedIn('b');
+    await sites.replication('b').rejoin(bucket);
+    await allInSync(sites);
+    const restore = (force: boolean) =>
+      Array.fromAsync(sites.replication('b').undo.handleUnreplicated({ action: 'restore', force }));
+    expect(await restore(false)).toMatchObject([{ key: 'deleted', outcome: 'skipped' }]);
+    expect(await restore(true)).toMatchObject([{ key: 'deleted', outcome: 'restored' }]);
+    expect(sites.history.stateOf(sites.home).versions.filter(({ mayBeDeleted }) => mayBeDeleted)).toEqual([]);
   }));
 
 test('a second undo does not reuse an id, although tombstones are dropped at once', () =>

@@ -196,7 +196,7 @@ async function compareOwnVersions(run: LinkRun): Promise<boolean> {
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)
         throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`, { hasDropped });
-      await setAside(run, version);
+      await setAside(run, version, { mayBeDeleted: hasDropped || undefined });
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
       await keepLocked(run, record);

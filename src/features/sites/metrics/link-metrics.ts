@@ -3,6 +3,7 @@
 import type { OwnStatus } from '../../../api/admin/own-status.ts';
 import { inSeconds, type StatusGauge } from '../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../base/clock.ts';
+import type { StoreStatus } from '../../../clients/admin/contract.ts';
 import { type BucketLink, lagMsOf, linksOf } from '../../../clients/admin/replication-status.ts';
 import type { LastVerification } from '../../../clients/admin/verification.ts';
 
@@ -33,6 +34,22 @@ export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clo
     'copyset_site_received_bytes',
     'Bytes of blocks that this process has received from the site since it started.',
     ({ receivedBytes = {} }) => Object.entries(receivedBytes).map(([peer, value]) => ({ value, labels: { peer } })),
+  );
+}
+
+/** Only the source of a link knows what it keeps for the reader. */
+export function defineBacklogs(gauge: StatusGauge<Pick<StoreStatus, 'replication'>>): void {
+  const help = 'Always 1; the log or the tombstones that the replica lacks are close to a limit, or were dropped.';
+  gauge('copyset_link_backlog', help, ({ replication = [] }) =>
+    replication.flatMap(({ bucket, links, issues }) =>
+      links.flatMap(({ from, to }) =>
+        (['large', 'dropped'] as const)
+          .filter((state) =>
+            issues.some(({ code, about }) => code === `replication.backlog_${state}` && about.site === to),
+          )
+          .map((state) => ({ value: 1, labels: { bucket, from, to, state } })),
+      ),
+    ),
   );
 }
 

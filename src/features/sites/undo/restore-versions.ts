@@ -284,6 +284,7 @@ function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
     parentStamp: undefined,
     parentSite: undefined,
     removedAtMs: undefined,
+    mayBeDeleted: undefined,
     undoOf: originalOf(version),
     lock: protectionOf(lock, { nowMs }) === undefined ? undefined : { ...lock, lineage: undefined },
   };

@@ -66,6 +66,8 @@ export class Judge {
     const replacesNewer = current !== undefined && !followsRestored && !precedes(current, write, original);
     if (!force && removes === undefined && replacesNewer)
       return skip('the key was written or deleted since; --force replaces that');
+    if (!force && write.mayBeDeleted === true)
+      return skip('the home has dropped tombstones, so it may have been deleted on purpose; --force brings it back');
     if (!force && write.isDeleteMarker && (removes !== undefined || original.versioning !== 'enabled'))
       return skip('it deletes data for good that may be in use again; --force does that');
     if (await this.#completesFolder(write))

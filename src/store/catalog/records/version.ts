@@ -95,6 +95,8 @@ const fields = {
   undoOf: optional(70, textField),
   /** Only in a kept version (kept.ts): when this site removed it. */
   removedAtMs: optional(71, uintField),
+  /** Only in a version that was set aside: the home may have deleted it, and dropped the tombstone too early. */
+  mayBeDeleted: optional(72, flagField),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;
