@@ -1,7 +1,8 @@
 /**
  * Damages the records of a real member of etcd. A running member maps its file, so it sees the damage at once. Only the
- * latest writes are served from memory until another write arrives, such as a node's heartbeat.
+ * latest writes are served from memory until another write reaches the file, such as a node's heartbeat.
  */
+import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -14,7 +15,7 @@ const waiting = { timeout: 30_000, interval: 150 };
  * etcd's `--data-dir`. It first waits until etcd has written the bytes to the file.
  */
 export async function flipBitInEtcd(folder: string, bytes: Uint8Array | string, at = 0): Promise<void> {
-  const flip = () => flipAll(join(folder, 'member', 'snap', 'db'), Buffer.from(bytes), at);
+  const flip = () => flipAll(fileIn(folder), Buffer.from(bytes), at);
   await expect.poll(flip, waiting).toBeGreaterThan(0);
   // etcd may have been copying the page at that moment.
   let quietRounds = 0;
@@ -23,6 +24,18 @@ export async function flipBitInEtcd(folder: string, bytes: Uint8Array | string, 
     return quietRounds;
   };
   await expect.poll(countQuietRounds, waiting).toBe(2);
+}
+
+/** Makes a member read from its file again, with a write that belongs to no store. */
+export async function dropEtcdCaches(folder: string, endpoint: string): Promise<void> {
+  const value = randomUUID();
+  const body = JSON.stringify({ key: btoa('unrelated'), value: btoa(value) });
+  await fetch(`http://${endpoint}/v3/kv/put`, { method: 'POST', body });
+  await expect.poll(() => readFileSync(fileIn(folder)).includes(value), waiting).toBe(true);
+}
+
+function fileIn(folder: string): string {
+  return join(folder, 'member', 'snap', 'db');
 }
 
 function flipAll(path: string, bytes: Buffer, at: number): number {

@@ -46,7 +46,7 @@ import { ask } from '../sites/peers.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 
 /** The edge's catalog commits a whole answer at once. */
-export const viewLimits: KvLimits = { ...commonLimits, maxOpsPerCommit: 200_000, maxCommitBytes: 32 * MiB };
+export const viewLimits: KvLimits = { ...commonLimits, maxOpsPerCommit: 200_000, maxCommitBytes: 64 * MiB };
 
 const bucketFields = {
   id: required(1, idField<BucketId>()),

@@ -252,12 +252,15 @@ function limits(withKv: WithKv): void {
       const spare = maxCommitBytes - maxKeyBytes - maxValueBytes;
       const tooMuch = Math.ceil((spare + 1) / maxValueBytes);
       const surplus = Array.from({ length: tooMuch }, (_, at) => ({ ...full, key: utf8(`surplus ${at}`) }));
+      const third = new Uint8Array(Math.floor(maxCommitBytes / 3) - maxKeyBytes);
+      const tooMuchForItsKeys = [1, 2, 3].map((last) => ({ key: full.key.with(-1, last), value: third }));
       for (const commit of [
         { put: [{ key: long, value: bytes([]) }] },
         { put: [heavy] },
         { put: many(maxOpsPerCommit + 1) },
         { put: many(maxOpsPerCommit), delete: [utf8('one more')] },
         { put: [full, ...surplus] },
+        { put: tooMuchForItsKeys },
       ]) {
         await refused(kv.commit(commit), 'request.too_large');
       }

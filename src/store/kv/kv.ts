@@ -46,7 +46,7 @@ export type KvLimits = {
   readonly maxKeyBytes: number;
   readonly maxValueBytes: number;
   readonly maxOpsPerCommit: number;
-  /** Total of all keys and values in one commit, including those of its expectations. */
+  /** Total of all keys and values in one commit, including those of its expectations. Keys count twice. */
   readonly maxCommitBytes: number;
 };
 

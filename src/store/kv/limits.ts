@@ -3,6 +3,9 @@ import { asBuffer, equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, KvLimits, RangeQuery, Revision } from './kv.ts';
 
+/** A request to etcd has each key two or three times, and each value once. */
+const keyWeight = 2;
+
 export function checkKey(key: Uint8Array, limits: KvLimits): void {
   if (key.byteLength === 0) throw new CopysetError('request.invalid', 'a key needs at least one byte');
   if (key.byteLength > limits.maxKeyBytes) throw tooLarge('key bytes', key.byteLength, limits.maxKeyBytes);
@@ -49,16 +52,16 @@ export function isAcceptedWhenFull({ put = [], delete: deletes = [], isEssential
 }
 
 function checkExpectation(expectation: Expectation, limits: KvLimits): number {
-  if (expectation.kind === 'empty-range') return expectation.from.byteLength + expectation.to.byteLength;
+  if (expectation.kind === 'empty-range') return keyWeight * (expectation.from.byteLength + expectation.to.byteLength);
   return checkPair(expectation.key, expectation.kind === 'value' ? expectation.value : undefined, limits);
 }
 
-/** Checks the limits for a key and its value, and returns their total size. */
+/** Checks the limits for a key and its value, and returns their share of `maxCommitBytes`. */
 function checkPair(key: Uint8Array, value: Uint8Array | undefined, limits: KvLimits): number {
   checkKey(key, limits);
   const valueBytes = value?.byteLength ?? 0;
   if (valueBytes > limits.maxValueBytes) throw tooLarge('value bytes', valueBytes, limits.maxValueBytes);
-  return key.byteLength + valueBytes;
+  return keyWeight * key.byteLength + valueBytes;
 }
 
 /** Up to this number of keys, comparing all pairs is faster than building strings for a set. */

@@ -1,10 +1,11 @@
 /** Bits flip in the files of real members of etcd. */
 
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { flipBitInEtcd } from '../../../../test/support/etcd-damage.ts';
+import { dropEtcdCaches, flipBitInEtcd } from '../../../../test/support/etcd-damage.ts';
 import { requireLogin, startEtcd } from '../../../../tools/engines/etcd.ts';
 import { type EtcdMember, startEtcdCluster, whyNoEtcdCluster } from '../../../../tools/engines/etcd-cluster.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import { seededRandom } from '../../../base/random.ts';
 import { put } from '../conformance/support.conformance.ts';
 import { type EtcdKv, type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
 import { metricIn } from './metrics.ts';
@@ -30,10 +31,9 @@ async function fill(kv: EtcdKv): Promise<number> {
   return (await kv.status()).revision;
 }
 
-/** The write of another store makes etcd read the damaged record from its file. */
 async function flip({ folder, endpoint }: Pick<EtcdMember, 'folder' | 'endpoint'>, bytes: string): Promise<void> {
   await flipBitInEtcd(folder, bytes);
-  await fetch(`http://${endpoint}/v3/kv/put`, { method: 'POST', body: JSON.stringify({ key: btoa('unrelated') }) });
+  await dropEtcdCaches(folder, endpoint);
 }
 
 async function start() {
@@ -316,16 +316,17 @@ describe.skipIf(missing !== undefined)('one member', { timeout: 120_000 }, () =>
 
   test('the largest commit and the largest group fit into a request with their placeholders', async () => {
     const kv = await open((await startAlone()).etcd, { prefix: utf8('p'.repeat(128)) });
-    const keys = (name: number, count: number, bytes: number) =>
-      Array.from({ length: count }, (_, at) => utf8(`${name} ${at}`.padEnd(bytes)));
+    // Random keys cannot be compressed in the head key's list.
+    const random = seededRandom(1);
+    const keys = (count: number, bytes: number) => Array.from({ length: count }, () => random.bytes(bytes));
     const { maxOpsPerCommit, maxKeyBytes, maxCommitBytes } = kv.limits;
-    const filler = new Uint8Array(Math.floor((maxCommitBytes - maxOpsPerCommit * maxKeyBytes) / 3));
+    const filler = new Uint8Array(Math.floor((maxCommitBytes - 2 * maxOpsPerCommit * maxKeyBytes) / 3));
     const largest = {
-      put: keys(0, 3, maxKeyBytes).map((each) => ({ key: each, value: filler })),
-      delete: keys(1, maxOpsPerCommit - 3, maxKeyBytes),
+      put: keys(3, maxKeyBytes).map((each) => ({ key: each, value: filler })),
+      delete: keys(maxOpsPerCommit - 3, maxKeyBytes),
     };
     expect(await kv.commit(largest)).toMatchObject({ committed: true });
-    const group = Array.from({ length: 64 }, (_, at) => kv.commit({ delete: keys(at, 60, 136) }));
+    const group = Array.from({ length: 64 }, () => kv.commit({ delete: keys(60, 136) }));
     for (const result of await Promise.all(group)) expect(result).toMatchObject({ committed: true });
   });
 
