@@ -78,8 +78,10 @@ export const catalogTakeVolumes = defineCommand({
 
 /** The line of `status` about the copies of the catalog in volumes. */
 export function describeCatalogCopies({ catalogCopies = [], volumes }: StoreStatus): string {
-  const copies = catalogCopies.map(
-    ({ volume, exists, ageMs }) => `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'})`,
-  );
+  const copies = catalogCopies.map(({ volume, exists, ageMs, scannedRecords }) => {
+    const progress =
+      scannedRecords === undefined ? '' : `; writing a new one, ${counted(scannedRecords, 'record')} read`;
+    return `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'}${progress})`;
+  });
   return copies.length === 0 ? '' : `Copies of the catalog: ${withVolumeNames(copies.join(', '), volumes)}\n`;
 }

@@ -137,7 +137,7 @@ export const issueCodes = {
   ),
   'catalog.copy_failed': problem(
     'The copy of the catalog in a volume is outdated.',
-    'Repair that volume, or free space on it.',
+    'Repair that volume, or free space on it. If the copy is being written anew, wait.',
   ),
 
   'site_key.not_replaced': problem(

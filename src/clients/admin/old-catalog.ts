@@ -43,4 +43,6 @@ export type CatalogCopyStatus = {
   /** Whether it could not be updated for several periods. */
   readonly isOverdue: boolean;
   readonly failure?: string | undefined;
+  /** While the whole copy is being written anew, the number of records that have been read for it. */
+  readonly scannedRecords?: number | undefined;
 };

@@ -29,6 +29,7 @@ import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/r
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
+import { alongside } from './alongside.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
@@ -40,6 +41,10 @@ import { type Source, takeWriteAccess, type WriteAccess, type WriteAccessOptions
 export type CreateOptions = WorkOptions &
   WriteAccessOptions & {
     readonly scope: Snapshot['scope'];
+    /** The caller uses `renewBase`. A base is then made here only if that is long overdue, or cannot be avoided. */
+    readonly postponesBase?: boolean;
+    /** A base calls this with the number of records that it has read so far. */
+    readonly onScanned?: (records: number) => void;
     /** Only tests set this. */
     readonly limits?: Partial<typeof defaultLimits>;
   };
@@ -53,6 +58,8 @@ const defaultLimits = {
   /** From this size on, increments leave the checks of the whole catalog and the whole index to bases and pruning. */
   largeVersions: 100_000,
   followEveryMs: 10_000,
+  /** A copy of the catalog whose base has n times as many segments lists its files only for every nth increment. */
+  listedSegments: 100,
 };
 /** Round 1 is repeated while it takes longer than this, so that round 2 is short. */
 const repeats = { aboveMs: 60_000, max: 5 };
@@ -71,6 +78,8 @@ const sizeDecoder = versionCodec.only('bytes');
 
 /** A state of the catalog. It has everything that was committed before the time of `dates`. */
 type Moment = { readonly revision: Revision; readonly incarnation: string; readonly dates: Dates };
+/** What an increment builds on. */
+type Parent = { readonly snapshot: Snapshot; readonly moment: Omit<Moment, 'dates'> };
 const undated: Dates = { laterMs: 0, earlierMs: 0 };
 
 /**
@@ -89,46 +98,61 @@ export async function createSnapshot(
 }> {
   const call = { signal: options.signal };
   const source = { ...store, kv: withRetriedReads(store.kv, repository.clock) };
-  const { largeVersions } = { ...defaultLimits, ...options.limits };
-  const isLarge = (snapshot: Snapshot | undefined) => snapshot !== undefined && snapshot.versions >= largeVersions;
-  const access = await takeWriteAccess(repository, source, { ...options, isQuickAfter: isLarge });
+  const isQuickAfter = (newest: Snapshot | undefined) => newest !== undefined && isLarge(newest, options);
+  const access = await takeWriteAccess(repository, source, { ...options, isQuickAfter });
   if (options.scope === 'store') await repository.keepReserve(call);
-  const confirm = await beginReads(source.kv, call);
   await using run = new Run(repository, source, options);
-  try {
-    await run.begin(access);
-    await run.copyMostBlocks();
-    const endWrite = source.writes.begin();
-    try {
-      run.records.round += 1;
-      await run.advance();
-      await run.copyBlocks({ followsLog: false });
-    } finally {
-      endWrite();
-    }
-  } finally {
-    await run.writer.settled();
-  }
-  const { snapshot, moment, unreadable } = await run.describe(access);
-  // A snapshot that lacks records would let pruning delete those that have them. An increment drops only the
-  // records that the change log names, so it is confirmed only where that is cheap and rare.
-  if (snapshot.increments === 0 || (options.scope === 'store' && !isLarge(snapshot))) {
-    await confirm();
-    await repository.index.verify(() => repository.pause(call));
-  }
-  const name = `snapshots/${snapshot.id}`;
-  await requireFiles(repository, snapshot, call);
-  await access.commit();
-  await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
-  await access
-    .commit({ ...moment, snapshot: snapshot.id, packs: repository.packs.digest() })
-    .catch(async (error: unknown) => {
-      // The other job may have pruned packs that this snapshot needs.
-      if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
-      throw error;
-    });
-  await run.leaveCursor(snapshot);
-  return { snapshot, earlier: access.snapshots, unreadable };
+  const draft = await run.draft(access, await run.findParent(access));
+  await run.publish(access, draft);
+  return { snapshot: draft.snapshot, earlier: access.snapshots, unreadable: draft.unreadable };
+}
+
+type RenewOptions = Pick<CreateOptions, 'signal' | 'onScanned'> & {
+  readonly periodMs: number;
+  /** This must call `add`, which adds a snapshot of the present state. */
+  readonly update: (add: () => Promise<void>) => Promise<void>;
+};
+
+/**
+ * Gives a copy of the catalog a new base. That can take an hour, so the old base gets an increment in every period
+ * until then. The new one is published together with an increment, because it is older than those by then.
+ */
+export async function renewBase(repository: Repository, store: Source, given: RenewOptions): Promise<void> {
+  const { clock } = repository;
+  const options = { ...given, scope: 'catalog', postponesBase: true } as const;
+  const source = { ...store, kv: withRetriedReads(store.kv, clock) };
+  let access = await takeWriteAccess(repository, source, options);
+  const addIncrement = async (base?: Parent) => {
+    await using run = new Run(repository, source, options);
+    const draft = await run.draft(access, base ?? (await run.findParent(access)));
+    access = { ...access, snapshots: [draft.snapshot], last: await run.publish(access, draft) };
+  };
+  // The cursor of the base must stay until its increment has read the log.
+  await using stack = new AsyncDisposableStack();
+  const writeBase = (call: CallOptions) =>
+    stack.use(new Run(repository, source, { ...options, ...call }, 'new base')).draft(access, undefined);
+  const base = await alongside(writeBase, () => given.update(addIncrement), { ...given, clock });
+  await given.update(() => addIncrement(base));
+}
+
+type Limited = Pick<CreateOptions, 'limits' | 'postponesBase'>;
+
+export function isBaseDue(snapshot: Snapshot, nowMs: number, { limits, postponesBase }: Limited = {}): boolean {
+  const { baseAtMs, segments, baseSegments = segments.length } = snapshot;
+  const factor = postponesBase === true ? 2 : 1;
+  const maxAdded = Math.max(limits?.addedSegments ?? defaultLimits.addedSegments, baseSegments);
+  return segments.length - baseSegments >= factor * maxAdded || Math.abs(nowMs - baseAtMs) > factor * maxBaseAgeMs;
+}
+
+/** Whether the work that follows this snapshot lists the repository's segments. */
+export function isListingDue(snapshot: Snapshot, { limits }: Limited = {}): boolean {
+  const { scope, increments, baseSegments = 0 } = snapshot;
+  const interval = Math.ceil(baseSegments / (limits?.listedSegments ?? defaultLimits.listedSegments));
+  return scope === 'store' || increments % Math.max(1, interval) === 0;
+}
+
+function isLarge({ versions }: Snapshot, { limits }: Limited): boolean {
+  return versions >= (limits?.largeVersions ?? defaultLimits.largeVersions);
 }
 
 /** Rejects with `format.damaged` if something without write access has deleted files while the backup was running. */
@@ -143,8 +167,8 @@ async function requireFiles(repository: Repository, { segments }: Snapshot, opti
 }
 
 class Run {
-  readonly records: Records;
-  readonly writer: PackWriter;
+  readonly #records: Records;
+  readonly #writer: PackWriter;
   readonly #repository: Repository;
   readonly #source: Source;
   readonly #options: CreateOptions;
@@ -159,39 +183,91 @@ class Run {
   #followedAtMs: number;
   #moment: Moment = { revision: 0, incarnation: '', dates: undated };
 
-  constructor(repository: Repository, source: Source, options: CreateOptions) {
+  constructor(repository: Repository, source: Source, options: CreateOptions, reader = 'backup') {
     this.#repository = repository;
     this.#source = source;
     this.#options = options;
     this.#limits = { ...defaultLimits, ...options.limits };
-    this.#cursor = `backup ${repository.files.url}`;
+    this.#cursor = `${reader} ${repository.files.url}`;
     this.#followedAtMs = repository.clock.monotonicMs();
     this.#call = { signal: options.signal };
-    this.records = new Records(repository);
-    this.writer = repository.packs.writer(this.#call);
+    this.#records = new Records(repository);
+    this.#writer = repository.packs.writer(this.#call);
   }
 
-  async begin({ snapshots, last }: WriteAccess): Promise<void> {
-    const parent = snapshots.find(({ id }) => id === last.snapshot);
+  /** Resolves with undefined if the next snapshot must be a base. */
+  async findParent({ snapshots, last }: WriteAccess): Promise<Parent | undefined> {
+    const snapshot = snapshots.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = this.#repository.packs.stillHas(last.packs);
-    if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
-    this.#parent = parent;
-    this.#moment = { revision, incarnation, dates: undated };
-    for (const key of parent.unreadableKeys ?? []) {
+    if (snapshot === undefined || !hasSamePacks || !(await this.#canBuildOn(snapshot))) return undefined;
+    return { snapshot, moment: { revision, incarnation } };
+  }
+
+  /** Writes everything but the snapshot's document. */
+  async draft(access: WriteAccess, parent: Parent | undefined) {
+    const confirm = await beginReads(this.#source.kv, this.#call);
+    try {
+      await (parent === undefined ? this.#scan() : this.#continueFrom(parent));
+      await this.#copyMostBlocks();
+      const endWrite = this.#source.writes.begin();
+      try {
+        this.#records.round += 1;
+        await this.#advance();
+        await this.#copyBlocks({ followsLog: false });
+      } finally {
+        endWrite();
+      }
+    } finally {
+      await this.#writer.settled();
+    }
+    // A base that cannot be confirmed must not leave all its segments behind in every attempt.
+    if (this.#parent === undefined) await confirm();
+    const draft = await this.#describe(access);
+    const { snapshot } = draft;
+    // A snapshot that lacks records would let pruning delete those that have them. An increment drops only the
+    // records that the change log names, so it is confirmed only where that is cheap and rare.
+    if (snapshot.increments === 0 || (snapshot.scope === 'store' && !isLarge(snapshot, this.#options))) {
+      await confirm();
+      await this.#repository.index.verify(() => this.#repository.pause(this.#call));
+    }
+    return draft;
+  }
+
+  /** Writes the snapshot's document, and resolves with what the catalog then says about the repository. */
+  async publish(access: WriteAccess, { snapshot, moment }: Parent): Promise<WriteAccess['last']> {
+    const [repository, call] = [this.#repository, this.#call];
+    const name = `snapshots/${snapshot.id}`;
+    if (isListingDue(this.#parent ?? snapshot, this.#options)) await requireFiles(repository, snapshot, call);
+    await access.commit();
+    await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
+    const last = { ...moment, snapshot: snapshot.id, packs: repository.packs.digest() };
+    await access.commit(last).catch(async (error: unknown) => {
+      // The other job may have pruned packs that this snapshot needs.
+      if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
+      throw error;
+    });
+    await this.#leaveCursor(snapshot);
+    return last;
+  }
+
+  async #continueFrom({ snapshot, moment }: Parent): Promise<void> {
+    this.#parent = snapshot;
+    this.#moment = { ...moment, dates: undated };
+    for (const key of snapshot.unreadableKeys ?? []) {
       const version = await this.#source.kv.get(key, this.#call);
       if (version !== undefined) await this.#apply([version]);
     }
-    await this.advance();
+    await this.#advance();
   }
 
   /** An increment trusts that the repository has everything that its parent needs. */
   async #canBuildOn(parent: Snapshot): Promise<boolean> {
-    const { scope, unreadable, unreadableKeys = [], baseAtMs, segments, baseSegments = segments.length } = parent;
+    const { scope, unreadable, unreadableKeys = [], segments } = parent;
     const { documents } = this.#repository;
     if (scope !== this.#options.scope || unreadable > unreadableKeys.length) return false;
-    if (segments.length - baseSegments >= Math.max(this.#limits.addedSegments, baseSegments)) return false;
-    if (Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
+    if (isBaseDue(parent, this.#source.stamps.nowMs(), this.#options)) return false;
+    if (!isListingDue(parent, this.#options)) return true;
     const stored = await documents.list('catalog', this.#call);
     if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
     // A copy of the catalog is made every minute, which is too often to read the previous one.
@@ -201,7 +277,7 @@ class Run {
   }
 
   /** Brings the records to the present, and makes them a base if the change log does not reach back. */
-  async advance(): Promise<void> {
+  async #advance(): Promise<void> {
     try {
       if (await this.#applyChanges()) return;
     } catch (error) {
@@ -215,14 +291,17 @@ class Run {
     const ranges = this.#options.scope === 'store' ? storeKinds.map((kind) => rangeOf(kind)) : [everything];
     this.#ownsCursor = true;
     do {
-      this.records.clear();
+      this.#records.clear();
       this.#parent = undefined;
       const { incarnation } = await kv.status(this.#call);
       this.#moment = { revision: await openCursor(kv, this.#cursor, this.#call), incarnation, dates: undated };
+      let scanned = 0;
       for (const range of ranges) {
         for await (const page of pagesOf(kv, range, this.#call)) {
           await this.#apply(page);
-          if (this.#isFollowDue()) await this.#followLog(this.records.round);
+          scanned += page.length;
+          this.#options.onScanned?.(scanned);
+          if (this.#isFollowDue()) await this.#followLog(this.#records.round);
         }
       }
     } while (!(await this.#applyChanges()));
@@ -242,7 +321,7 @@ class Run {
     this.#options.onProgress?.({ ...this.#progress });
   }
 
-  async leaveCursor({ segments }: Snapshot): Promise<void> {
+  async #leaveCursor({ segments }: Snapshot): Promise<void> {
     this.#ownsCursor = false;
     await this.#moveCursor({ maxLag: maxLagPerSegment * segments.length });
   }
@@ -254,7 +333,7 @@ class Run {
   }
 
   /** Resolves with false if the catalog may have lost revisions. */
-  async #applyChanges(round = this.records.round): Promise<boolean> {
+  async #applyChanges(round = this.#records.round): Promise<boolean> {
     const { kv, stamps } = this.#source;
     const dates = { laterMs: stamps.nowMs(), earlierMs: stamps.passedMs() };
     const { revision: end, incarnation } = await kv.status(this.#call);
@@ -270,46 +349,46 @@ class Run {
     return (await kv.status(this.#call)).incarnation === incarnation;
   }
 
-  #apply(records: readonly ChangedRecord[], round = this.records.round): Promise<void> {
+  #apply(records: readonly ChangedRecord[], round = this.#records.round): Promise<void> {
     const inScope = records.filter(({ key }) => isInScope(key, this.#options.scope));
-    return this.records.apply(inScope, this.#call, round);
+    return this.#records.apply(inScope, this.#call, round);
   }
 
   /** Round 1, with its repetitions. */
-  async copyMostBlocks(): Promise<void> {
+  async #copyMostBlocks(): Promise<void> {
     const { clock } = this.#repository;
     for (;;) {
       const beganMs = clock.monotonicMs();
-      await this.copyBlocks({ followsLog: true });
-      if (clock.monotonicMs() - beganMs <= repeats.aboveMs || this.records.round === repeats.max) return;
-      this.records.round += 1;
-      await this.advance();
+      await this.#copyBlocks({ followsLog: true });
+      if (clock.monotonicMs() - beganMs <= repeats.aboveMs || this.#records.round === repeats.max) return;
+      this.#records.round += 1;
+      await this.#advance();
     }
   }
 
   /** Copies the blocks of this round's versions. A version that changes or cannot be read moves to the next round. */
-  async copyBlocks({ followsLog }: { readonly followsLog: boolean }): Promise<void> {
+  async #copyBlocks({ followsLog }: { readonly followsLog: boolean }): Promise<void> {
     if (this.#options.scope !== 'store') return;
     const { packs } = this.#repository;
-    const inRound = { ...this.#call, round: this.records.round };
-    for await (const { value } of this.records.existing(allVersions, inRound))
+    const inRound = { ...this.#call, round: this.#records.round };
+    for await (const { value } of this.#records.existing(allVersions, inRound))
       this.#progress.total += sizeDecoder.decode(value).bytes;
     const copy = async ({ version, classId, block }: Needed) => {
       const { name, bytes } = block;
-      if (block.isManifest && block.content === undefined) this.records.postpone(version.key);
-      else if (!this.writer.isWriting(name) && !packs.has(name)) {
+      if (block.isManifest && block.content === undefined) this.#records.postpone(version.key);
+      else if (!this.#writer.isWriting(name) && !packs.has(name)) {
         const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
-        if (content === undefined) this.records.postpone(version.key);
-        else await this.writer.add(name, content);
+        if (content === undefined) this.#records.postpone(version.key);
+        else await this.#writer.add(name, content);
         if (content !== undefined && !block.isManifest) this.#source.readMemory?.give(content);
       }
       this.#progress.done += bytes;
       this.#options.onProgress?.({ ...this.#progress });
     };
     const bounds = { ...copyBounds, bytesOf: ({ block }: Needed) => block.bytes };
-    const needed = this.#neededBy(this.records.existing(allVersions, inRound), followsLog);
+    const needed = this.#neededBy(this.#records.existing(allVersions, inRound), followsLog);
     await eachBounded(needed, bounds, copy, this.#call);
-    await this.writer.flush();
+    await this.#writer.flush();
   }
 
   async *#neededBy(versions: AsyncIterable<Put>, followsLog: boolean): AsyncGenerator<Needed> {
@@ -318,7 +397,7 @@ class Run {
       const { classId } = content;
       for await (const block of blocksOf(content, (name) => this.#read({ name, classId }))) {
         yield { version, classId, block };
-        if (followsLog && this.#isFollowDue()) await this.#followLog(this.records.round + 1);
+        if (followsLog && this.#isFollowDue()) await this.#followLog(this.#records.round + 1);
       }
     }
   }
@@ -342,14 +421,17 @@ class Run {
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
-  async describe({ snapshots, last, commit }: WriteAccess) {
+  async #describe({ snapshots, last, commit }: WriteAccess) {
     const { storeId, account, kv } = this.#source;
     const { scope } = this.#options;
     const parent = this.#parent;
     const damage = new DamageList();
     const unreadableKeys: Uint8Array[] = [];
     const names = new Map((await listBuckets(kv, this.#call)).map(({ id, name }) => [id, name]));
-    for await (const version of this.records.existing(allVersions, { ...this.#call, round: this.records.round + 1 })) {
+    for await (const version of this.#records.existing(allVersions, {
+      ...this.#call,
+      round: this.#records.round + 1,
+    })) {
       damage.add(version, names, 'the store cannot read its data');
       if (unreadableKeys.length < maxRetriedVersions) unreadableKeys.push(version.key);
     }
@@ -368,7 +450,7 @@ class Run {
       ...(parent && { baseSegments: parent.baseSegments ?? parent.segments.length }),
       baseAtMs: parent?.baseAtMs ?? dates.atMs,
       increments: parent === undefined ? 0 : parent.increments + 1,
-      addedBytes: this.writer.writtenBytes + written.bytes,
+      addedBytes: this.#writer.writtenBytes + written.bytes,
       unreadable: damage.count,
       ...(damage.count > 0 && { unreadableKeys }),
       ...(scope === 'catalog' && { incarnation, revision }),
@@ -387,7 +469,7 @@ class Run {
       records = [];
       bytes = 0;
     };
-    for await (const record of this.records.changes(everything, this.#call)) {
+    for await (const record of this.#records.changes(everything, this.#call)) {
       if (record.value === undefined && this.#parent === undefined) continue;
       records.push(record);
       bytes += record.key.byteLength + (record.value?.byteLength ?? 0);
@@ -409,7 +491,7 @@ class Run {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.records[Symbol.dispose]();
+    this.#records[Symbol.dispose]();
     if (this.#ownsCursor) await removeCursor(this.#source.kv, this.#cursor).catch(throwIfBug);
   }
 }

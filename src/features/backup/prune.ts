@@ -12,6 +12,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -33,6 +34,8 @@ export type PruneOptions = WorkOptions & {
   readonly keep: Retention;
   readonly nowMs: number;
   readonly dryRun?: boolean | undefined;
+  /** Leaves the segments to a later pruning, which saves listing them. */
+  readonly keepsSegments?: boolean;
 };
 
 /** A pack is rewritten if less than this share of its blocks' bytes is needed. */
@@ -40,6 +43,8 @@ const minNeededShare = 0.5;
 /** Step 4 deletes after this many packs, which limits the additional space that it needs. */
 const packsPerStep = 32;
 const deletesPerStep = 500;
+/** The next copy of the catalog waits while the thousands of segments of an old base are deleted. */
+const deleteBounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
 
 /**
  * `freedBytes` counts the garbage in the deleted packs, and `neededKeys` are those of the kept snapshots. Rejects with
@@ -73,7 +78,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const freedBytes = victims.reduce((sum, pack) => sum + pack.bytes - needed.bytesIn(pack), 0);
   const result = { removed, freedBytes, neededKeys: needed.keys.list };
   if (access === undefined) return result;
-  await deleteDocuments(repository, access, { kept: [...kept], removed }, { signal });
+  await deleteDocuments(repository, access, { kept: [...kept], removed }, options);
   const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
   const unneeded = victims.filter((pack) => needed.bytesIn(pack) === 0).map(({ id }) => id);
   // A pack without a readable index is useless. It is deleted once a drill has found it.
@@ -107,9 +112,10 @@ async function deleteDocuments(
   { documents }: Repository,
   access: WriteAccess,
   { kept, removed }: { readonly kept: readonly Snapshot[]; readonly removed: readonly Snapshot[] },
-  options: CallOptions,
+  { signal, keepsSegments = false }: PruneOptions,
 ): Promise<void> {
-  const segments = await documents.list('catalog', options);
+  const options = { signal };
+  const segments = keepsSegments ? new Map<string, number>() : await documents.list('catalog', options);
   const listed = new Map([...segments, ...(await documents.list('snapshots', options))]);
   const needed = new Set(
     kept.flatMap(({ id, segments }) => [`snapshots/${id}`, ...segments.map((each) => `catalog/${each}`)]),
@@ -117,7 +123,8 @@ async function deleteDocuments(
   await access.commit();
   for (const name of [...removed.map(({ id }) => `snapshots/${id}`), ...access.damaged])
     await documents.delete(name, options);
-  for (const name of segments.keys()) if (!needed.has(name)) await documents.delete(name, options);
+  const unneeded = segments.keys().filter((name) => !needed.has(name));
+  await eachBounded(unneeded, deleteBounds, (name) => documents.delete(name, options), options);
   // A crash can leave a document with one copy.
   for (const name of needed) if (listed.get(name) === 1) await documents.repair(name, options);
 }

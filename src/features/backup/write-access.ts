@@ -5,11 +5,13 @@
  * coordinator. The job file stops the jobs of other stores.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
+import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { findOtherStore, hasJobFile, writeJobFile } from './job-files.ts';
 import type { Repository } from './repository.ts';
@@ -116,8 +118,13 @@ export async function takeWriteAccess(
     if (jobFile !== undefined && !(await hasJobFile(repository, jobFile, { signal }))) throw fencedOut();
     const next = { ...last, token: first.token };
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
-    const put = [{ key, value: repositoryCodec.encode(next) }];
-    if (!(await kv.commit({ expect, put, isEssential: true }, { signal })).committed) throw fencedOut();
+    const value = repositoryCodec.encode(next);
+    const attempt = () => kv.commit({ expect, put: [{ key, value }], isEssential: true }, { signal });
+    if (!(await untilAnswered(attempt, repository.clock, { signal })).committed) {
+      // An attempt that got no answer may have succeeded. No other job writes this token.
+      const stored = await kv.get(key, { signal });
+      if (stored === undefined || !equalBytes(stored.value, value)) throw fencedOut();
+    }
     record = next;
   };
   return { snapshots, damaged, last: first, commit };

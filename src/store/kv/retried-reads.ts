@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
-import type { Kv } from './kv.ts';
+import { type Kv, withCommit } from './kv.ts';
 
 /** The pauses between attempts add up to about a minute, which outlasts the failover of a database. */
 const pausesMs = [100, 200, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
@@ -91,4 +91,18 @@ export function withRetriedReads(kv: Kv, clock: Clock): RetriedKv {
     changes: (after, limit, options) => retried(() => kv.changes(after, limit, options), options),
     status: (options) => retried(() => kv.status(options), options),
   };
+}
+
+/** Returns a view that repeats commits too. Each of them must be harmless if it takes effect twice. */
+export function withRepeatedCommits(kv: RetriedKv, clock: Clock): Kv {
+  return withCommit(kv, async (commit, options) => {
+    let attempts = 0;
+    const attempt = () => {
+      attempts += 1;
+      return kv.commit(commit, options);
+    };
+    const result = await untilAnswered(attempt, clock, options);
+    if (attempts > 1) await kv.requireSameIncarnation(options);
+    return result;
+  });
 }

@@ -30,6 +30,7 @@ import {
 } from '../catalog/history.ts';
 import type { HistoryMark } from '../catalog/records/history-mark.ts';
 import { type Kv, type Revision, withCommit } from '../kv/kv.ts';
+import { untilAnswered } from '../kv/retried-reads.ts';
 import type { HistoryGuard } from '../object/collect/collector.ts';
 import type { Volume } from '../volume/volume.ts';
 import { wrapVolume } from '../volume/wrap-volume.ts';
@@ -171,7 +172,7 @@ export class CatalogHistory implements HistoryGuard {
   async guardPass(call: CallOptions): Promise<(call: CallOptions) => Promise<void>> {
     const alarms = this.#alarms;
     const confirm = async (options: CallOptions) => {
-      await this.check(options);
+      await untilAnswered(() => this.check(options), this.#options.clock, options);
       // A pass that has read from an old catalog must end, even if the current catalog is back by now.
       if (this.#alarms !== alarms) throw refusal();
     };

@@ -44,6 +44,14 @@ test('a copy whose writer is silent becomes overdue, but not right after a start
   const clock = Object.create(systemClock, { monotonicMs: { value: () => uptimeMs } });
   const copies = await copiesWith({ triedAtMs: Date.now(), currentAtMs: Date.now() - dayMs }, clock);
   expect(await copies.status()).toMatchObject([{ isOverdue: false }]);
-  uptimeMs = 11 * 60_000;
+  uptimeMs = 3 * 60_000;
   expect(await copies.status()).toMatchObject([{ isOverdue: true }]);
+});
+
+test('an outdated copy that is being written anew is overdue even right after a start', async () => {
+  const record = { triedAtMs: Date.now(), currentAtMs: Date.now() - dayMs, scannedRecords: 7 };
+  const writing = await copiesWith({ ...record, progressAtMs: Date.now() });
+  expect(await writing.status()).toMatchObject([{ isOverdue: true, scannedRecords: 7 }]);
+  const abandoned = await copiesWith({ ...record, progressAtMs: Date.now() - dayMs });
+  expect((await abandoned.status())[0]).not.toHaveProperty('scannedRecords');
 });

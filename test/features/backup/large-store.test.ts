@@ -7,7 +7,8 @@ import { present } from '../../../src/base/assert.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
+import { readRecords } from '../../../src/features/backup/records.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { Repositories } from '../../../src/features/backup/service/repositories.ts';
 import type { Progress } from '../../../src/features/backup/snapshot.ts';
@@ -19,6 +20,7 @@ import { JobPosition } from '../../../src/store/catalog/job-positions.ts';
 import { requestQuota } from '../../../src/store/catalog/quotas.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import { withCommit } from '../../../src/store/kv/kv.ts';
 import { withFailingCalls } from '../../support/failing-calls.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
@@ -146,6 +148,58 @@ test('a copy of the catalog gets a new base only when its increments are as long
     increments.push((await createSnapshot(backups.repository, backups.source, options)).snapshot.increments);
   }
   expect(increments).toEqual([0, 1, 2, 3, 0]);
+});
+
+test('a copy of the catalog stays current while it gets a new base, which then lacks nothing', async () => {
+  const backups = await startWith(1);
+  const repository = backups.open({ isInVolume: true });
+  const old = (await createSnapshot(repository, backups.source, { scope: 'catalog' })).snapshot;
+  const newest = async () => {
+    const snapshot = present((await repository.snapshots()).snapshots.at(-1), 'a snapshot');
+    const { length } = await Array.fromAsync(readRecords(repository, snapshot, ['object']));
+    return { objects: length, hasOldBase: snapshot.segments[0] === old.segments[0] };
+  };
+  // The base has read all records when it asks for this confirmation.
+  const confirmReads = async () => {
+    await backups.put('late');
+    await expect.poll(newest, { timeout: 20_000 }).toEqual({ objects: 2, hasOldBase: true });
+    await trimChanges(backups.storage.kv, 1);
+  };
+  const kv = { ...withFailingCalls(backups.source.kv, () => false).kv, confirmReads };
+  await renewBase(repository, { ...backups.source, kv }, { periodMs: 20, update: (add) => add() });
+  expect(await newest()).toEqual({ objects: 2, hasOldBase: false });
+});
+
+test('the increments of a large copy of the catalog read no segments, and rarely list them', async () => {
+  const backups = await startWith(0);
+  const { files, source } = backups;
+  for (let at = 0; at < 7; at++)
+    await source.kv.commit({ put: [{ key: keyOf('event', Uint8Array.of(at)), value: new Uint8Array(400_000) }] });
+  let copy = 0;
+  const listing = new Set<number>();
+  const list: typeof files.list = (folder, call) => {
+    if (folder === 'catalog') listing.add(copy);
+    return files.list(folder, call);
+  };
+  const get: typeof files.get = (name, ...rest) =>
+    name.startsWith('catalog/') ? expect.unreachable('a segment was read') : files.get(name, ...rest);
+  const repository = backups.open({ files: { ...files, list, get }, isInVolume: true });
+  for (; copy < 8; copy++)
+    await createSnapshot(repository, source, { scope: 'catalog', limits: { listedSegments: 1 } });
+  expect([...listing]).toEqual([0, 1, 4, 7]);
+});
+
+test('a backup survives losing the answer to the commit that records it', async () => {
+  const { repository, source } = await startWith(1);
+  let isLost = false;
+  const kv = withCommit(source.kv, async (commit) => {
+    const result = await source.kv.commit(commit);
+    if (isLost || (await repository.snapshots()).snapshots.length === 0) return result;
+    isLost = true;
+    throw new CopysetError('kv.unknown_outcome', 'no answer');
+  });
+  const { snapshot } = await createSnapshot(repository, { ...source, kv }, large);
+  expect([isLost, (await repository.snapshots()).snapshots]).toMatchObject([true, [{ id: snapshot.id }]]);
 });
 
 test('the caches of a repository go two weeks after its last backup', async () => {

@@ -7,13 +7,14 @@
  * 2. If the catalog has a new mark, it adds a snapshot of the records and prunes the earlier ones.
  * 3. It records the result in the catalog.
  *
- * After a start, once an hour and in a scrub, step 2 first verifies the copy. A damaged one is written anew.
+ * After a start, once an hour and in a scrub, step 2 first verifies the copy. A damaged one is written anew. A
+ * verification and a routine new base can take many periods, so snapshots are still added while they run.
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
-import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
@@ -31,9 +32,11 @@ import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
 import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
-import { createSnapshot } from '../create-snapshot.ts';
+import { alongside } from '../alongside.ts';
+import { createSnapshot, isBaseDue, isListingDue, renewBase } from '../create-snapshot.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { prune } from '../prune.ts';
+import type { Repository } from '../repository.ts';
 import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { findDamagedFiles } from './find-damage.ts';
@@ -56,6 +59,13 @@ export type CatalogCopiesOptions = {
 
 /** With `find`, the copy is verified and updated even if that is not due. */
 type Round = CallOptions & Partial<Pick<JobControl, 'find'>>;
+/** What a round has achieved so far. */
+type Progress = { currentAtMs?: number; scannedRecords?: number };
+type Writing = Round & {
+  readonly progress: Progress;
+  readonly verifies: boolean;
+  readonly confirmCatalog: (call: CallOptions) => Promise<void>;
+};
 
 const maxPauseMs = 5_000;
 const busyPauseMs = 100;
@@ -68,6 +78,9 @@ const keptPeriods = 5;
 const overduePeriods = 5;
 /** A writer that hangs or is down records no failure. It gets this long, because a large copy takes minutes. */
 const maxSilenceMs = 10 * 60_000;
+/** After a start, the writers get this long to update the copies of a site that was off. */
+const startMs = 2 * 60_000;
+const progressTimes = { savedEveryMs: 10_000, shownForMs: 60_000 };
 
 export class CatalogCopies {
   readonly #options: CatalogCopiesOptions;
@@ -98,13 +111,22 @@ export class CatalogCopies {
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
     const { clock, periodMs, history } = this.#options;
     const describe = async ({ id, addedAtMs }: VolumeEntry) => {
-      const { currentAtMs, failure } = (await this.#read(id, call)) ?? {};
+      const { currentAtMs, failure, scannedRecords, progressAtMs = 0 } = (await this.#read(id, call)) ?? {};
+      const isWriting =
+        scannedRecords !== undefined && Math.abs(clock.wallMs() - progressAtMs) < progressTimes.shownForMs;
       // A date in the future comes from a wrong clock, and must not make the copy look fresh until then.
       const ageMs = Math.abs(Math.floor(clock.wallMs()) - (currentAtMs ?? addedAtMs));
       // No copy is expected of a site that was off, or of an old catalog.
-      const isSilent = !history.isOld && Math.min(ageMs, clock.monotonicMs() - this.#startedAtMs) > maxSilenceMs;
-      const isOverdue = (failure !== undefined || isSilent) && ageMs > overduePeriods * periodMs;
-      return { volume: id, exists: currentAtMs !== undefined, ageMs, isOverdue, failure };
+      const isSilent = !history.isOld && ageMs > maxSilenceMs && clock.monotonicMs() - this.#startedAtMs > startMs;
+      const isOverdue = (failure !== undefined || isSilent || isWriting) && ageMs > overduePeriods * periodMs;
+      return {
+        volume: id,
+        exists: currentAtMs !== undefined,
+        ageMs,
+        isOverdue,
+        failure,
+        ...(isWriting && { scannedRecords }),
+      };
     };
     return Promise.all(this.#holders().map(describe));
   }
@@ -163,12 +185,20 @@ export class CatalogCopies {
     const sinceMs = last?.triedAtMs ?? (isUrl(holder.path) ? holder.addedAtMs : 0);
     // The difference is negative if the clock was set back.
     if (Math.abs(triedAtMs - sinceMs) < periodMs && call.find === undefined) return;
+    const progress: Progress = {};
     const save = (change: Partial<CatalogCopyRecord>) => {
-      const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...change });
+      const ended = { scannedRecords: undefined, progressAtMs: undefined };
+      const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...progress, ...ended, ...change });
       return source.kv.commit({ put: [{ key: catalogCopyKey(holder.id), value }], isEssential: true }, call);
     };
+    const saveProgress = async () => {
+      if (Object.keys(progress).length === 0) return;
+      await save({ ...progress, progressAtMs: Math.floor(clock.wallMs()) }).catch(throwIfBug);
+    };
     try {
-      await save({ ...(await this.#update(holder, last, call)), currentAtMs: triedAtMs, failure: undefined });
+      const update = (limit: CallOptions) => this.#update(holder, last, progress, { ...call, ...limit });
+      const change = await alongside(update, saveProgress, { ...call, clock, periodMs: progressTimes.savedEveryMs });
+      await save({ ...change, currentAtMs: progress.currentAtMs ?? triedAtMs, failure: undefined });
     } catch (error) {
       throwIfAborted(call.signal);
       await save({ failure: toCopysetError(error).message });
@@ -177,8 +207,10 @@ export class CatalogCopies {
   }
 
   /** Steps 1 and 2. Returns the fields of the record that change. */
-  async #update({ id, path }: VolumeEntry, last: CatalogCopyRecord | undefined, { find, ...call }: Round) {
-    const { source, registry, history, clock, periodMs, workDir, log } = this.#options;
+  async #update(holder: VolumeEntry, last: CatalogCopyRecord | undefined, progress: Progress, round: Round) {
+    const { source, registry, history, clock, workDir } = this.#options;
+    const { id, path } = holder;
+    const { find, ...call } = round;
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
     if (volume === undefined) throw new CopysetError('volume.gone', 'the volume is offline');
     // A volume issues a token only if the catalog has the volume's mark.
@@ -194,18 +226,7 @@ export class CatalogCopies {
     if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
     const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
-      const damaged = verifies ? await findDamagedFiles(repository, call) : [];
-      const pauseMs = Math.min(dayMs, Math.max(refreshMs, pausePerVerifyTime * (clock.monotonicMs() - beganMs)));
-      if (damaged.length > 0) {
-        log.warn('A copy of the catalog is damaged. Writing it anew.', { volume: id, file: damaged[0] });
-        find?.({ where: path, problem: `its copy of the catalog is written anew, because ${damaged[0]} is damaged` });
-        await noteDamage(repository, source, damaged, call);
-      }
-      await createSnapshot(repository, source, { ...call, scope: 'catalog' });
-      await confirmCatalog(call);
-      const keep = { allForMs: damaged.length > 0 ? 0 : keptPeriods * periodMs, daily: 0, weekly: 0 };
-      await prune(repository, source, { ...call, keep, nowMs: source.stamps.nowMs() });
-      if (verifies) this.#verifyAtMs.set(id, clock.monotonicMs() + pauseMs);
+      await this.#write(holder, repository, { ...round, progress, verifies, confirmCatalog });
     } finally {
       await repository.close();
     }
@@ -214,6 +235,54 @@ export class CatalogCopies {
     if (replaced !== undefined && (await readDataKey(source.kv, rootSecret, call)) !== undefined)
       await deleteCopy(path, replaced, call);
     return { mark, rootKeyId };
+  }
+
+  async #write({ id, path }: VolumeEntry, repository: Repository, writing: Writing): Promise<void> {
+    const { source, clock, periodMs, log } = this.#options;
+    const { find, progress, verifies, confirmCatalog, ...call } = writing;
+    const update = async <T>(add: () => Promise<T>) => {
+      const atMs = Math.floor(clock.wallMs());
+      await confirmCatalog(call);
+      const result = await add();
+      await confirmCatalog(call);
+      progress.currentAtMs = atMs;
+      return result;
+    };
+    const onScanned = (records: number) => {
+      progress.scannedRecords = records;
+    };
+    const add = () => createSnapshot(repository, source, { ...call, scope: 'catalog', postponesBase: true, onScanned });
+    let damaged: string[] = [];
+    let pauseMs = refreshMs;
+    if (verifies) {
+      // A snapshot that is still being written would look damaged, so the list is made first.
+      const listed = await repository.snapshots(call);
+      const verify = async (limit: CallOptions) => {
+        const beganMs = clock.monotonicMs();
+        damaged = await findDamagedFiles(repository, listed, limit);
+        pauseMs = Math.min(dayMs, Math.max(refreshMs, pausePerVerifyTime * (clock.monotonicMs() - beganMs)));
+      };
+      await alongside(verify, () => update(add), { ...call, clock, periodMs });
+    }
+    if (damaged.length > 0) {
+      log.warn('A copy of the catalog is damaged. Writing it anew.', { volume: id, file: damaged[0] });
+      find?.({ where: path, problem: `its copy of the catalog is written anew, because ${damaged[0]} is damaged` });
+      // The snapshots that were added during the verification build on the damage.
+      delete progress.currentAtMs;
+      await noteDamage(repository, source, damaged, call);
+    }
+    const { snapshot } = await update(add);
+    const nowMs = source.stamps.nowMs();
+    const renews = isBaseDue(snapshot, nowMs);
+    const keep = { allForMs: damaged.length > 0 ? 0 : keptPeriods * periodMs, daily: 0, weekly: 0 };
+    const keepsSegments = !verifies && !renews && !isListingDue(snapshot);
+    await prune(repository, source, { ...call, keep, nowMs, keepsSegments }).catch((error: unknown) => {
+      // A copy that cannot be pruned fills its volume, so it must become overdue.
+      delete progress.currentAtMs;
+      throw error;
+    });
+    if (verifies) this.#verifyAtMs.set(id, clock.monotonicMs() + pauseMs);
+    if (renews) await renewBase(repository, source, { ...call, periodMs, update, onScanned });
   }
 }
 

@@ -3,10 +3,14 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import type { Repository } from '../repository.ts';
 
-/** Reads both files of every snapshot and of its segments, and returns those that are damaged or missing. */
-export async function findDamagedFiles(repository: Repository, call: CallOptions): Promise<string[]> {
-  const { snapshots, damaged } = await repository.snapshots(call);
-  const names = snapshots.flatMap(({ id, segments }) => [
+/** Reads both files of each listed snapshot and of its segments, and returns those that are damaged or missing. */
+export async function findDamagedFiles(
+  repository: Repository,
+  listed: Awaited<ReturnType<Repository['snapshots']>>,
+  call: CallOptions,
+): Promise<string[]> {
+  const damaged = [...listed.damaged];
+  const names = listed.snapshots.flatMap(({ id, segments }) => [
     `snapshots/${id}`,
     ...segments.map((segment) => `catalog/${segment}`),
   ]);

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
+import { counted } from '../../../base/counted.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
@@ -43,7 +44,13 @@ export function startCatalogCopies(host: Host<CatalogCopySettings>, history: Cat
   };
 }
 
-function describeOverdue({ volume, failure }: CatalogCopyStatus): Issue {
+function describeOverdue({ volume, failure, scannedRecords }: CatalogCopyStatus): Issue {
+  if (failure === undefined && scannedRecords !== undefined) {
+    const message =
+      `The copy of the catalog in volume ${volume} is outdated, and is being written anew ` +
+      `(${counted(scannedRecords, 'record')} read). Wait for that; a restart would make it start over.`;
+    return issue('catalog.copy_failed', { volume }, message);
+  }
   const reason = failure ?? 'its node is down, or the volume hangs or is too slow';
   const message = `The copy of the catalog in volume ${volume} cannot be updated: ${reason}`;
   return issue('catalog.copy_failed', { volume }, message);

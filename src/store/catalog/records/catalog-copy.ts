@@ -14,6 +14,9 @@ const fields = {
   mark: optional(5, textField),
   /** Identifies the root key from which the copy's key is derived. */
   rootKeyId: optional(6, textField),
+  /** While a base is being written: the records that it has read, and when its writer last reported. */
+  scannedRecords: optional(7, uintField),
+  progressAtMs: optional(8, uintField),
 };
 
 export type CatalogCopyRecord = RecordOf<typeof fields>;

@@ -28,7 +28,7 @@ import { type Stored, scanRecords } from '../../catalog/stored.ts';
 import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
-import { withRetriedReads } from '../../kv/retried-reads.ts';
+import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/retried-reads.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
@@ -133,10 +133,12 @@ export class Collector {
    */
   async collect(options: CollectOptions = {}): Promise<CollectionReport> {
     const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut, onProgress } = options;
-    this.#options = { ...this.#options, kv: withRetriedReads(this.#catalog, this.#options.clock) };
-    const parts = { ...this.#options, onProgress };
+    const { inventory, clock, writes } = this.#options;
+    const kv = withRetriedReads(this.#catalog, clock);
+    this.#options = { ...this.#options, kv };
+    // The two phases commit only cursors, and changes of the trash that have expectations.
+    const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress };
     const call = { signal };
-    const { kv, inventory, clock, writes } = this.#options;
     const confirmCatalog = await this.#options.history?.guardPass(call);
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
@@ -144,7 +146,8 @@ export class Collector {
     const upTo = barrier.revision;
     const hasOldRepairs = (await this.#oldRepairs(slice, upTo, call).next()).done !== true;
     const hasTrash = (await readTrash(kv, { ...keysOf('trash', slice), limit: 1 }, call)).length > 0;
-    if (hasTrash || hasOldRepairs) await this.#waitFor(barrier, barrier.passed(call));
+    const passed = () => barrier.passed(call);
+    if (hasTrash || hasOldRepairs) await this.#waitFor(barrier, untilAnswered(passed, clock, call));
     if (slice.from === 0) await this.#cleanUpUploads(isSpaceNeeded, call);
     const beganMs = clock.wallMs();
     const blocks = await inventory.estimateBlocks(slice, call);
@@ -182,8 +185,9 @@ export class Collector {
   }
 
   #newBarrier(call: CallOptions): Promise<WriteBarrier> {
-    const { kv, writes, raiseBarrier } = this.#options;
-    return raiseBarrier?.(call) ?? writes.raiseBarrier(kv, call);
+    const { kv, writes, raiseBarrier, clock } = this.#options;
+    if (raiseBarrier === undefined) return writes.raiseBarrier(kv, call);
+    return untilAnswered(() => raiseBarrier(call), clock, call);
   }
 
   /** Uploads belong to no slice, so only the collector of the first one does this. */
@@ -205,7 +209,7 @@ export class Collector {
     for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
       if (liveSet.has(repair.record)) continue;
       await confirmMarks();
-      await dequeueRepair(this.#options.kv, repair, call);
+      await untilAnswered(() => dequeueRepair(this.#options.kv, repair, call), this.#options.clock, call);
     }
   }
 

@@ -11,6 +11,8 @@ import { partitionOf } from '../../../base/block-name.ts';
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import { JobRunner } from '../../../base/jobs/runner.ts';
+import { silentLog } from '../../../base/observe/log.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { AbandonedCursors, openCursor, trimChanges } from '../../catalog/cursors.ts';
 import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
@@ -21,6 +23,7 @@ import { enqueueRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import { readTrash, trashBlocks } from '../../catalog/trash.ts';
 import type { Kv } from '../../kv/kv.ts';
+import { CatalogHistory } from '../../maintenance/catalog-history.ts';
 import { volumeTimeoutMs } from '../../replica/volume-registry.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { Volume } from '../../volume/volume.ts';
@@ -355,14 +358,24 @@ describe('with an unreliable catalog', () => {
       expect([seen, await has('kept', content(1))]).toEqual([21, true]);
     }));
 
-  test('a failed commit costs only its own page of the trash', () =>
+  test('a pass survives failed commits, barriers and checks of the history', () =>
     live(async () => {
       await leaveGarbage(250);
       await collect();
-      // The first two commits open and remove the cursor.
-      const { kv } = withFailingCalls(storage.kv, (method, number) => method === 'commit' && number === 3);
-      await expect(collectorOn(kv).collect()).rejects.toMatchObject({ code: 'kv.unreachable' });
-      expect(await trash()).toHaveLength(100);
+      const { clock, writes } = storage.context;
+      const { kv } = withFailingCalls(storage.kv, (method, number) => method === 'commit' && number % 2 === 1);
+      let reads = 0;
+      const stalling = withFailingCalls(storage.kv, () => ++reads % 2 === 1, 'timeout').kv;
+      const read = async () => void (await stalling.range({ ...allTrash, limit: 1 }));
+      const raiseBarrier = () => read().then(async () => ({ ...(await writes.raiseBarrier(kv)), passed: read }));
+      const facts = { isCoordinator: () => true, isCatalogOld: () => false };
+      const runner = new JobRunner({ clock, log: silentLog, facts });
+      const history = new CatalogHistory({ runner, clock, log: silentLog, random: seededRandom(1) });
+      await history.start({ kv: stalling, hasJournals: false }, {});
+      await runner.stop();
+      const { inventory } = storage.repair;
+      const collector = new Collector({ ...storage.context, inventory, kv, graceMs: 0, raiseBarrier, history });
+      expect(await collector.collect()).toMatchObject({ purged: 250 });
     }));
 
   test('a pass deletes nothing if a failover during its scan may have lost commits', () =>

@@ -70,8 +70,6 @@ export class Sweep {
   readonly #candidates: BlockLocation[] = [];
   /** The first candidates for which the catalog had no space. */
   #refused: readonly BlockLocation[] | undefined;
-  /** The first commit that the database did not answer. */
-  #failure: CopysetError | undefined;
 
   constructor(parts: SweepParts, rules: SweepRules, call: CallOptions) {
     this.#parts = parts;
@@ -91,7 +89,6 @@ export class Sweep {
       for (const batch of running) await this.#propose(await batch);
       await this.#fillTrash();
       await this.#useReserve();
-      if (this.#failure !== undefined) throw this.#failure;
     } finally {
       await Promise.allSettled(running);
     }
@@ -153,27 +150,16 @@ export class Sweep {
     const tokens = await blocks.deleteTokens(holders.difference(this.leftOut), asking);
     const page = await readTrash(kv, { ...range, limit: trashPage }, call);
     await confirmCatalog?.(call);
-    const rescued = await this.#orLater(restoreBlocks(kv, page.filter(isReferenced), call));
+    const rescued = await restoreBlocks(kv, page.filter(isReferenced), call);
     const expired = page.filter(isExpired);
     const isGone = await Promise.all(
       expired.map((entry) => blocks.purge({ ...entry.block, stored: copiesOf(entry) }, tokens, asking)),
     );
     const givenUpMs = clock.wallMs() - tierTimeoutMs;
     const done = expired.filter(({ record }, at) => isGone[at] || record.sinceMs < givenUpMs);
-    const purged = await this.#orLater(forgetBlocks(kv, done, call));
+    const purged = await forgetBlocks(kv, done, call);
     this.counts.rescued += rescued;
     this.counts.purged += purged;
-  }
-
-  /** Leaves the entries of a failed commit to the next pass, so that this one still reaches the other blocks. */
-  async #orLater(committing: Promise<number>): Promise<number> {
-    try {
-      return await committing;
-    } catch (error) {
-      if (!isCopysetError(error, 'kv.unknown_outcome', 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
-      this.#failure ??= error;
-      return 0;
-    }
   }
 
   async #propose(blocks: readonly BlockLocation[]): Promise<void> {
@@ -186,7 +172,7 @@ export class Sweep {
     if (this.#refused !== undefined) return;
     if (candidates.length > 0) await this.#rules.confirmMarks();
     try {
-      this.counts.trashed += await this.#orLater(trashBlocks(kv, candidates, clock.wallMs(), call));
+      this.counts.trashed += await trashBlocks(kv, candidates, clock.wallMs(), call);
     } catch (error) {
       if (!isCopysetError(error, 'disk.full')) throw error;
       this.#refused = candidates;
