@@ -37,6 +37,7 @@ export class ObjectClients {
   readonly #contents = new Map<string, Uint8Array>();
   /** The ETag that a client has last seen for each key. */
   readonly #seen = new Map<ObjectPath, string | undefined>();
+  #isPrepared = false;
 
   constructor(site: SimulatedSite) {
     this.#site = site;
@@ -54,6 +55,7 @@ export class ObjectClients {
         await this.#site.request(({ store }) => store.changeBucket(name, { versioning }), finalTimeoutMs);
     }
     for (const { path, bytes } of this.#archive) await this.#put(path, bytes);
+    this.#isPrepared = true;
   }
 
   /** Creates the site's coded class, if it has one, and the bucket for the large object. */
@@ -219,9 +221,9 @@ export class ObjectClients {
     return this.#site.request(request, this.#timeoutMs());
   }
 
-  /** Most clients give up soon. A few wait longer than a lease. */
+  /** Most clients give up soon. A few wait longer than a lease, as does the one that must store the archive. */
   #timeoutMs(): number {
-    return this.#world.chance(0.8) ? 1_000 : 15_000;
+    return this.#world.chance(0.8) && this.#isPrepared ? 1_000 : 15_000;
   }
 }
 
