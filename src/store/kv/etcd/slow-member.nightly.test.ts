@@ -28,6 +28,8 @@ test.skipIf(missing !== undefined)(
       return proxies.findIndex(({ recorded }) => Buffer.concat(recorded.flat()).includes(key));
     };
 
+    // A client's first commit waits for the secret of the boundaries, and so would not be sent.
+    await kv.commit({ put: [put('first', '1')] });
     const release = (proxies[await proxyOf('first probe')] as TcpProxy).holdAnswers();
     stack.defer(release);
     const create = kv.commit({ expect: [{ kind: 'absent', key: utf8('a') }], put: [put('a', '1')] });
