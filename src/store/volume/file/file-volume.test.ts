@@ -69,6 +69,14 @@ test('small blocks written together share one sync, a large one does not wait', 
   expect(syncs() - before).toBe(3);
 });
 
+test('a put of a block that is still being written waits for its sync, and fails with it', async () => {
+  const schedule = new FaultSchedule({ seed: 1 });
+  const volume = await newVolume(withDiskFaults(new MemoryDisk(), { schedule, clock: systemClock }));
+  schedule.force('sync', 'error');
+  const puts = await Promise.allSettled([volume.put(blockOf(1)), volume.put(blockOf(1))]);
+  expect(puts.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
+});
+
 test('a block that the disk cannot read counts as damaged, so that repair writes it again', async () => {
   const schedule = new FaultSchedule({ seed: 1 });
   const volume = await newVolume(withDiskFaults(new MemoryDisk(), { schedule, clock: systemClock }));
