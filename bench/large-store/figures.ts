@@ -7,7 +7,7 @@ import type { Store } from './store.ts';
 /** A figure with `isCompared` should be at most twice as high in the large store as in the small one. */
 export type Figure = { readonly name: string; readonly value: number; readonly isCompared?: boolean };
 
-/** What all measurements of one store share. `size` counts its objects, or the blocks of its volume. */
+/** All measurements of one store share these parts. `size` counts its objects, or the blocks of its volume. */
 export type Trial = {
   readonly store: Store;
   readonly size: number;

@@ -1,4 +1,4 @@
-/** What a process keeps when it restarts its store, as a node does that was expelled. */
+/** A process keeps these parts when it restarts its store, for example after its node was expelled. */
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import type { Metrics } from '../base/observe/metrics/metrics.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';

@@ -1,4 +1,4 @@
-/** What requests and idle jobs read if a store has very many versions, parts, uploads, rules or locks. */
+/** Counts the reads of requests and idle jobs when a store has very many versions, parts, uploads, rules or locks. */
 import { expect, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';

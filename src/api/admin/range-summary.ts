@@ -1,6 +1,6 @@
 /**
  * Sums up a range of the catalog for `status`. A call reads one page. If the range is longer, it is scanned in the
- * background, and callers get the last result. Nothing is scanned while nobody asks.
+ * background, and callers get the last result. Only a call starts a scan.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { throwIfBug } from '../../base/errors.ts';

@@ -78,7 +78,7 @@ const sizeDecoder = versionCodec.only('bytes');
 
 /** A state of the catalog. It has everything that was committed before the time of `dates`. */
 type Moment = { readonly revision: Revision; readonly incarnation: string; readonly dates: Dates };
-/** What an increment builds on. */
+/** An increment builds on this earlier snapshot. */
 type Parent = { readonly snapshot: Snapshot; readonly moment: Omit<Moment, 'dates'> };
 const undated: Dates = { laterMs: 0, earlierMs: 0 };
 

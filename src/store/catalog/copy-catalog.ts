@@ -25,7 +25,7 @@ const entriesPerPage = 1_000;
 /** A batch is sent when it reaches this size. That leaves room in the commit for one more value of maximum size. */
 const bytesPerCommit = 512 * 1024;
 const parallelCommits = 32;
-/** Nobody reads the target's change log, which would otherwise become as large as the catalog. */
+/** The target's change log has no readers, and would otherwise become as large as the catalog. */
 const bytesPerTrim = 16 * 1024 * 1024;
 
 /** Copies all entries that `isCopied` accepts. Resolves with the number of entries that were different. */

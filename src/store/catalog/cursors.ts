@@ -39,7 +39,7 @@ export async function removeCursor(kv: Kv, reader: string, options: CallOptions 
 
 type TrimOptions = CallOptions & {
   readonly keepAfter?: Revision | undefined;
-  /** The log is trimmed at least to this revision, whoever still needs it. */
+  /** The log is trimmed at least to this revision, even if a reader still needs it. */
   readonly dropUpTo?: Revision | undefined;
   /** Up to this revision, only a running reader keeps the log. */
   readonly dropIdleUpTo?: Revision | undefined;
@@ -83,7 +83,7 @@ const abandonedAfterMs = { running: 3 * hourMs, waiting: 2 * dayMs };
 
 type Sighting = { readonly written: Revision; readonly sinceMs: number };
 
-/** Removes the cursors that nobody writes any more, for example after a crash or when backups were turned off. */
+/** Removes the cursors that are no longer updated, for example after a crash or when backups were turned off. */
 export class AbandonedCursors {
   static readonly pauseMs = 600_000;
   readonly #kv: Kv;

@@ -80,7 +80,10 @@ export class ListingGaps {
     const call = { signal: check.signal };
     const status = await this.#kv.status(call);
     this.#incarnation = status.incarnation;
-    if (status.revision < before.revision) return void this.#replace(listing, before, undefined);
+    if (status.revision < before.revision) {
+      this.#replace(listing, before, undefined);
+      return undefined;
+    }
     await this.#turns.take(listing.team, 1, call);
     // An earlier turn may have confirmed or dropped the gap, so concurrent requests share one check.
     const known = this.#furthestAround(listing, key);

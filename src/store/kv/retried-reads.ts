@@ -34,7 +34,7 @@ export type RetriedKv = Wrapper<Kv> & {
    * Resolves with the incarnation in which the view was first used, and rejects with `conflict` if there is another by
    * now. A job calls this before it declares its commits complete, because a failover need not make any read fail.
    */
-  requireSameIncarnation(options?: CallOptions): Promise<string>;
+  readonly requireSameIncarnation: (options?: CallOptions) => Promise<string>;
 };
 
 /**

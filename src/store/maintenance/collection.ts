@@ -75,7 +75,7 @@ export class Collection {
   readonly #noPass: Pass;
   #recorded = { count: 1, atMs: Number.NEGATIVE_INFINITY };
   #own: readonly Slice[] = [];
-  /** What the last complete pass has read. It serves as the estimate for the next one. */
+  /** The size of the last complete pass serves as the estimate for the next one. */
   #recordsPerPass = 0;
   #running: Promise<void> | undefined;
   #isSpaceNeeded = false;

@@ -90,7 +90,7 @@ export class LifecyclePasses {
   readonly #startedMs: number;
   readonly #confirmation: RecentConfirmation;
   readonly #count: (kind: DueVersion['kind'] | 'upload') => void;
-  /** What the last round saw, if it found nothing to do. Rounds read no passes while that stays the same. */
+  /** A round that finds nothing to do notes its inputs here. Later rounds read no passes until they change. */
   #idle: { readonly ruled: readonly BucketRecord[]; readonly minute: number } | undefined;
 
   constructor(options: LifecycleOptions) {

@@ -118,7 +118,7 @@ const waitMs = 2_000;
 const restFactor = 10;
 const minShownAgeMs = 60_000;
 
-/** What a search has found in the records before `next`. It has covered at least `risk` in all of them. */
+/** These findings are from the records before `next`. The search has covered at least `risk` in all of them. */
 type Progress = {
   readonly risk: Risk;
   lost: LostData;

@@ -9,7 +9,7 @@ import { JobPosition } from '../catalog/job-positions.ts';
 import { type SearchPositionRecord, searchPositionCodec } from '../catalog/records/check-positions.ts';
 import type { Kv } from '../kv/kv.ts';
 
-/** What a search has seen longer ago than this is not believed after a restart. */
+/** After a restart, a search that is older than this starts over. */
 const maxAgeMs = 2 * dayMs;
 
 type Search = { readonly job: string; readonly facts: readonly unknown[] };

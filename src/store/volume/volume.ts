@@ -81,7 +81,7 @@ export type VolumeUsage = {
   readonly liveBytes: number;
   /** Space that the volume occupies, including garbage. */
   readonly usedBytes: number;
-  /** What puts can still store: the free space without the reserve for deletes, and `reclaimableBytes`. */
+  /** Puts can still store this much: the free space without the reserve for deletes, and `reclaimableBytes`. */
   readonly freeBytes: number;
   /** Garbage that the volume removes by itself before it refuses a put. It counts as both used and free. */
   readonly reclaimableBytes?: number | undefined;

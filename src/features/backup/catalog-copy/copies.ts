@@ -59,7 +59,7 @@ export type CatalogCopiesOptions = {
 
 /** With `find`, the copy is verified and updated even if that is not due. */
 type Round = CallOptions & Partial<Pick<JobControl, 'find'>>;
-/** What a round has achieved so far. */
+/** A round records its progress here. */
 type Progress = { currentAtMs?: number; scannedRecords?: number };
 type Writing = Round & {
   readonly progress: Progress;

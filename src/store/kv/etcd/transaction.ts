@@ -68,7 +68,7 @@ export class KeySpace {
   readonly boundaries: Range;
   /** The average distance between boundaries. */
   readonly keysPerWindow: number;
-  /** The value of `secretKey`, once it is known. Without it, nobody can tell which keys are boundaries. */
+  /** The value of `secretKey`, once it is known. It determines which keys are boundaries. */
   secret: Uint8Array | undefined;
   readonly secretKey: Uint8Array;
   readonly head: Uint8Array;

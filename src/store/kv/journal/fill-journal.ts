@@ -2,8 +2,10 @@
  * A journal can be brought up to date in two ways: by appending the records that it lacks, or by rebuilding it from a
  * snapshot and all later records. Both ways write new files first and delete the replaced files last.
  */
+
 import { assert } from '../../../base/assert.ts';
 import { throwIfAborted } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { StoreId } from '../../../base/ids.ts';
 import type { Entry } from '../kv.ts';
@@ -86,12 +88,10 @@ export async function copyJournal(target: CopyTarget): Promise<OpenedJournal> {
   const fileNumber = numberAfter(await disk.list(''));
   const header = { storeId, journalId: place.id, point: previous, set, status: snapshot.status };
   const writing = writeSnapshot(disk, header, counted(snapshot.batches, member));
-  const settled = Promise.allSettled([writing]);
   // In both cases, the log gets its name only after the snapshot is durable.
   if (recordsDuring === undefined) await writing;
   const records = recordsDuring?.(writing) ?? counted(target.records, member);
-  const log = await startLog({ ...target, place, fileNumber, records }).finally(() => settled);
-  const snapshotBytes = await writing;
+  const [log, snapshotBytes] = await allDone([startLog({ ...target, place, fileNumber, records }), writing]);
   await removeOthers(disk, [snapshotName(previous.sequence), logName(fileNumber)]);
   return {
     log,
