@@ -211,10 +211,11 @@ async function readCopy<T>(
 
 /** Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. */
 async function findForRead(parts: GuardParts, name: string, options: CallOptions) {
+  const { contacts } = parts.exchange;
   const bucket = await findReplicated(parts, name, options);
   if (bucket === undefined || onlyFollows(bucket)) return bucket;
   const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options);
-  return hasWaited ? await findReplicated(parts, name, options) : bucket;
+  return hasWaited || contacts !== parts.exchange.contacts ? await findReplicated(parts, name, options) : bucket;
 }
 
 function onlyFollows(bucket: ReplicatedBucket): boolean {
@@ -259,10 +260,11 @@ export async function guardWrite<T>(parts: GuardParts, write: Write, work: () =>
  */
 async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
   const { clock } = parts.context;
+  const { contacts } = parts.exchange;
   let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
   if (bucket === undefined) return undefined;
-  if (await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options))
-    bucket = await findReplicated(parts, name, options);
+  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options);
+  if (hasWaited || contacts !== parts.exchange.contacts) bucket = await findReplicated(parts, name, options);
   const endMs = clock.monotonicMs() + maxHoldMs;
   while (bucket?.sites.hold !== undefined && bucket.sites.hold !== 'restored' && clock.monotonicMs() < endMs) {
     await clock.sleep(holdPollMs, options);

@@ -36,6 +36,7 @@ export class RoleExchange {
   readonly #jobs = new Map<string, BackgroundJob>();
   /** The sites that this process has tried to reach, each with whether it has ever answered. */
   readonly #hasAnswered = new Map<string, boolean>();
+  #contacts = 0;
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
@@ -77,6 +78,13 @@ export class RoleExchange {
     }
   }
 
+  /**
+   * This count grows whenever `waitForSites` stops waiting for a site. A record from before may lack that site's news.
+   */
+  get contacts(): number {
+    return this.#contacts;
+  }
+
   hasHeardFrom(site: string): boolean {
     return this.#hasAnswered.get(site) === true;
   }
@@ -108,7 +116,9 @@ export class RoleExchange {
       const copies = await askForCopies(parts, { site, buckets: shared, listsAll: true }, options);
       const compare = (copy: Copy) => compareCopy(parts, site, copy, options).catch(ignorePassing);
       await mapBounded(copies ?? [], copiesAtOnce, compare);
-      this.#hasAnswered.set(site, copies !== undefined || this.hasHeardFrom(site));
+      const hasAnswered = copies !== undefined || this.hasHeardFrom(site);
+      if (this.#hasAnswered.get(site) !== hasAnswered) this.#contacts += 1;
+      this.#hasAnswered.set(site, hasAnswered);
       if (this.hasHeardFrom(site) || !this.#isStarting) return copies?.length ?? 0;
       await parts.context.clock.sleep(startPauseMs, options);
     }
