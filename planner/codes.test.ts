@@ -34,7 +34,7 @@ test('three petabytes need 27 servers with 8+3 instead of 64', () => {
   const { servers, recommended } = answerTo({ data: '3PB', growth: '2TB/day', 'disks-per-server': 12 });
   expect([servers, recommended]).toMatchObject([64, { erasure: '8+3', servers: 27, space: 11 / 8 }]);
   expect((recommended?.risks.hardware ?? 0) / (1024 * 330 * 0.005 ** 4 * 0.2)).toBeCloseTo(1, 1);
-  expect((recommended?.indexBytes ?? 0) / (((3.73e15 / 2 ** 23) * 11 * 80) / 27)).toBeCloseTo(1, 2);
+  expect((recommended?.indexBytes ?? 0) / (((3.73e15 / 64e6) * 8 * 11 * 80) / 27)).toBeCloseTo(1, 2);
 });
 
 test.each<[string, RawInputs, object]>([

@@ -208,7 +208,7 @@ export const issueCodes = {
   ),
   'replication.backlog_dropped': warning(
     'The log or the tombstones that another site lacks were dropped.',
-    'Bring that site back. It scans the bucket, and may ask for `copyset bucket rejoin`.',
+    'Bring that site back. It scans the bucket, and its link says whether it must rejoin.',
   ),
   'replication.home_unreachable': problem(
     'The home of a bucket does not answer.',
