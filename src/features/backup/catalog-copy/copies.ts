@@ -14,7 +14,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
-import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
@@ -222,11 +222,14 @@ export class CatalogCopies {
     const beganMs = clock.monotonicMs();
     const verifies = find !== undefined || beganMs >= (this.#verifyAtMs.get(id) ?? beganMs);
     if (last?.mark === mark && last.rootKeyId === rootKeyId && !verifies) return {};
-    // A full disk needs its remaining space for compaction.
-    if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
     const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
+      // A full disk needs its remaining space for compaction.
+      if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
       await this.#write(holder, repository, { ...round, progress, verifies, confirmCatalog });
+    } catch (error) {
+      if (isCopysetError(error, 'disk.full')) await freeSpace(repository, source, call).catch(throwIfBug);
+      throw error;
     } finally {
       await repository.close();
     }
@@ -284,6 +287,20 @@ export class CatalogCopies {
     if (verifies) this.#verifyAtMs.set(id, clock.monotonicMs() + pauseMs);
     if (renews) await renewBase(repository, source, { ...call, periodMs, update, onScanned });
   }
+}
+
+/**
+ * Deletes all but the newest snapshot, because a replaced or unfinished base may be what fills the volume. No new
+ * snapshot can be written, so the earlier ones stay if the newest is damaged.
+ */
+async function freeSpace(repository: Repository, source: Source, call: CallOptions): Promise<void> {
+  const { snapshots, damaged } = await repository.snapshots(call);
+  if (damaged.length > 0) return;
+  const replacement = snapshots.length > 1 ? snapshots.at(-1) : undefined;
+  for (const id of replacement?.segments ?? [])
+    if (!(await repository.documents.isIntact(`catalog/${id}`, call))) return;
+  const keep = { allForMs: 0, daily: 0, weekly: 0 };
+  await prune(repository, source, { ...call, keep, nowMs: Number.MAX_SAFE_INTEGER });
 }
 
 /** A root key that was replaced must not open the catalog any more. */
