@@ -195,6 +195,24 @@ test('objects whose tombstones were dropped are restored only by force', () =>
     expect(sites.history.stateOf(sites.home).versions.filter(({ mayBeDeleted }) => mayBeDeleted)).toEqual([]);
   }));
 
+test('the removals from before a failover do not make the writes of the old home look deleted', () =>
+  tellRoles({ ...two, limits: { maxLogChanges: 5, keepTombstonesMs: 20_000 } }, async (sites) => {
+    for (let at = 0; at < 8; at++) {
+      await sites.write('a', 'busy');
+      await sites.settled('a', 'b');
+    }
+    sites.cutOff('a');
+    await sites.write('a', 'acknowledged');
+    await sites.replication('b').takeOver(bucket, { force: true });
+    for (let at = 0; at < 2; at++) await sites.write('b', 'other');
+    await sites.clock.sleep(60_000);
+    sites.heal();
+    await sites.stoppedIn('a');
+    await sites.replication('a').rejoin(bucket);
+    const writes = await Array.fromAsync(sites.replication('a').undo.handleUnreplicated({ action: 'restore' }));
+    expect(writes).toMatchObject([{ key: 'acknowledged', outcome: 'restored' }]);
+  }));
+
 test('a second undo does not reuse an id, although tombstones are dropped at once', () =>
   tellRoles({ ...two, limits: { keepTombstonesMs: 0 } }, async (sites) => {
     await sites.store().changeBucket(bucket, { versioning: 'enabled' });
