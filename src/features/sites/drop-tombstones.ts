@@ -210,9 +210,11 @@ async function receivedByAll(
 ): Promise<Revision> {
   const { revision } = await kv.status(options);
   const removals = (await readRecord(kv, logHeadCodec, logHeadKey(id), options))?.record.end.removals ?? 0;
+  // A new home continues the old home's counts, and after a forced failover it has no position for that site.
+  const inherited = sites.writers === undefined ? sites.inherited : undefined;
   const isWaitedFor = (site: string) => {
     const isListedWriter = ticketOf(sites, site) !== undefined;
-    const missingRemovals = removals - (reports.get(site)?.record.applied?.removals ?? 0);
+    const missingRemovals = removals - ((reports.get(site)?.record.applied ?? inherited)?.removals ?? 0);
     const isWorthWaiting = waitsForFollowers || isAwaitedStandby(sites, site);
     return isListedWriter || (isWorthWaiting && missingRemovals <= limits.maxLogChanges);
   };
