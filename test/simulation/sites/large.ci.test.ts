@@ -213,6 +213,36 @@ test('the removals from before a failover do not make the writes of the old home
     expect(writes).toMatchObject([{ key: 'acknowledged', outcome: 'restored' }]);
   }));
 
+test.for(['the home has moved', 'the replica was removed and added'])(
+  'objects whose tombstones were dropped stay deleted after %s',
+  (event) =>
+    tellRoles({ limits: tight.limits }, async (sites) => {
+      await sites.put('deleted');
+      await sites.settled('a', 'b', 'c');
+      sites.cutOff('b');
+      await sites.store().delete(bucket, 'deleted');
+      for (let at = 0; at < 14; at++) {
+        await sites.put(longKey(0));
+        await sites.settled('a', 'c');
+      }
+      await untilWarned(sites, 'has dropped tombstones');
+      await sites.until('site c has dropped them', () => countRecords(sites.site('c'), 'tombstone') < 7, 400_000);
+      if (event === 'the home has moved') {
+        await sites.replication('c').takeOver(bucket);
+        sites.heal();
+      } else {
+        await sites.replication().replicate(bucket, { sites: ['c'] }, { force: true });
+        sites.heal();
+        await sites.dropped('b');
+        await sites.replication().replicate(bucket, { sites: ['b', 'c'] });
+      }
+      await sites.stoppedIn('b');
+      await sites.replication('b').rejoin(bucket);
+      const writes = await Array.fromAsync(sites.replication('b').undo.handleUnreplicated({ action: 'restore' }));
+      expect(writes).toMatchObject([{ key: 'deleted', outcome: 'skipped' }]);
+    }),
+);
+
 test('a second undo does not reuse an id, although tombstones are dropped at once', () =>
   tellRoles({ ...two, limits: { keepTombstonesMs: 0 } }, async (sites) => {
     await sites.store().changeBucket(bucket, { versioning: 'enabled' });
