@@ -19,7 +19,7 @@ import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles, guaranteesLost } from './core/change-roles.ts';
-import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
+import { hasSameSiteRole, haveSameRoles, isOnlyBehindUnder, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
 import { requireSites } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
 import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from './link/problems.ts';
@@ -192,7 +192,8 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
     if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };
-    const value = { ...own, ...sharedSettings(offered), sites };
+    const isOnlyBehind = (own.sites && isOnlyBehindUnder(roles, own.sites)) || undefined;
+    const value = { ...own, ...sharedSettings(offered), sites: { ...sites, isOnlyBehind } };
     const stale = sitesOf(roles).flatMap((site) => [
       linkKey(id, site),
       linkReportKey(id, { from: site, to: self.name }),

@@ -42,6 +42,7 @@ import {
 import { readOwnReport } from '../../../store/catalog/replicated.ts';
 import { scanPages } from '../../../store/catalog/stored.ts';
 import { isNewer, isSameWrite } from '../core/merge.ts';
+import { isOnlyBehindUnder } from '../core/roles.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
@@ -72,11 +73,12 @@ export async function beginScan(run: LinkRun): Promise<void> {
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
   const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
+  const isOnlyBehind = isOnlyBehindUnder(run.bucket.sites, run.bucket.sites) || undefined;
   await run.transact(() => ({
     link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan, lastScan: run.link.token },
     bucket: {
       ...withSettings(run, head.bucket),
-      sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },
+      sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true, isOnlyBehind },
     },
   }));
 }
@@ -170,7 +172,7 @@ export function endScan(run: LinkRun): Promise<void> {
     const { rejoin } = run.link;
     return {
       link: { scan: undefined, rejoin: rejoin && { ...rejoin, isRunning: false } },
-      bucket: { ...run.bucket, sites: { ...run.bucket.sites, isIncomplete: undefined } },
+      bucket: { ...run.bucket, sites: { ...run.bucket.sites, isIncomplete: undefined, isOnlyBehind: undefined } },
     };
   });
 }
@@ -196,7 +198,7 @@ async function compareOwnVersions(run: LinkRun): Promise<boolean> {
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)
         throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`, { hasDropped });
-      await setAside(run, version, { mayBeDeleted: hasDropped || undefined });
+      await setAside(run, version, { mayBeDeleted: hasDropped || run.bucket.sites.isOnlyBehind });
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
       await keepLocked(run, record);
