@@ -161,16 +161,23 @@ export class Membership {
     );
   }
 
-  /** The barrier is passed when no write that any node is running now can commit any more. */
+  /**
+   * The barrier is passed when no write that any node is running now can commit any more. The wait rejects with
+   * `conflict` if a failover of the database has lost the barrier, because no node would ever pass it.
+   */
   async raiseBarrier(options: CallOptions = {}): Promise<WriteBarrier> {
     const put = [{ key: barrierKey, value: Uint8Array.of(0) }];
     const result = await this.lease.commit({ put, isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
     const hasPassed = ({ lease }: NodeState) => (lease.passed ?? 0) >= revision;
+    const isDone = (node: NodeState) => {
+      if (this.#state.barrier >= revision) return hasPassed(node);
+      throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
+    };
     return {
       revision,
-      passed: (call = {}) => this.#waitForAll(hasPassed, call),
+      passed: (call = {}) => this.#waitForAll(isDone, call),
       waitingFor: () => {
         const names = this.nodes.filter((node) => node.isLive && !hasPassed(node)).map(({ name }) => name);
         return names.length === 0 ? undefined : `running writes on ${names.join(', ')}`;

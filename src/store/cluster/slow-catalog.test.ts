@@ -6,6 +6,7 @@ import { newId, type ProcessId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
+import { barrierKey } from '../catalog/records/lease.ts';
 import { withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { joinCluster } from './join.ts';
@@ -31,7 +32,7 @@ function newSite() {
     return Object.assign(state, await run(joining));
   };
   const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the test');
-  return { time, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
+  return { time, kv, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
 }
 
 test('one heartbeat that times out causes no lapse', async () => {
@@ -70,4 +71,12 @@ test('a node is expelled only if the others could commit while it was silent', a
   second.stalledToMs = time.nowMs + 60_000;
   await pass(5_000);
   expect(first.membership.otherNodes).toHaveLength(0);
+});
+
+test('the wait for a barrier ends if the database has lost it', async () => {
+  const { kv, join, run } = newSite();
+  const { membership } = await join('a');
+  const barrier = await run(membership.raiseBarrier());
+  await kv.commit({ delete: [barrierKey] });
+  await expect(run(barrier.passed())).rejects.toMatchObject({ code: 'conflict' });
 });
