@@ -234,7 +234,7 @@ export const issueCodes = {
   'replication.unverified': warning('A verification between sites is overdue.', 'Run `copyset site verify`.'),
   'replication.set_aside': warning(
     'A rejoin has set writes aside.',
-    'Run `copyset unreplicated --restore`, and discard the rest.',
+    'Run `copyset unreplicated --restore`. Check what it skips before you discard that.',
   ),
   'replication.conflicts': warning(
     'Writes in different sites conflict.',

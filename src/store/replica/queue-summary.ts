@@ -21,7 +21,7 @@ export const maxShortQueue = 1_000;
 const pageSize = 500;
 /** One step reads at most this many pages of the queue, and as many of the change log. */
 const pagesPerStep = 8;
-/** The summary ends when nobody has asked for it for this long. */
+/** The summary is dropped after this long without a request. */
 const keptMs = 10 * 60_000;
 const idleMs = 1_000;
 

@@ -39,7 +39,7 @@ export function failure(text: string) {
   return { code: 3, last: { state: 'failed', error: expect.stringContaining(text) } };
 }
 
-/** Starts a store in this process that backs up only when it is told to. It has the bucket `models`. */
+/** Starts a store in this process that backs up only on request. It has the bucket `models`. */
 export async function startWithBackups() {
   const folder = await backupFolder();
   const settings = { backupUrl: folder.url, backupKeyFile: folder.path('key'), backupSchedule: 'off' };

@@ -39,7 +39,7 @@ const noPostgres = whyNoPostgres();
 if (noPostgres !== undefined) test.skip(`PostgreSQL: skipped: ${noPostgres}`);
 
 /**
- * The server has no statistics, and vacuums only when it is told to. Its work is the number of pages that it visits.
+ * The server has no statistics, and vacuums only on request. Its work is the number of pages that it visits.
  */
 async function openPostgres() {
   const settings = ['fsync=off', 'autovacuum=off', 'shared_preload_libraries=pg_stat_statements'];

@@ -16,7 +16,7 @@ export type RowChange = {
   readonly removed?: Entry;
 };
 
-/** A scan that is told about the rows of each commit. */
+/** A scan that receives the rows of each commit. */
 export type Follower = { follow(changes: readonly RowChange[]): void };
 
 /** A small row counts as this large, which limits the rows of a page. */

@@ -7,7 +7,7 @@ import type { ObjectStore } from '../store.ts';
 const keysPerRequest = 100;
 /** A delete marker or an old version that a listing passes over is read, but not sent. */
 const hiddenPerKey = 4;
-/** Nobody knows how much an interrupted listing has read, so it costs as much as a full page. */
+/** An interrupted listing does not report what it has read, so it costs as much as a full page. */
 const requestsPerInterruption = 10;
 
 /** Returns the store for one request. The charge delays the team's next requests, and never this one. */
