@@ -1,4 +1,4 @@
-/** Uploads a few thousand objects, and multiplies their records through the catalog's codecs and its driver. */
+/** Uploads a few thousand objects, and multiplies their records through the catalog's codecs. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as wait } from 'node:timers/promises';
 import { present } from '../../src/base/assert.ts';
@@ -10,11 +10,12 @@ import { undefinedIfAway } from '../../src/store/catalog/lease.ts';
 import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
 import { collectRecords, firstRecord } from '../../src/store/catalog/stored.ts';
 import { trashBlocks } from '../../src/store/catalog/trash.ts';
-import type { Kv } from '../../src/store/kv/kv.ts';
+import type { Kv, Put } from '../../src/store/kv/kv.ts';
 import { until } from '../../test/support/until.ts';
 import { keyAt } from '../catalog/keys.ts';
 import { bucket } from '../load/endpoint.ts';
 import { formatWhole } from '../statistics.ts';
+import { bulkLoad } from './bulk-load.ts';
 import type { Store } from './store.ts';
 
 export const objectBytes = 4096;
@@ -34,7 +35,8 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
   const catalog = await store.openCatalog();
   try {
     const { id } = (await findBucket(catalog.kv, bucket)).record;
-    await multiply(catalog.kv, id, objects, signal);
+    if (store.kind === 'postgres') await multiplyInPostgres(store, catalog.kv, { bucketId: id, objects }, signal);
+    else await multiply(catalog.kv, id, objects, signal);
     if (store.kind === 'etcd') await untilCatalogIsCopied(store, signal);
     await leaveGarbage(catalog.kv, id);
   } finally {
@@ -45,11 +47,33 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
 
 /** Adds objects that share the blocks of those below `real/`. */
 export async function multiply(kv: Kv, bucketId: BucketId, objects: number, signal: AbortSignal): Promise<void> {
+  await commitAll(kv, await multiplier(kv, bucketId), objects, signal);
+}
+
+/** Only the objects that the change log would still have go through the driver. */
+async function multiplyInPostgres(
+  store: Store,
+  kv: Kv,
+  { bucketId, objects }: { readonly bucketId: BucketId; readonly objects: number },
+  signal: AbortSignal,
+): Promise<void> {
+  const putOf = await multiplier(kv, bucketId);
+  const loaded = Math.max(0, objects - keptCommits * kv.limits.maxOpsPerCommit);
+  await kv.trim(1, { signal });
+  console.error(`Loading ${formatWhole(loaded)} objects in bulk.`);
+  await bulkLoad(await store.postgresUrl(), loaded, putOf, signal);
+  await commitAll(kv, (number) => putOf(loaded + number), objects - loaded, signal);
+}
+
+async function multiplier(kv: Kv, bucketId: BucketId): Promise<(number: number) => Put> {
   const models = await collectRecords(kv, versionCodec, versionsIn(bucketId, 'real/'));
-  const putOf = (number: number) => {
+  return (number) => {
     const version = { ...present(models[number % models.length], 'a real object'), key: keyAt(number) };
     return { key: versionKey(bucketId, version), value: versionCodec.encode(version) };
   };
+}
+
+async function commitAll(kv: Kv, putOf: (number: number) => Put, objects: number, signal: AbortSignal): Promise<void> {
   let next = 0;
   const writeUpTo = async (end: number) => {
     while (next < end) {
