@@ -256,7 +256,9 @@ function shortcomingsOf(request: SiteRequest, redundancy: Redundancy, survive: L
   ];
 }
 
-/** Objects that each kind of catalog was measured or estimated to hold. */
+/** `npm run bench -- large-store` has run each kind of catalog with this many objects. */
+export const triedObjects = { SQLite: 1e7, etcd: 1e7, PostgreSQL: 3e7 };
+/** Each kind of catalog is estimated to hold this many objects. */
 const catalogObjects = { SQLite: 1e8, etcd: 1e7, PostgreSQL: 1e9 };
 
 function catalogOf(site: Site, data: number): Plan['catalog'] {

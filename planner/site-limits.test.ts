@@ -5,6 +5,7 @@ import { inRacks } from './capacity.ts';
 import { planFor } from './plan.ts';
 import { questionFrom, type RawInputs } from './question.ts';
 import { maxServersInSite, siteLimitsOf } from './site-limits.ts';
+import { summaryOf } from './summary.ts';
 
 function shortcomingsOf(raw: RawInputs): string {
   return planFor(questionFrom([[raw, 'given']])).shortcomings.join('. ');
@@ -18,6 +19,15 @@ test('a site that needs more nodes than Copyset allows is reported', () => {
 test('a site that is larger than the simulated ones gets a warning', () => {
   expect(shortcomingsOf({ data: '1PB', servers: 100 })).toBe('');
   expect(shortcomingsOf({ data: '1PB', servers: 110 })).toContain('110 servers are untried');
+});
+
+test('the summary says when a catalog has more objects than were ever run', () => {
+  const summaryFor = (objectSize: string) => {
+    const question = questionFrom([[{ data: '100TB', 'object-size': objectSize }, 'given']]);
+    return summaryOf(planFor(question), question, { columns: 200, advice: [] });
+  };
+  expect(summaryFor('1GB')).not.toContain('untried');
+  expect(summaryFor('1MB')).toContain('objects are untried; the largest catalog that was run on PostgreSQL had 30');
 });
 
 test('many small writes overload the catalog, although disks and networks are idle', () => {

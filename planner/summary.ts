@@ -7,7 +7,7 @@ import type { Failure } from './failures.ts';
 import { complete, keyOf, type Values } from './inputs.ts';
 import { differenceRate, type Links } from './links.ts';
 import { sumOf } from './model/math.ts';
-import { type Design, designWith, influencesOf, type Plan, type Question } from './plan.ts';
+import { type Design, dataAtEnd, designWith, influencesOf, type Plan, type Question, triedObjects } from './plan.ts';
 import { isCode, printRedundancy, slotsOf, spaceOf } from './redundancy.ts';
 import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd, yearSec } from './units.ts';
 
@@ -25,6 +25,7 @@ export function summaryOf(plan: Plan, question: Question, { columns, advice }: L
     ...racksIn(plan, question),
     ['Space', spaceIn(plan)],
     ['Memory', memoryIn(plan)],
+    ...untriedCatalogIn(plan),
     ['Failures', failuresIn(plan)],
     ...(plan.links === undefined ? [] : [['Links', linksIn(plan.links, plan.design.sites[0].values)]]),
     ...(plan.links === undefined ? [] : [['Failover', failoverIn(plan.links)]]),
@@ -34,6 +35,13 @@ export function summaryOf(plan: Plan, question: Question, { columns, advice }: L
   ];
   const labelled = sections.map(([label = '', text = '']) => wrapped(`${label.padEnd(10)}${text}`, columns, 10));
   return [wrapped(answerTo(question, plan), columns), '\n', ...labelled].join('');
+}
+
+function untriedCatalogIn({ design: { sites }, catalog }: Plan): string[][] {
+  const objects = Number((dataAtEnd(sites) / sites[0].values.objectSize).toPrecision(2));
+  if (objects <= triedObjects[catalog]) return [];
+  const tried = `the largest catalog that was run on ${catalog} had ${printCount(triedObjects[catalog])}`;
+  return [['Catalog', `${printCount(objects)} objects are untried; ${tried}.`]];
 }
 
 function answerTo({ sites: requests, known }: Question, { design, shortcomings }: Plan): string {
