@@ -4,13 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { utf8 } from '../../../src/base/bytes.ts';
+import { equalBytes, utf8 } from '../../../src/base/bytes.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
 import { prepareCopy } from '../../../src/features/backup/catalog-copy/location.ts';
 import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
+import { repositoryKey } from '../../../src/store/catalog/records/repository.ts';
+import { withCommit } from '../../../src/store/kv/kv.ts';
 import { Backups, secret } from './in-memory.ts';
 
 async function startWithCopy() {
@@ -24,10 +26,14 @@ async function startWithCopy() {
     rmSync(path, { recursive: true });
   });
   await createSnapshot(repository, source, { scope: 'catalog' });
-  const runOnFullVolume = async () => {
+  const runOnFullVolume = async (onWriteAccess?: () => Promise<void>) => {
+    const kv = withCommit(source.kv, async (commit, call) => {
+      if (commit.put?.some(({ key }) => equalBytes(key, repositoryKey(repository.files.url)))) await onWriteAccess?.();
+      return source.kv.commit(commit, call);
+    });
     registry.set({ ...entry, path }, volume).isFull = true;
     const copies = new CatalogCopies({
-      source,
+      source: { ...source, kv },
       registry,
       history: { isOld: false, guardPass: async () => async () => undefined },
       isCoordinator: () => true,
@@ -70,4 +76,15 @@ test('a full volume keeps the replaced base if the new one is damaged', async ()
   for (const name of await newestSegments()) await repository.documents.delete(name, {});
   await runOnFullVolume();
   expect(await storedSegments()).toEqual(old);
+});
+
+test('a full volume loses no segment if its newest snapshot cannot be read a second time', async () => {
+  const { repository, renew, runOnFullVolume, storedSegments } = await startWithCopy();
+  await renew();
+  const before = await storedSegments();
+  const { id } = present((await repository.snapshots()).snapshots.at(-1), 'a snapshot');
+  await runOnFullVolume(async () => {
+    for (const copy of [1, 2]) await repository.files.put(`snapshots/${id}.${copy}`, [utf8('misread')], {});
+  });
+  expect(await storedSegments()).toEqual(before);
 });
