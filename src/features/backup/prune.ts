@@ -36,6 +36,8 @@ export type PruneOptions = WorkOptions & {
   readonly dryRun?: boolean | undefined;
   /** Leaves the segments to a later pruning, which saves listing them. */
   readonly keepsSegments?: boolean;
+  /** Rejects with `conflict`, and deletes nothing, unless these are still the snapshots that can be read. */
+  readonly expected?: readonly Snapshot[];
 };
 
 /** A pack is rewritten if less than this share of its blocks' bytes is needed. */
@@ -51,11 +53,14 @@ const deleteBounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
  * `format.damaged` in step 1.
  */
 export async function prune(repository: Repository, source: Source, options: PruneOptions) {
-  const { keep, nowMs, dryRun, signal } = options;
+  const { keep, nowMs, dryRun, expected, signal } = options;
   const { packs, index } = repository;
   // A dry run takes no write access, because that would bind an empty repository to this store.
   const access = dryRun === true ? undefined : await takeWriteAccess(repository, source, { signal });
   const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
+  const idsOf = (list: readonly Snapshot[]) => list.map(({ id }) => id).join();
+  if (expected !== undefined && idsOf(snapshots) !== idsOf(expected))
+    throw new CopysetError('conflict', 'Nothing was pruned, because the snapshots have changed');
   if (access === undefined) await packs.refresh({ signal });
   const hadSamePacks = packs.stillHas(last.packs);
   const kept = chooseKept(snapshots, keep, nowMs);

@@ -300,7 +300,7 @@ async function freeSpace(repository: Repository, source: Source, call: CallOptio
   for (const id of replacement?.segments ?? [])
     if (!(await repository.documents.isIntact(`catalog/${id}`, call))) return;
   const keep = { allForMs: 0, daily: 0, weekly: 0 };
-  await prune(repository, source, { ...call, keep, nowMs: Number.MAX_SAFE_INTEGER });
+  await prune(repository, source, { ...call, keep, nowMs: Number.MAX_SAFE_INTEGER, expected: snapshots });
 }
 
 /** A root key that was replaced must not open the catalog any more. */
