@@ -243,6 +243,24 @@ test.for(['the home has moved', 'the replica was removed and added'])(
     }),
 );
 
+test('a write that a restored home has forgotten is not passed off as deleted', () =>
+  tellRoles(two, async (sites) => {
+    const restore = await sites.backUp('a');
+    await sites.write('a', 'forgotten');
+    await sites.settled('a', 'b');
+    sites.cutOff('b');
+    await restore();
+    // The replica loses its position, which would have revealed the restore.
+    await sites.replication('a').stopReplicating(bucket, { force: true });
+    sites.heal();
+    await sites.dropped('b');
+    await sites.replication('a').replicate(bucket, { sites: ['b'] });
+    await sites.stoppedIn('b');
+    await sites.replication('b').rejoin(bucket);
+    const writes = await Array.fromAsync(sites.replication('b').undo.handleUnreplicated({ action: 'restore' }));
+    expect(writes).toMatchObject([{ key: 'forgotten', reason: expect.stringContaining('or lost it') }]);
+  }));
+
 test('a second undo does not reuse an id, although tombstones are dropped at once', () =>
   tellRoles({ ...two, limits: { keepTombstonesMs: 0 } }, async (sites) => {
     await sites.store().changeBucket(bucket, { versioning: 'enabled' });
