@@ -128,8 +128,8 @@ export function takesBack(roles: SiteRoles, { dropped: last }: BucketSites): boo
 }
 
 /**
- * Whether the home of `roles` has had every version of this copy, so that it has deleted those that it does not know.
- * That holds for a replica that has only followed, until a forced failover.
+ * Whether the home of `roles` has had every version of this copy, which holds for a replica that has only followed,
+ * until a forced failover. The home has then deleted those that it does not know, unless a restore went unnoticed.
  */
 export function isOnlyBehindUnder(roles: SiteRoles, own: BucketSites): boolean {
   if (!haveSameEpoch(own, roles) || (own.dropped ?? own).lineage !== roles.lineage) return false;
