@@ -7,6 +7,7 @@ import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { ShownJob } from '../../base/jobs/jobs.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
@@ -141,10 +142,12 @@ export type LostOptions = CallOptions & {
   /** Whether the blocks of this partition are looked for. By default, all are. */
   readonly includes?: ComparisonScope['includes'];
   readonly position?: SearchPosition | undefined;
+  /** The search advances this job by the records that it has checked. */
+  readonly job?: ShownJob | undefined;
 };
 
 /** Queues the blocks in use that have no copy, or too few fragments. Reads the whole catalog. */
-export function enqueueLost(storage: Storage, { includes, position, signal }: LostOptions): Promise<void> {
+export function enqueueLost(storage: Storage, { includes, position, job, signal }: LostOptions): Promise<void> {
   // A volume that stops answering must not end the search. Repair finds out whether the block is really lost.
   const asMissing = (error: unknown) => {
     throwIfAborted(signal);
@@ -156,7 +159,7 @@ export function enqueueLost(storage: Storage, { includes, position, signal }: Lo
     return isThere ? undefined : copysetOf(layout, address.name);
   };
   const isAtRisk: BlockSearch['isAtRisk'] = ({ name }, layout) => includes?.(layout, partitionOf(name)) !== false;
-  return enqueueBlocksInUse(storage, findLacking, { signal, isAtRisk, counts: () => true, position });
+  return enqueueBlocksInUse(storage, findLacking, { signal, isAtRisk, counts: () => true, position, job });
 }
 
 /** Whether silent volumes cannot be given up, because too few of the other holders are trusted. */
@@ -175,7 +178,7 @@ export async function dependsOnSilentVolumes(storage: Storage, options: CallOpti
 export async function enqueueLacking(
   storage: Storage,
   volumes: readonly VolumeId[],
-  options: CallOptions,
+  { job, ...options }: Pick<LostOptions, 'job' | 'signal'>,
 ): Promise<boolean> {
   const { registry, layouts, clock } = storage.repair;
   const isOn = async (id: VolumeId, address: BlockAddress) => {
@@ -203,14 +206,14 @@ export async function enqueueLacking(
   };
   const isAtRisk: BlockSearch['isAtRisk'] = ({ name }, layout) =>
     holdersOf(layout, name).some((id) => volumes.includes(id));
-  await enqueueBlocksInUse(storage, findLacking, { ...options, onUnreadable, isAtRisk, counts: () => false });
+  await enqueueBlocksInUse(storage, findLacking, { ...options, onUnreadable, isAtRisk, counts: () => false, job });
   return isComplete;
 }
 
 /** Returns the volumes that lack the block, or undefined if it needs no repair. */
 type FindLacking = (layout: ClassLayout, address: BlockAddress) => Promise<readonly VolumeId[] | undefined>;
 
-type BlockSearch = Omit<ContentCheck<RepairEntry>, 'examine'> & Pick<LostOptions, 'position'>;
+type BlockSearch = Omit<ContentCheck<RepairEntry>, 'examine'> & Pick<LostOptions, 'position' | 'job'>;
 
 async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, search: BlockSearch): Promise<void> {
   const { kv, layouts, clock } = storage.repair;
@@ -220,10 +223,11 @@ async function enqueueBlocksInUse(storage: Storage, findLacking: FindLacking, se
     return volumes && { ...address, volumes };
   };
   const resumed = await search.position?.resume(call);
-  for await (const { found, next } of checkAllContents(storage, resumed?.next, { ...search, examine })) {
+  for await (const { found, next, records } of checkAllContents(storage, resumed?.next, { ...search, examine })) {
     const entries = found.flatMap(({ findings }) => findings);
     await enqueueRepairs(kv, entries, clock.wallMs(), call);
     await search.position?.advance({ next }, call);
+    search.job?.advance(records);
   }
   await search.position?.end(call);
 }

@@ -8,6 +8,7 @@ import { present } from '../../base/assert.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
@@ -34,8 +35,9 @@ beforeEach(async () => {
   await storage.store.createBucket('models');
 });
 
-function startPositions(): VolumePositions {
+function startPositions(jobs?: Jobs): VolumePositions {
   return new VolumePositions({
+    ...(jobs && { jobs }),
     storage: { ...storage, layouts: storage.repair.layouts },
     catalog: { journals: () => [] },
     log: silentLog,
@@ -98,6 +100,17 @@ test('the check ends although other nodes commit more often than this one reads 
   };
   expect((await restart()).missing).toBe(0);
   expect(reads).toBeLessThan(5);
+});
+
+test('the search of the catalog that follows a comparison shows its progress', async () => {
+  await write('one');
+  await write('two');
+  const jobs = new Jobs(storage.repair.clock);
+  const positions = startPositions(jobs);
+  await positions.compare(volumes.map(({ id }) => id));
+  await positions.round(signal);
+  await jobs.finished('compare-2');
+  expect(await Array.fromAsync(jobs.follow('compare-2'))).toMatchObject([{ unit: 'records', done: 2 }]);
 });
 
 test('a block that no volume has is reported, as after all its volumes were restored from old copies', async () => {

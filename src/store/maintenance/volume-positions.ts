@@ -91,6 +91,8 @@ const recordsPerCommit = 50;
 
 /** An incomplete check against the catalog is repeated only after this time, because it reads all records. */
 const catalogCheckPauseMs = 10 * 60_000;
+/** `inBackground` keeps a comparison of partitions from being taken for this job. */
+const catalogSearch = { kind: 'compare', unit: 'records', inBackground: true } as const;
 
 /**
  * The open volumes whose fingerprints were found right, or were recorded. A volume can stay open while its store
@@ -231,7 +233,8 @@ export class VolumePositions {
     }
     const ids = distrusted.map(({ volume }) => volume);
     if (ids.length === 0 || !(await dependsOnSilentVolumes(storage, options))) return;
-    if (!(await enqueueLacking(storage, ids, options))) {
+    using job = this.#options.jobs?.show(catalogSearch);
+    if (!(await enqueueLacking(storage, ids, { ...options, job }))) {
       this.#catalogCheckDueMs = clock.monotonicMs() + catalogCheckPauseMs;
       return onMissing();
     }
@@ -444,7 +447,8 @@ export class VolumePositions {
     const behindSince = [...members.values()].flatMap((pending) => pending.behindSince ?? []);
     const hasMoved = behindSince.length > 0 && (await hasNewLayout(storage, Math.min(...behindSince), { signal }));
     if (!isAtRisk && !hasMoved) return;
-    await enqueueLost(storage, hasMoved ? { signal } : { signal, includes: scope.includes });
+    using job = this.#options.jobs?.show(catalogSearch);
+    await enqueueLost(storage, hasMoved ? { signal, job } : { signal, job, includes: scope.includes });
     onMissing();
   }
 
