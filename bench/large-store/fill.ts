@@ -8,6 +8,11 @@ import { findBucket } from '../../src/store/catalog/buckets.ts';
 import { trimChanges } from '../../src/store/catalog/cursors.ts';
 import { undefinedIfAway } from '../../src/store/catalog/lease.ts';
 import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
+import {
+  allVolumePositions,
+  volumePositionCodec,
+  volumePositionKey,
+} from '../../src/store/catalog/records/volume-position.ts';
 import { collectRecords, firstRecord } from '../../src/store/catalog/stored.ts';
 import { trashBlocks } from '../../src/store/catalog/trash.ts';
 import type { Kv, Put } from '../../src/store/kv/kv.ts';
@@ -38,6 +43,7 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
     if (store.kind === 'postgres') await multiplyInPostgres(store, catalog.kv, { bucketId: id, objects }, signal);
     else await multiply(catalog.kv, id, objects, signal);
     if (store.kind === 'etcd') await untilCatalogIsCopied(store, signal);
+    else await advanceVolumePositions(catalog.kv);
     await leaveGarbage(catalog.kv, id);
   } finally {
     await catalog.close();
@@ -103,6 +109,16 @@ async function untilCatalogIsCopied(store: Store, signal: AbortSignal): Promise<
   };
   await until('the copy of the catalog', isCopied, { withinMs: 45 * 60_000, pollMs: 5_000 });
   console.error(`The catalog's copy was current after ${formatWhole((Date.now() - filledAtMs) / 1000)} s.`);
+}
+
+/** A server that has missed more than the log holds would search the catalog for lost blocks beside the collection. */
+async function advanceVolumePositions(kv: Kv): Promise<void> {
+  const { revision } = await kv.status();
+  const put = (await collectRecords(kv, volumePositionCodec, allVolumePositions)).map((position) => ({
+    key: volumePositionKey(position.volume),
+    value: volumePositionCodec.encode({ ...position, revision }),
+  }));
+  await kv.commit({ put });
 }
 
 /** A collection verifies the whole catalog only if it has a block to delete, and that is the costly case. */
