@@ -67,7 +67,7 @@ export class Judge {
     if (!force && removes === undefined && replacesNewer)
       return skip('the key was written or deleted since; --force replaces that');
     if (!force && write.mayBeDeleted === true)
-      return skip('the home has deleted it, or lost it in a restore or a failover; --force brings it back');
+      return skip('the home may have deleted it, or lost it in a restore or a failover; --force brings it back');
     if (!force && write.isDeleteMarker && (removes !== undefined || original.versioning !== 'enabled'))
       return skip('it deletes data for good that may be in use again; --force does that');
     if (await this.#completesFolder(write))
