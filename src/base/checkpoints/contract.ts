@@ -76,10 +76,11 @@ export type CheckpointPage = {
   readonly next?: string | undefined;
 };
 
+/** `warnings` has a few texts for people about what speaks against the answer. A client must show them. */
 export type LatestCheckpoint =
-  | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo }
+  | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo; readonly warnings: readonly string[] }
   /** No checkpoint has its last file at the bucket's home, so a job may start from scratch. */
-  | { readonly outcome: 'none' }
+  | { readonly outcome: 'none'; readonly warnings: readonly string[] }
   /** No checkpoint has its last file in this replica, but the home may have one. */
   | { readonly outcome: 'ask-home' }
   /** A person must choose the checkpoint. */

@@ -38,13 +38,16 @@ export const checkpointLatest = defineCommand({
     const here = await client.latestCheckpoint(bucket, run);
     if (here.outcome === 'found') {
       // Scripts substitute the output into a command, so a pipe gets plain text too.
-      const { checkpoint } = here;
-      context.terminal.out(`${call.options.json ? JSON.stringify(checkpoint) : printLine(checkpoint.url)}\n`);
+      const { checkpoint, warnings } = here;
+      const line = call.options.json ? JSON.stringify({ ...checkpoint, warnings }) : printLine(checkpoint.url);
+      context.terminal.out(`${line}\n`);
+      for (const warning of warnings) context.output.note(`warning: ${warning}`);
       return exitCodes.ok;
     }
     const answer = here.outcome === 'ask-home' ? await client.latestCheckpoint(bucket, run, { atHome: true }) : here;
     const url = printS3Location({ bucket, key: run });
     if (answer.outcome === 'none') {
+      for (const warning of answer.warnings) context.output.note(`warning: ${warning}`);
       context.output.note(`${url} has no checkpoint to resume from`);
       return exitCodes.noValue;
     }

@@ -148,7 +148,7 @@ async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
   if (isBeingRestored(bucket, folder)) return unclear(unfinishedRestore(bucket));
   const { highest, rival } = findLatest(verdicts) ?? {};
   if (highest !== undefined) {
-    if (rival === undefined) return { outcome: 'found', checkpoint: view.describe(highest) };
+    if (rival === undefined) return { outcome: 'found', checkpoint: view.describe(highest), warnings: [] };
     const relation = rival.step === highest.step ? 'has the same step as' : 'was written after';
     return unclear(
       `${urlOf(rival.path)} ${relation} ${urlOf(highest.path)}, ` +
@@ -157,7 +157,7 @@ async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
     );
   }
   const doubtful = verdicts.findLast(({ lastFiles }) => lastFiles.length > 0);
-  if (doubtful === undefined) return { outcome: isReplica(bucket) ? 'ask-home' : 'none' };
+  if (doubtful === undefined) return isReplica(bucket) ? { outcome: 'ask-home' } : { outcome: 'none', warnings: [] };
   const { path, state } = doubtful.checkpoint;
   return unclear(
     `No checkpoint of ${urlOf(folder)} is complete. ${urlOf(path)} has a last file, but is ${state}. ` +
