@@ -44,7 +44,7 @@ def test_a_missing_rule_is_an_error(bucket, ask):
 
 def test_wait_says_what_is_missing(run, write, monkeypatch):
     # With timeout=0, the only request would get five seconds.
-    monkeypatch.setattr("copyset._checkpoints._MIN_REQUEST_TIMEOUT", 30)
+    monkeypatch.setattr("copyset._connection._MIN_REQUEST_TIMEOUT", 30)
     url = f"{run}/step-1/"
     for obstacle, next_file in (("does not exist", "step-1/shard"), ("is incomplete", "step-1/done")):
         with pytest.raises(copyset.Timeout, match=obstacle):

@@ -5,7 +5,7 @@ The endpoint and the credentials come from the standard AWS settings, unless a c
 """
 
 from ._cache import Cache
-from ._checkpoints import latest, wait
+from ._checkpoints import Checkpoint, checkpoints, keep, latest
 from ._errors import (
     CannotResume,
     ConfigurationError,
@@ -13,25 +13,33 @@ from ._errors import (
     LockHeld,
     LockLost,
     Refused,
+    ResumeWarning,
     SiteAbsent,
     Timeout,
     Unavailable,
 )
 from ._locks import Lock, lock
+from ._upload import upload
+from ._wait import wait
 
 __all__ = [
     "Cache",
     "CannotResume",
+    "Checkpoint",
     "ConfigurationError",
     "Error",
     "Lock",
     "LockHeld",
     "LockLost",
     "Refused",
+    "ResumeWarning",
     "SiteAbsent",
     "Timeout",
     "Unavailable",
+    "checkpoints",
+    "keep",
     "latest",
     "lock",
+    "upload",
     "wait",
 ]

@@ -2,8 +2,13 @@
 
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import TypeVar
 
+from ._errors import Unavailable
+
+_T = TypeVar("_T")
 _FIRST_PAUSE = 0.05
 _MAX_PAUSE = 1.0
 
@@ -18,3 +23,16 @@ def attempts(timeout: float) -> Iterator[None]:
         time.sleep(min(left, random.SystemRandom().uniform(pause / 2, pause)))
         pause = min(_MAX_PAUSE, 1.5 * pause)
         yield
+
+
+def patiently(request: Callable[[], _T], timeout: float) -> _T:
+    """Repeats a request until the store has been unavailable for `timeout` seconds."""
+    # The time begins with the first failure, because a large request may have taken longer than that.
+    with suppress(Unavailable):
+        return request()
+    for _ in attempts(timeout):
+        try:
+            return request()
+        except Unavailable as error:
+            failure = error
+    raise failure

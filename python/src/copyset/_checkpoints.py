@@ -1,15 +1,32 @@
 """Asks the store about checkpoints. The store judges them by the bucket's rules."""
 
+import warnings
+from collections.abc import Mapping
 from contextlib import closing
-from typing import Any
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import Any, Literal
 
-from ._attempts import attempts
-from ._connection import Connection, parse_url
-from ._errors import CannotResume, ConfigurationError, Error, Refused, SiteAbsent, Timeout, Unavailable
+from ._attempts import attempts, patiently
+from ._bucket import Bucket
+from ._connection import AT_HOME, Connection, connect, parse_url
+from ._errors import CannotResume, Error, Refused, ResumeWarning, Unavailable
 
-# Only the bucket's home knows the newest writes, and which sites have them.
-_AT_HOME = {"x-copyset-read": "home"}
-_MIN_REQUEST_TIMEOUT, _MAX_REQUEST_TIMEOUT = 5, 30
+_KEEP_TAG = "copyset-keep"
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """One line of `copyset checkpoint ls`. Load only a checkpoint whose state is `complete`."""
+
+    url: str
+    step: int
+    state: Literal["complete", "incomplete", "changed"]
+    bytes: int
+    modified_at: datetime
+    durable_in: tuple[str, ...]
+    is_due: bool
+    kept_because: str | None
 
 
 def latest(run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None) -> str | None:
@@ -17,19 +34,23 @@ def latest(run: str, *, timeout: float = 60, endpoint_url: str | None = None, pr
 
     The result is None only if the job may start from scratch. Raises `CannotResume` if the run has checkpoints but
     none can be chosen, `Refused` if no rule matches, and `Unavailable` if the store has been so for `timeout` seconds.
+    Emits a `ResumeWarning` for everything in the run that speaks against the result.
     """
-    bucket, folder = parse_url(run.removesuffix("/") + "/")
+    bucket, folder = parse_folder(run)
     query = {"copyset-checkpoints": "", "prefix": folder, "view": "latest"}
     failure: Error
-    with _connect(endpoint_url, profile, timeout) as connection:
+    with connect(endpoint_url, profile, timeout) as connection:
         for _ in attempts(timeout):
             try:
                 answer = connection.send("GET", bucket, query=query).json()
-                if answer["outcome"] != "ask-home":
-                    return _url_in(answer)
-                url = _url_in(connection.send("GET", bucket, query=query, headers=_AT_HOME).json())
-                if url is None:
-                    return None
+                is_from_home = answer["outcome"] == "ask-home"
+                if is_from_home:
+                    answer = connection.send("GET", bucket, query=query, headers=AT_HOME).json()
+                url = _url_in(answer)
+                if url is None or not is_from_home:
+                    for text in answer.get("warnings", []):
+                        warnings.warn(text, ResumeWarning, stacklevel=2)
+                    return url
                 failure = CannotResume(f"{url} has not arrived in this site yet; `copyset status` shows the delay")
             except Unavailable as error:
                 failure = error
@@ -46,88 +67,89 @@ def _url_in(answer: dict[str, Any]) -> str | None:
     raise CannotResume(answer["problem"])
 
 
-def wait(
-    url: str,
-    *,
-    sites: int | None = None,
-    timeout: float = 600,
-    endpoint_url: str | None = None,
-    profile: str | None = None,
-) -> list[str]:
-    """Waits until a checkpoint's folder is complete and durable. A `url` without a final slash names any object.
+def checkpoints(
+    run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None
+) -> list[Checkpoint]:
+    """Returns the checkpoints that a run has in this site, in any state, beginning with the highest step.
 
-    By default, a folder must be in as many `sites` as its rule asks for, and an object in all, but at least two.
-    Returns the names of the sites that have it; a bucket that is not replicated has none. Raises `Timeout` after
-    `timeout` seconds, `ConfigurationError` if the bucket has too few sites, and `Refused` if no rule matches.
-    A folder that needs a site from which the bucket has failed over raises `SiteAbsent` at once.
+    An empty list does not mean that the job may start from scratch; only `latest` says so. Raises `Refused` if no rule
+    matches, and `Error` if the run is too large to be judged.
     """
-    bucket, key = parse_url(url)
-    if not key:
-        raise ValueError(f"{url!r} names no checkpoint or object")
-    if sites is not None and sites < 1:
-        raise ValueError(f"sites must be at least 1, not {sites}")
-    check = _check_folder if key.endswith("/") else _check_object
-    with _connect(endpoint_url, profile, timeout) as connection:
-        for _ in attempts(timeout):
-            try:
-                return check(connection, bucket, key, sites)
-            except _NotYet as reason:
-                obstacle = str(reason)
-            except Unavailable as error:
-                obstacle = f"cannot be checked: {error}"
-    raise Timeout(f"after {timeout:g} s, {url} {obstacle}")
+    bucket, folder = parse_folder(run)
+    found: list[Checkpoint] = []
+    with connect(endpoint_url, profile, timeout) as connection:
+
+        def ask(**more: str) -> Any:
+            query = {"copyset-checkpoints": "", "prefix": folder, **more}
+            return patiently(lambda: connection.send("GET", bucket, query=query).json(), timeout)
+
+        page = ask()
+        while True:
+            if page["problems"]:
+                raise Error(page["problems"][0])
+            found += (_checkpoint_of(row) for row in page["checkpoints"] if row["run"] == f"s3://{bucket}/{folder}")
+            if "next" not in page:
+                break
+            page = ask(after=page["next"])
+        if not found:
+            ask(view="latest")  # Unlike a listing, this fails if no rule matches.
+    return sorted(found, key=lambda each: (each.step, each.modified_at), reverse=True)
 
 
-class _NotYet(Exception):
-    """The message is the end of a sentence about the checkpoint or object."""
+def _checkpoint_of(row: dict[str, Any]) -> Checkpoint:
+    return Checkpoint(
+        url=row["url"],
+        step=row["step"],
+        state=row["state"],
+        bytes=row["bytes"],
+        modified_at=datetime.fromtimestamp(row["modifiedAtMs"] / 1000, timezone.utc),
+        durable_in=tuple(row["durableIn"]),
+        is_due=row["isDue"],
+        kept_because=row.get("keptBecause"),
+    )
 
 
-def _check_folder(connection: Connection, bucket: str, folder: str, sites: int | None) -> list[str]:
-    query = {"copyset-checkpoints": "", "prefix": folder, "view": "one"}
-    answer = connection.send("GET", bucket, query=query, headers=_AT_HOME).json()
-    wanted = sites or answer["requiredSites"]
-    _expect_sites(bucket, wanted, answer["siteCount"])
-    checkpoint = answer.get("checkpoint")
-    if checkpoint is None:
-        raise _NotYet("does not exist yet")
-    if checkpoint["state"] != "complete":
-        raise _NotYet(f"is {checkpoint['state']}")
-    absent = answer.get("absentSite")
-    if absent and wanted == answer["siteCount"] and absent not in checkpoint["durableIn"]:
-        problem = f"site {absent} has not returned since a failover"
-        raise SiteAbsent(f"{checkpoint['url']} cannot reach {wanted} sites: {problem}; sites={wanted - 1} accepts that")
-    return _expect_durable(checkpoint["durableIn"], wanted)
+def keep(
+    url: str, *, off: bool = False, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None
+) -> None:
+    """Marks a checkpoint so that no checkpoint rule deletes it, or removes the mark if `off` is true.
+
+    The checkpoint's state and its other tags stay as they are. Raises `Refused` if there is no such checkpoint.
+    """
+    name, path = parse_url(url)
+    with connect(endpoint_url, profile, timeout) as connection, closing(Bucket(connection, name, timeout)) as bucket:
+        path, progress = patiently(lambda: _find(connection, name, path), timeout)
+        sizes = bucket.sizes(path) if path.endswith("/") else {path: 0}
+        keys = [key for key in sizes if off or not key.endswith("/")]
+        if not keys:
+            raise Refused(f"{url} has no files; a rule may have deleted it (NoSuchKey)", 404, "NoSuchKey")
+        # The tag counts on any file. A deletion begins with the last file, so a tag there either stops it or fails.
+        last_keys = [path + file for file in progress["lastFiles"] if path + file in sizes]
+        for key in keys if off else last_keys or keys[:1]:
+            tags = bucket.call("get_object_tagging", Key=key)["TagSet"]
+            others = [tag for tag in tags if tag["Key"] != _KEEP_TAG]
+            wanted = others if off else [*others, {"Key": _KEEP_TAG, "Value": "true"}]
+            if len(wanted) != len(tags):
+                bucket.call("put_object_tagging", Key=key, Tagging={"TagSet": wanted})
 
 
-def _check_object(connection: Connection, bucket: str, key: str, sites: int | None) -> list[str]:
+def _find(connection: Connection, bucket: str, path: str) -> tuple[str, Any]:
+    """Returns the path and the progress of a checkpoint whose final slash may be missing."""
     try:
-        headers = connection.send("HEAD", f"{bucket}/{key}", headers=_AT_HOME).headers
+        return path, progress_of(connection, bucket, path)
     except Refused as error:
-        if error.status != 404:
+        if error.status != 400 or path.endswith("/"):
             raise
-        # A reply to HEAD does not say what is missing. This listing fails if it is the bucket.
-        listing = connection.send("GET", bucket, query={"list-type": 2, "prefix": f"{key}/", "max-keys": 1})
-        if b"<Contents>" in listing.body:
-            raise ValueError(f"s3://{bucket}/{key} is a folder; add a final slash") from None
-        raise _NotYet("does not exist yet") from None
-    available = int(headers.get("x-copyset-site-count", 1))
-    wanted = sites or max(2, available)
-    _expect_sites(bucket, wanted, available)
-    names = headers.get("x-copyset-durable-in")
-    return _expect_durable(names.split(",") if names else [], wanted)
+    return f"{path}/", progress_of(connection, bucket, f"{path}/")
 
 
-def _expect_sites(bucket: str, wanted: int, available: int) -> None:
-    if available < wanted:
-        advice = f"pass sites={available}, or add sites with `copyset bucket replicate`"
-        raise ConfigurationError(f"bucket {bucket} is in only {available} of {wanted} sites; {advice}")
+def progress_of(connection: Connection, bucket: str, path: str, *, headers: Mapping[str, str] = AT_HOME) -> Any:
+    """Returns the store's `CheckpointProgress`. Raises `Refused` if no rule matches."""
+    query = {"copyset-checkpoints": "", "prefix": path, "view": "one"}
+    return connection.send("GET", bucket, query=query, headers=headers).json()
 
 
-def _expect_durable(durable_in: list[str], wanted: int) -> list[str]:
-    if max(1, len(durable_in)) < wanted:
-        raise _NotYet(f"is durable in {len(durable_in)} of {wanted} sites ({', '.join(durable_in)})")
-    return durable_in
-
-
-def _connect(endpoint_url: str | None, profile: str | None, timeout: float) -> closing[Connection]:
-    return closing(Connection(endpoint_url, profile, min(_MAX_REQUEST_TIMEOUT, max(_MIN_REQUEST_TIMEOUT, timeout))))
+def parse_folder(url: str) -> tuple[str, str]:
+    """Returns the bucket, and the folder with a final slash. The bucket's root is empty."""
+    bucket, key = parse_url(url)
+    return bucket, key and key.removesuffix("/") + "/"

@@ -4,6 +4,7 @@ import json
 import os
 import re
 from collections.abc import Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from html import unescape
 from typing import Any
@@ -11,6 +12,7 @@ from urllib.parse import quote, urlencode
 
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
+from botocore.config import Config
 from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.httpsession import URLLib3Session
@@ -21,10 +23,16 @@ from urllib3.exceptions import HTTPError
 from ._errors import ConfigurationError, Error, Refused, Unavailable
 
 MAX_BODY_BYTES = 16 * 2**20
+# Only the bucket's home knows the newest writes, and which sites have them.
+AT_HOME = {"x-copyset-read": "home"}
+_MIN_REQUEST_TIMEOUT, _MAX_REQUEST_TIMEOUT = 5, 30
 
 
 def parse_url(url: str) -> tuple[str, str]:
     """Returns the bucket and the key, which may be empty."""
+    if not isinstance(url, str):
+        hint = "; `latest` returns None for a run without checkpoints" if url is None else ""
+        raise ValueError(f"expected a string of the form s3://BUCKET/PATH, not {url!r}{hint}")
     bucket, _, key = url.removeprefix("s3://").partition("/")
     if not url.startswith("s3://") or not bucket:
         raise ValueError(f"{url!r} must have the form s3://BUCKET/PATH")
@@ -60,6 +68,7 @@ class Connection:
             raise ConfigurationError(f"the AWS settings cannot be used: {cause}") from cause
         if credentials is None:
             raise ConfigurationError("no access key is configured; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+        self._session = session
         self._credentials = credentials
         self._region = session.get_config_variable("region") or "us-east-1"
         authorities = session.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
@@ -93,11 +102,21 @@ class Connection:
         except (BotoCoreError, HTTPError) as cause:
             raise Unavailable(f"the request to {self._endpoint} failed: {cause}") from cause
         if response.status_code >= 300:
-            raise _error_of(path, response.status_code, content.decode(errors="replace"))
+            fields = re.findall(r"<(Code|Message)>([^<]*)<", content.decode(errors="replace"))
+            raise error_of(path, response.status_code, {name: unescape(text) for name, text in fields})
         return Reply({name.lower(): value for name, value in response.headers.items()}, content)
+
+    def create_client(self, config: Config) -> Any:
+        """Returns botocore's client for the standard operations of S3. The caller closes it."""
+        return self._session.create_client("s3", self._region, endpoint_url=self._endpoint, config=config)
 
     def close(self) -> None:
         self._http.close()
+
+
+def connect(endpoint_url: str | None, profile: str | None, timeout: float) -> closing[Connection]:
+    """Returns a connection for a call that repeats its requests for `timeout` seconds."""
+    return closing(Connection(endpoint_url, profile, min(_MAX_REQUEST_TIMEOUT, max(_MIN_REQUEST_TIMEOUT, timeout))))
 
 
 def _read_body(raw: Any, path: str) -> bytes:
@@ -112,10 +131,10 @@ def _read_body(raw: Any, path: str) -> bytes:
     return bytes(content)
 
 
-def _error_of(path: str, status: int, document: str) -> Error:
-    fields = dict(re.findall(r"<(Code|Message)>([^<]*)<", document))
+def error_of(path: str, status: int, fields: Mapping[str, Any]) -> Error:
     code = fields.get("Code", str(status))
-    message = f"s3://{path}: {unescape(fields.get('Message', 'the store refused the request'))} ({code})"
-    if status in (408, 429, 500, 502, 503, 504):
+    message = f"s3://{path}: {fields.get('Message', 'the store refused the request')} ({code})"
+    # The completion of an upload can fail after it has sent the status 200.
+    if status in (200, 408, 429, 500, 502, 503, 504) or code in ("RequestTimeout", "BadDigest"):
         return Unavailable(message)
     return Refused(message, status, code)

@@ -24,7 +24,11 @@ class Unavailable(Error):
 
 
 class CannotResume(Error):
-    """The run has checkpoints, but it was rolled back, or none of them is complete in this site."""
+    """The run seems to have checkpoints, but the store cannot tell which one is right. The message says why."""
+
+
+class ResumeWarning(UserWarning):
+    """`latest` has an answer, but something in the run speaks against it, such as a higher step that it skipped."""
 
 
 class Timeout(Error, TimeoutError):

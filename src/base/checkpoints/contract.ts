@@ -89,6 +89,8 @@ export type LatestCheckpoint =
 export type CheckpointProgress = {
   /** Undefined if the checkpoint has no file yet. */
   readonly checkpoint?: CheckpointInfo | undefined;
+  /** The last files that its rules name, relative to its folder. A checkpoint that is one object has none. */
+  readonly lastFiles: readonly string[];
   readonly requiredSites: number;
   /** The number of sites that have the bucket. */
   readonly siteCount: number;

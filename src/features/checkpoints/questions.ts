@@ -174,6 +174,7 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
   const checkpoint = verdicts[0]?.checkpoint;
   return {
     checkpoint: checkpoint && view.describe(checkpoint),
+    lastFiles: [...new Set(rules.flatMap(({ lastFile }) => lastFile ?? []))],
     requiredSites: Math.max(...rules.map((rule) => requiredSites(rule, bucket))),
     siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
     absentSite: view.absentSite,

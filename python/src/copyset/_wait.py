@@ -1,0 +1,115 @@
+"""Waits for a checkpoint or an object. The decisions must be those of src/cli/commands/wait.ts."""
+
+import re
+from typing import Any
+
+from ._attempts import attempts
+from ._checkpoints import progress_of
+from ._connection import AT_HOME, Connection, connect, parse_url
+from ._errors import ConfigurationError, Refused, SiteAbsent, Timeout, Unavailable
+
+
+def wait(
+    url: str,
+    *,
+    sites: int | None = None,
+    timeout: float = 600,
+    endpoint_url: str | None = None,
+    profile: str | None = None,
+) -> list[str]:
+    """Waits until a checkpoint or any other object is complete and durable. The `url` of a folder ends with a slash.
+
+    By default, a checkpoint must be in as many `sites` as its rule says, and another object in all, but at least two.
+    Returns the names of the sites that have it; a bucket that is not replicated has none. Raises `Timeout` after
+    `timeout` seconds, `ConfigurationError` if the bucket has too few sites, and `Refused` if no rule matches.
+    A checkpoint that needs a site from which the bucket has failed over raises `SiteAbsent` at once.
+    """
+    bucket, key = parse_url(url)
+    if not key:
+        raise ValueError(f"{url!r} names no checkpoint or object")
+    if sites is not None and sites < 1:
+        raise ValueError(f"sites must be at least 1, not {sites}")
+    check = _check_folder if key.endswith("/") else _check_object
+    with connect(endpoint_url, profile, timeout) as connection:
+        for _ in attempts(timeout):
+            try:
+                return check(connection, bucket, key, sites)
+            except _NotYet as reason:
+                obstacle = str(reason)
+            except Unavailable as error:
+                obstacle = f"cannot be checked: {error}"
+    raise Timeout(f"after {timeout:g} s, {url} {obstacle}")
+
+
+class _NotYet(Exception):
+    """The message is the end of a sentence about the checkpoint or object."""
+
+
+def _check_folder(connection: Connection, bucket: str, folder: str, sites: int | None) -> list[str]:
+    progress = progress_of(connection, bucket, folder)
+    wanted = _reachable_sites(bucket, folder, progress, sites)
+    checkpoint = progress.get("checkpoint")
+    if checkpoint is None:
+        raise _NotYet("does not exist yet")
+    if checkpoint["state"] != "complete":
+        raise _NotYet(f"is {checkpoint['state']}")
+    return _expect_durable(checkpoint["durableIn"], wanted)
+
+
+def _check_object(connection: Connection, bucket: str, key: str, sites: int | None) -> list[str]:
+    if progress := _progress_if_known(connection, bucket, key):
+        sites = _reachable_sites(bucket, key, progress, sites)
+    try:
+        headers = connection.send("HEAD", f"{bucket}/{key}", headers=AT_HOME).headers
+    except Refused as error:
+        if error.status != 404:
+            raise
+    else:
+        names = headers.get("x-copyset-durable-in")
+        wanted = _wanted_sites(bucket, sites, int(headers.get("x-copyset-site-count", 1)))
+        return _expect_durable(names.split(",") if names else [], wanted)
+    if _progress_if_known(connection, bucket, f"{key}/"):
+        raise ValueError(f"a checkpoint rule says that s3://{bucket}/{key} is a folder; add a final slash")
+    # A reply to HEAD does not say whether the object or the bucket is missing.
+    try:
+        _wanted_sites(bucket, sites, int(connection.send("HEAD", bucket).headers.get("x-copyset-site-count", 1)))
+    except Refused as error:
+        if error.status == 404:
+            raise Refused(f"bucket {bucket} does not exist (NoSuchBucket)", 404, "NoSuchBucket") from None
+        if error.status != 403:
+            raise
+    raise _NotYet("does not exist yet")
+
+
+def _progress_if_known(connection: Connection, bucket: str, path: str) -> Any:
+    """Returns None if no rule matches, or if the access key may not list the path."""
+    if not re.search(r"\d[^/]*/?$", path):
+        return None
+    try:
+        # This site knows the rules. Asking it first lets a writer of a multi-primary bucket do without the home.
+        progress_of(connection, bucket, path, headers={})
+    except Refused:
+        return None
+    return progress_of(connection, bucket, path)
+
+
+def _reachable_sites(bucket: str, path: str, progress: dict[str, Any], sites: int | None) -> int:
+    wanted = _wanted_sites(bucket, sites or progress["requiredSites"], progress["siteCount"])
+    if (absent := progress.get("absentSite")) and wanted == progress["siteCount"]:
+        problem = f"site {absent} has not returned since a failover; sites={wanted - 1} accepts that"
+        raise SiteAbsent(f"s3://{bucket}/{path} cannot reach {wanted} sites: {problem}")
+    return wanted
+
+
+def _wanted_sites(bucket: str, sites: int | None, available: int) -> int:
+    wanted = sites or max(2, available)
+    if available < wanted:
+        advice = f"pass sites={available}, or add sites with `copyset bucket replicate`"
+        raise ConfigurationError(f"bucket {bucket} is in only {available} of {wanted} sites; {advice}")
+    return wanted
+
+
+def _expect_durable(durable_in: list[str], wanted: int) -> list[str]:
+    if max(1, len(durable_in)) < wanted:
+        raise _NotYet(f"is durable in {len(durable_in)} of {wanted} sites ({', '.join(durable_in)})")
+    return durable_in
