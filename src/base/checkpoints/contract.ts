@@ -16,6 +16,9 @@ export type CheckpointRule = {
   readonly graceMs?: number | undefined;
 };
 
+/** The part of a rule that a copy needs, and that anyone who may list the checkpoints may know. */
+export type CheckpointLayout = Pick<CheckpointRule, 'pattern' | 'lastFile'>;
+
 export const defaultGraceMs = 10 * 60_000;
 
 /** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
@@ -74,6 +77,8 @@ export type CheckpointPage = {
   /** One sentence for each run that is too large to be judged. */
   readonly problems: readonly string[];
   readonly next?: string | undefined;
+  /** The rules that may match below the prefix. Only `view=layouts` has them, and it lists no checkpoints. */
+  readonly layouts?: readonly CheckpointLayout[];
 };
 
 /** `warnings` has a few texts for people about what speaks against the answer. A client must show them. */

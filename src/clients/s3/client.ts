@@ -17,7 +17,7 @@
  *   `details.s3` is the error code of the endpoint, `details.status` the HTTP status. Messages contain no secrets.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
+import type { CheckpointCalls, CheckpointLayout, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -174,6 +174,8 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
     document: string | undefined,
     options?: CallOptions,
   ): Promise<void>;
+  /** Returns the rules that may match below a prefix. There are none if the endpoint refuses the question. */
+  checkpointLayouts(bucket: string, prefix: string, options?: CallOptions): Promise<readonly CheckpointLayout[]>;
   /** Stores or removes one checkpoint rule. Removing a rule that does not exist is not an error. */
   changeCheckpointRules(bucket: string, change: CheckpointRuleChange, options?: CallOptions): Promise<void>;
 

@@ -2,7 +2,9 @@
  * Checkpoints and their rules (docs/checkpoints.md). These operations are Copyset's own. Rules delete objects, so they
  * need the permissions of lifecycle rules. Replies are JSON, and errors are S3's.
  */
-import type { CheckpointRule, CheckpointRuleChange } from '../../../base/checkpoints/contract.ts';
+
+import type { CheckpointPage, CheckpointRule, CheckpointRuleChange } from '../../../base/checkpoints/contract.ts';
+import { mayMatchBelow, parsePattern } from '../../../base/checkpoints/pattern.ts';
 import { checkKey } from '../../../store/object/names.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
@@ -62,11 +64,18 @@ const listCheckpoints = {
     for (const key of [prefix, after?.replace(/\+\d{1,9}$/, '')]) if (key) checkKey(key);
     if (view === 'latest') return jsonReply(await store.latestCheckpoint(bucket, prefix, { requester, signal }));
     if (view === 'one') return jsonReply(await store.checkpointProgress(bucket, prefix, { requester, signal }));
-    if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
+    if (view === 'layouts') return jsonReply(layoutsBelow(prefix, await store.listCheckpointRules(bucket, { signal })));
+    if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest, one or layouts');
     const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
     return jsonReply(await store.listCheckpoints(bucket, page, { requester, signal }));
   },
 } as const satisfies Operation<BucketTarget>;
+
+function layoutsBelow(prefix: string, rules: readonly CheckpointRule[]): CheckpointPage {
+  const segments = prefix.split('/');
+  const matching = rules.filter(({ pattern }) => mayMatchBelow(parsePattern(pattern), prefix, segments));
+  return { checkpoints: [], problems: [], layouts: matching.map(({ pattern, lastFile }) => ({ pattern, lastFile })) };
+}
 
 async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChange): Promise<Reply> {
   await call.store.changeBucket(call.target.bucket, { checkpointRules: change }, { signal: call.signal });
