@@ -387,9 +387,13 @@ class Rights {
    */
   mayList(permissions: readonly Permission[]): boolean {
     const reads = permissions.filter(({ action }) => action.startsWith('s3:Get'));
-    return (reads.length > 0 ? reads : permissions).every(({ resource: { bucket, key } = this.#defaults.resource }) =>
-      this.may({ action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': key } }),
-    );
+    return (reads.length > 0 ? reads : permissions).every((permission) => {
+      const { bucket, key } = permission.resource ?? this.#defaults.resource;
+      const lists = (prefix: string | undefined) =>
+        this.may({ action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': prefix } });
+      // s3fs asks whether its folder is a file. The right to list that name would also show the folder `NAME-2/`.
+      return lists(key) || (lists(`${key}/`) && this.may(permission));
+    });
   }
 
   #accessTo({ resource = this.#defaults.resource }: Permission): BucketAccess {
