@@ -1,18 +1,15 @@
-import json
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import copyset
 from copyset._attempts import attempts
-from copyset._connection import Connection
 
 
 @pytest.fixture
-def run(bucket):
-    rule = json.dumps({"pattern": "*/step-{step}/", "lastFile": "done"}).encode()
-    with closing(Connection(None, None, 60)) as connection:
-        connection.send("PUT", bucket, query={"copyset-checkpoint-rules": ""}, body=rule)
+def run(bucket, add_rule):
+    add_rule(pattern="*/step-{step}/", lastFile="done", keep=1)
+    add_rule(pattern="*/step-{step}.pt", keep=1)
     return f"s3://{bucket}/a run+1"
 
 
@@ -36,7 +33,7 @@ def test_a_rollback_is_not_resumed(run, write):
             copyset.latest(run)
 
 
-@pytest.mark.parametrize("ask", [copyset.latest, copyset.wait])
+@pytest.mark.parametrize("ask", [copyset.latest, copyset.wait, copyset.checkpoints, copyset.keep])
 def test_a_missing_rule_is_an_error(bucket, ask):
     with pytest.raises(copyset.Refused, match="rule"):
         ask(f"s3://{bucket}/run/")
@@ -64,3 +61,48 @@ def test_wait_fails_at_once_if_it_could_never_end(run, write):
         copyset.wait(f"{run}/step-1")
     with pytest.raises(copyset.Refused, match="NoSuchBucket"):
         copyset.wait("s3://no-such-bucket/model.pt")
+    with pytest.raises(ValueError, match="final slash"):
+        copyset.wait(f"{run}/step-2")
+    with pytest.raises(copyset.ConfigurationError, match="1 of 2 sites"):
+        copyset.wait(f"{run}/missing")
+    with pytest.raises(ValueError, match="`latest` returns None"):
+        copyset.wait(None)
+
+
+def test_wait_follows_the_rule_of_a_single_object(run, write):
+    write("step-1.pt")
+    assert copyset.wait(copyset.latest(run)) == []
+
+
+def test_a_changed_step_is_skipped_with_a_warning_even_if_it_is_kept(run, write):
+    for name in ("step-1/done", "step-2/done", "step-2/results"):
+        write(name)
+    copyset.keep(f"{run}/step-2/")
+    with pytest.warns(copyset.ResumeWarning, match="step-2") as caught:
+        assert copyset.latest(run) == f"{run}/step-1/"
+    assert caught[0].filename == __file__
+
+
+def test_checkpoints_has_all_pages_and_no_other_run(run, write, add_rule, s3, bucket):
+    assert copyset.checkpoints(run) == []
+    add_rule(pattern="*/*/step-{step}.pt")
+    s3.put_object(Bucket=bucket, Key="a run+10/step-1.pt")
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(write, ["inner/step-1.pt", *(f"step-{step}/shard" for step in range(1001))]))
+    found = copyset.checkpoints(run)
+    assert [each.step for each in found] == list(reversed(range(1001)))
+    assert (found[0].url, found[0].state, found[0].bytes) == (f"{run}/step-1000/", "incomplete", 4)
+
+
+@pytest.mark.parametrize("file", ["step-1/done", "step-1/shard", "step-1.pt"])
+def test_keep_changes_nothing_but_its_own_tag(run, s3, bucket, file):
+    url, target = f"{run}/{file.split('/')[0]}", {"Bucket": bucket, "Key": f"a run+1/{file}"}
+    with pytest.raises(copyset.Refused, match="NoSuchKey"):
+        copyset.keep(url)
+    s3.put_object(**target, Body=b"data", Tagging="team=a")
+    before = copyset.checkpoints(run)
+    copyset.keep(url)
+    assert [(each.state, each.kept_because) for each in copyset.checkpoints(run)] == [(before[0].state, "tag")]
+    copyset.keep(url, off=True)
+    assert copyset.checkpoints(run) == before
+    assert s3.get_object_tagging(**target)["TagSet"] == [{"Key": "team", "Value": "a"}]

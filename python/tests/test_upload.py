@@ -1,0 +1,158 @@
+import os
+import select
+import socket
+import socketserver
+import threading
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import count
+from urllib.parse import urlsplit
+
+import pytest
+
+import copyset
+
+MIB = 2**20
+
+
+@pytest.fixture
+def run(bucket, add_rule):
+    add_rule(pattern="*/step-{step}/", lastFile=".metadata")
+    add_rule(pattern="*/checkpoint-{step}/", lastFile="_SUCCESS")
+    return f"s3://{bucket}/run/"
+
+
+@pytest.fixture
+def stored(s3, bucket):
+    def read():
+        keys = [each["Key"] for each in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+        return {key.split("/", 2)[2]: s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
+
+    return read
+
+
+def save(folder, files):
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(content)
+    return folder
+
+
+def test_all_files_arrive(run, tmp_path, stored):
+    files = {".metadata": b"m", "a b+%20?#&<ü\n\x01": b"odd", "model/empty": b"", "large": os.urandom(33 * MIB)}
+    save(tmp_path, files)
+    (tmp_path / "file-link").symlink_to(".metadata")
+    (tmp_path / "folder-link").symlink_to("model")
+    assert copyset.upload(tmp_path, f"{run}step-1") == copyset.latest(run) == f"{run}step-1/"
+    assert stored() == {**files, "file-link": b"m", "folder-link/empty": b""}
+
+
+def test_a_last_file_never_stands_beside_the_shards_of_another_save(run, tmp_path, stored):
+    old, new = {".metadata": b"1", "0": b"1", "stale": b"1"}, {".metadata": b"2", "0": b"2"}
+    copyset.upload(save(tmp_path / "old", old), f"{run}step-1/")
+    seen = []
+    copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", gather=lambda own: seen.append(stored()) or own)
+    assert all(files in (old, new) for files in seen if ".metadata" in files)
+    assert {"0": b"2"} in seen and stored() == new
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [
+        lambda folder: (folder / ".metadata").unlink(),
+        lambda folder: (folder / "broken").symlink_to("nothing"),
+        lambda folder: (folder / "loop").symlink_to("."),
+        lambda folder: os.mkfifo(folder / "pipe"),
+        lambda folder: (folder / os.fsdecode(b"\xff")).touch(),
+    ],
+)
+def test_a_doubtful_folder_replaces_nothing(run, tmp_path, spoil):
+    url = copyset.upload(save(tmp_path, {".metadata": b"m", "0": b"0"}), f"{run}step-1/")
+    spoil(tmp_path)
+    with pytest.raises(ValueError):
+        copyset.upload(tmp_path, url)
+    assert copyset.latest(run) == url
+
+
+def test_it_needs_files_and_the_url_of_a_checkpoint(run, tmp_path, stored):
+    with pytest.raises(ValueError, match="no files"):
+        copyset.upload(tmp_path, f"{run}checkpoint-1/")
+    with pytest.raises(copyset.Refused, match="rule"):
+        copyset.upload(save(tmp_path, {"0": b"0"}), run)
+    assert stored() == {}
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+def test_another_writer_prevents_the_last_file(run, tmp_path, stored, s3, bucket, is_local):
+    numbers = count(1)
+
+    def disturb(own):
+        if is_local:
+            save(tmp_path, {str(next(numbers)): b""})
+        else:
+            s3.put_object(Bucket=bucket, Key="run/checkpoint-1/foreign")
+        return own
+
+    with pytest.raises(copyset.Error, match="during the upload"):
+        copyset.upload(save(tmp_path, {"0": b"0"}), f"{run}checkpoint-1/", gather=disturb)
+    assert "_SUCCESS" not in stored()
+
+
+def upload_together(folders, url):
+    """Returns the exception of each rank."""
+    barrier, lists = threading.Barrier(len(folders), timeout=120), [None] * len(folders)
+
+    def upload(rank):
+        def gather(own):
+            lists[rank] = own
+            barrier.wait()
+            joined = sum(lists, [])
+            barrier.wait()
+            return joined
+
+        copyset.upload(folders[rank], url, gather=gather)
+
+    with ThreadPoolExecutor(len(folders)) as pool:
+        return [each.exception() for each in [pool.submit(upload, rank) for rank in range(len(folders))]]
+
+
+def test_several_machines_succeed_or_fail_together(run, tmp_path, stored, s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    first = save(tmp_path / "a", {"0": b"0", "state": b"a"})
+    second = save(tmp_path / "b", {"1": b"1", "state": b"b", "x" * 250 + ("/" + "x" * 250) * 4: b"too long a key"})
+    folders, url = [first, first, second, tmp_path / "none"], f"{run}checkpoint-1/"
+    assert [type(error) for error in upload_together(folders, url)] == [copyset.Refused] * 4
+    assert "_SUCCESS" not in stored()
+    (second / ("x" * 250)).rename(tmp_path / "away")
+    assert upload_together(folders, url) == [None] * 4
+    assert stored() == {"0": b"0", "1": b"1", "state": b"a", "_SUCCESS": b""}
+    assert len(s3.list_object_versions(Bucket=bucket, Prefix="run/checkpoint-1/0")["Versions"]) == 2
+    assert copyset.latest(run) == url
+
+
+def test_a_large_file_survives_broken_connections_in_little_memory(run, tmp_path):
+    store, numbers = urlsplit(os.environ["AWS_ENDPOINT_URL"]), count()
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            left = MIB if next(numbers) < 5 else float("inf")
+            with socket.create_connection((store.hostname, store.port)) as server, suppress(OSError):
+                peers = {server: self.request, self.request: server}
+                while left > 0 and (data := (source := select.select(peers, [], [])[0][0]).recv(2**16)):
+                    peers[source].sendall(data)
+                    left -= len(data)
+
+    os.truncate(save(tmp_path, {"0": b""}) / "0", 300 * MIB)
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever).start()
+        tracemalloc.start()
+        try:
+            endpoint = f"{store.scheme}://127.0.0.1:{relay.server_address[1]}"
+            copyset.upload(tmp_path, f"{run}checkpoint-1/", endpoint_url=endpoint)
+            assert tracemalloc.get_traced_memory()[1] < 280 * MIB
+        finally:
+            tracemalloc.stop()
+            relay.shutdown()
+    assert [(each.state, each.bytes) for each in copyset.checkpoints(run)] == [("complete", 300 * MIB)]
