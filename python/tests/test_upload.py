@@ -99,6 +99,12 @@ def test_another_writer_prevents_the_last_file(run, tmp_path, stored, s3, bucket
     assert "_SUCCESS" not in stored()
 
 
+def test_a_rank_does_not_pass_its_own_files_off_as_the_checkpoint(run, tmp_path, monkeypatch):
+    monkeypatch.setenv("RANK", "8")
+    with pytest.raises(ValueError, match="gather"):
+        copyset.upload(save(tmp_path, {"8": b"8"}), f"{run}checkpoint-1/")
+
+
 def upload_together(folders, url):
     """Returns the exception of each rank."""
     barrier, lists = threading.Barrier(len(folders), timeout=120), [None] * len(folders)

@@ -26,7 +26,7 @@ def upload(
     folder: str | os.PathLike[str],
     url: str,
     *,
-    gather: _Gather = list,
+    gather: _Gather | None = None,
     timeout: float = 60,
     endpoint_url: str | None = None,
     profile: str | None = None,
@@ -41,7 +41,10 @@ def upload(
     """
     name, prefix = parse_folder(url)
     url = f"s3://{name}/{prefix}"
-    group = _Group(gather, url)
+    # Each process would delete the shards of the others, and then declare its own to be the whole checkpoint.
+    if gather is None and os.environ.get("RANK", "0") not in ("0", "-1"):
+        raise ValueError("in a job of several processes, pass `gather`; use gather=list if this one has all the files")
+    group = _Group(gather or list, url)
 
     def own_files() -> dict[str, File]:
         # A machine of a larger job may have had nothing to save.

@@ -4,6 +4,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';
@@ -14,9 +15,14 @@ export const checkpointLs = defineCommand({
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX' }],
   options: endpointOptionNames,
   run: async (call, context) => {
-    const { bucket, key: prefix } = parseS3Location(call.args[0] ?? '');
+    const { bucket, key } = parseS3Location(call.args[0] ?? '');
     using client = await connectS3(call, context, 1);
-    const { found, problems } = await printCheckpoints(client, { bucket, prefix }, context.output);
+    const print = (prefix: string) => printCheckpoints(client, { bucket, prefix }, context.output);
+    const { found, problems } = await print(key).catch((error: unknown) => {
+      // An access key for one run may list `run/`, but not `run`.
+      if (!isDenied(error) || prefixBelow(key) === key) throw error;
+      return print(prefixBelow(key));
+    });
     if (problems > 0) return exitCodes.notMet;
     if (found === 0)
       context.output.note(

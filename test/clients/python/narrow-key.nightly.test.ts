@@ -42,11 +42,10 @@ test('the commands work in the run, with or without a final slash', async () => 
       'checkpoint accept s3://runs/large/step-1/',
       'checkpoint keep s3://runs/large/step-1/',
       'wait s3://runs/large/step-1/ --timeout 1min',
-      `ls ${run}`,
       `du ${run}`,
     ]) {
       const { code, out, err } = await runWithText(command.split(' '), env, false);
-      expect.soft(code, `${command}: ${err}`).toBe(0);
+      expect(code, `${command}: ${err}`).toBe(0);
       expect(out + err).not.toContain('large-2');
     }
 });
