@@ -21,6 +21,9 @@ export type CheckpointLayout = Pick<CheckpointRule, 'pattern' | 'lastFile'>;
 
 export const defaultGraceMs = 10 * 60_000;
 
+/** No rule deletes a checkpoint if one of its files has this tag. */
+export const keepTag = 'copyset-keep';
+
 /** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
 export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly remove: string };
 
@@ -42,6 +45,8 @@ export const keepReasons = {
 
 export type KeepReason = keyof typeof keepReasons;
 
+export type CheckpointFile = { readonly key: string; readonly modifiedAtMs: number };
+
 export type CheckpointInfo = {
   /** `s3://BUCKET/KEY`, with a final slash if the checkpoint is a folder. */
   readonly url: string;
@@ -53,6 +58,9 @@ export type CheckpointInfo = {
   readonly bytes: number;
   /** The time of its newest file. */
   readonly modifiedAtMs: number;
+  /** A checkpoint that is one object is its own last file. */
+  readonly lastFile?: CheckpointFile | undefined;
+  readonly newestOtherFile?: CheckpointFile | undefined;
   /** The sites that are known to have all its objects. The list is empty if the bucket is not replicated. */
   readonly durableIn: readonly string[];
 };

@@ -13,6 +13,7 @@
  */
 import { assert, present } from '../../base/assert.ts';
 import { allDone, eachBounded } from '../../base/async/promises.ts';
+import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import type { Clock } from '../../base/clock.ts';
 import { MiB } from '../../base/units.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
@@ -90,7 +91,7 @@ async function deleteShards(deletion: Deletion, { path, newest }: Checkpoint, ba
   const { kv, bucket, clock, signal } = deletion;
   let hasChanged = false;
   const deleteShard = async (file: File) => {
-    hasChanged ||= file.revision > newest.revision;
+    hasChanged ||= file.revision > newest.revision && !isFolderMarker(file.record);
     if (!hasChanged && !(await deleteFile(deletion, file, basis))) hasChanged = true;
   };
   const limits = { atOnce: removalsAtOnce(bucket.record), maxBytes: MiB, bytesOf: () => 1 };

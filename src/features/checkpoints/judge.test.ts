@@ -4,7 +4,7 @@ import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Scanned } from '../../store/catalog/stored.ts';
-import { type Checkpoint, findLatest, judgeRun, type Run, stateOf } from './judge.ts';
+import { type Checkpoint, findLatest, judgeRun, type Run } from './judge.ts';
 
 type Save = Partial<Checkpoint> & { readonly step: number; readonly atMs: number; readonly revision?: number };
 
@@ -50,16 +50,6 @@ test('a new revision of the higher step does not hide a rollback', async () => {
   expect(findLatest(await judge(run, 1))?.rival?.step).toBe(30);
 });
 
-test.each([
-  ['written later', { atMs: 101, revision: 11 }, 'changed'],
-  ['written later, and replicated in the same commit', { atMs: 101, revision: 10 }, 'changed'],
-  ['moved', { atMs: 99, revision: 11 }, 'complete'],
-  ['written earlier by a node whose clock is ahead', { atMs: 1100, revision: 9 }, 'complete'],
-  ['written much later, before the last file was tagged', { atMs: 60_101, revision: 9 }, 'changed'],
-])('the state of a checkpoint with a shard that was %s', (_, shard, state) => {
-  expect(stateOf({ atMs: 100, revision: 10 }, [shard])).toBe(state);
-});
-
 const mostly = <T>(usual: T, ...others: T[]) =>
   fc.oneof({ weight: 7, arbitrary: fc.constant(usual) }, { weight: 1, arbitrary: fc.constantFrom(...others) });
 
@@ -103,8 +93,10 @@ const durabilities = fc.integer({ min: 130, max: 300 }).map((revision) => {
 function dueByDefinition(all: Checkpoint[], { keep, every }: CheckpointRule, isSafe: (one: Checkpoint) => boolean) {
   const isInverted = (lower: Checkpoint, { step, lastFile }: Checkpoint) =>
     lower.step < step && lastFile !== undefined && lower.newest.atMs > lastFile.record.modifiedAtMs;
+  const areTwins = (one: Checkpoint, two: Checkpoint) =>
+    one.step === two.step && [one, two].every(({ state, bytes }) => state !== 'incomplete' || bytes > 0);
   const undisputed = all.filter(
-    (one) => !all.some((two) => one !== two && (one.step === two.step || isInverted(one, two) || isInverted(two, one))),
+    (one) => !all.some((two) => one !== two && (areTwins(one, two) || isInverted(one, two) || isInverted(two, one))),
   );
   const successorsOf = (old: Checkpoint) =>
     undisputed

@@ -13,7 +13,7 @@
 import { assert, present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import type { CheckpointRule, CheckpointState, KeepReason } from '../../base/checkpoints/contract.ts';
+import type { CheckpointFile, CheckpointRule, CheckpointState, KeepReason } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
@@ -38,6 +38,7 @@ export type Checkpoint = {
   readonly state: CheckpointState;
   readonly bytes: number;
   readonly lastFile?: LastFile | undefined;
+  readonly newestOtherFile?: CheckpointFile | undefined;
   /** The greatest time and the greatest revision among its objects, uploads and parts. */
   readonly newest: Write;
   /** Whether one of its files has the tag `copyset-keep`. Any file counts, because rules can change the last one. */
@@ -72,21 +73,12 @@ const maxComparisons = 4_000_000;
 type Judging = CallOptions & { readonly clock: Pick<Clock, 'monotonicMs'> };
 type Effort = Judging & { readonly steps: Steps; comparisons: number };
 
-/** Tags and moves give a last file a new revision. So a file that is this much newer counts with any revision. */
-const clearlyNewerMs = 60_000;
-
 export function writeOf({ record, revision }: { record: { modifiedAtMs: number }; revision: Revision }): Write {
   return { atMs: record.modifiedAtMs, revision };
 }
 
 function isLater(one: Write, other: Write): boolean {
   return one.atMs > other.atMs && one.revision >= other.revision;
-}
-
-/** Returns the state of a folder, given its last file and all its files. */
-export function stateOf(last: Write | undefined, files: readonly Write[]): CheckpointState {
-  if (last === undefined) return 'incomplete';
-  return files.some((file) => isLater(file, last) || file.atMs > last.atMs + clearlyNewerMs) ? 'changed' : 'complete';
 }
 
 /** Returns one verdict for each checkpoint, by ascending step. Throws `request.too_large` if that takes too long. */
@@ -140,16 +132,20 @@ async function judgeSeries({ rule, checkpoints }: Series, isSafe: IsSafe, effort
 /** One sweep finds the higher checkpoint of each conflicting pair, and one the lower. */
 function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
   const conflicting = new Set<Checkpoint>();
+  // A killed job may leave only an open upload, and its successor may give the same step another name.
+  const stored = ascending.filter(({ lastFile, bytes }) => lastFile !== undefined || bytes > 0);
+  for (const [index, checkpoint] of stored.entries())
+    if ([stored[index - 1]?.step, stored[index + 1]?.step].includes(checkpoint.step)) conflicting.add(checkpoint);
+  const steps = [...Map.groupBy(ascending, ({ step }) => step).values()];
   let newestBelowMs = 0;
-  for (const [index, checkpoint] of ascending.entries()) {
-    const hasTwin = [ascending[index - 1]?.step, ascending[index + 1]?.step].includes(checkpoint.step);
-    if (hasTwin || newestBelowMs > finishedAtMs(checkpoint)) conflicting.add(checkpoint);
-    newestBelowMs = Math.max(newestBelowMs, checkpoint.newest.atMs);
+  for (const equals of steps) {
+    for (const each of equals) if (newestBelowMs > finishedAtMs(each)) conflicting.add(each);
+    for (const each of equals) newestBelowMs = Math.max(newestBelowMs, each.newest.atMs);
   }
   let oldestAboveMs = Number.POSITIVE_INFINITY;
-  for (const checkpoint of ascending.toReversed()) {
-    if (checkpoint.newest.atMs > oldestAboveMs) conflicting.add(checkpoint);
-    oldestAboveMs = Math.min(oldestAboveMs, finishedAtMs(checkpoint));
+  for (const equals of steps.toReversed()) {
+    for (const each of equals) if (each.newest.atMs > oldestAboveMs) conflicting.add(each);
+    for (const each of equals) oldestAboveMs = Math.min(oldestAboveMs, finishedAtMs(each));
   }
   return conflicting;
 }

@@ -87,6 +87,11 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
       state: checkpoint.state,
       bytes: checkpoint.bytes,
       modifiedAtMs: checkpoint.newest.atMs,
+      lastFile: checkpoint.lastFile && {
+        key: checkpoint.lastFile.record.key,
+        modifiedAtMs: checkpoint.lastFile.record.modifiedAtMs,
+      },
+      newestOtherFile: checkpoint.newestOtherFile,
       durableIn: durableIn(checkpoint),
     }),
   };

@@ -4,7 +4,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
-import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
+import { type CheckpointFile, type CheckpointRule, keepTag } from '../../base/checkpoints/contract.ts';
+import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import {
   matchesRun,
   matchKey,
@@ -23,7 +24,7 @@ import { type UploadRecord, uploadCodec, uploadsIn } from '../../store/catalog/r
 import { type VersionRecord, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import { type KeyRange, type Scanned, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { type Checkpoint, type LastFile, type Run, type Series, stateOf, type Write, writeOf } from './judge.ts';
+import { type Checkpoint, type LastFile, type Run, type Series, type Write, writeOf } from './judge.ts';
 
 type Reading = CallOptions & { readonly clock: Clock };
 type Scan = CallOptions & { readonly steps: Steps };
@@ -133,17 +134,18 @@ type Layout = Pick<RunOptions, 'nowMs' | 'only'> & {
 };
 
 type Draft = PatternMatch & {
-  readonly writes: Write[];
+  writes: number;
   bytes: number;
   newest: Write;
   lastFile?: LastFile;
+  newestOtherFile?: CheckpointFile;
   isUndone?: boolean;
   isTagged?: boolean;
   isLocked: boolean;
   isNested: boolean;
 };
 
-/** Takes all uploads, and then the objects in the order of their keys. It forgets the files of finished checkpoints. */
+/** Takes all uploads, and then the objects in the order of their keys. */
 class Tally {
   readonly #layout: Layout;
   readonly #drafts = new Map<string, Draft>();
@@ -162,14 +164,20 @@ class Tally {
   addObject(file: Scanned<VersionRecord>): void {
     const { rule, nowMs } = this.#layout;
     const { key, bytes, lock, stamp, site, modifiedAtMs, undoOf } = file.record;
-    const draft = this.#add(key, [writeOf(file)]);
+    const isMarker = isFolderMarker(file.record);
+    // A marker is no write, but its tag or lock keeps the checkpoint.
+    const draft = this.#add(key, isMarker ? [] : [writeOf(file)]);
     if (draft === undefined) return;
     if (this.#current !== undefined && this.#current !== draft) this.#finish(this.#current);
     this.#current = draft;
     draft.bytes += bytes;
-    draft.isTagged ||= file.record.tags?.['copyset-keep'] !== undefined;
+    draft.isTagged ||= file.record.tags?.[keepTag] !== undefined;
     draft.isLocked ||= protectionOf(lock, { nowMs }) !== undefined;
-    if (key !== `${draft.path}${rule.lastFile ?? ''}`) return;
+    if (isMarker) return;
+    if (key !== `${draft.path}${rule.lastFile ?? ''}`) {
+      if (modifiedAtMs >= (draft.newestOtherFile?.modifiedAtMs ?? 0)) draft.newestOtherFile = { key, modifiedAtMs };
+      return;
+    }
     draft.lastFile = { revision: file.revision, record: { key, stamp, site, modifiedAtMs } };
     draft.isUndone = undoOf !== undefined;
   }
@@ -186,14 +194,14 @@ class Tally {
     if (match === undefined || (only !== undefined && match.path !== only)) return undefined;
     const draft = this.#drafts.get(match.path) ?? {
       ...match,
-      writes: [],
+      writes: 0,
       newest: { atMs: 0, revision: 0 },
       bytes: 0,
       isLocked: false,
       isNested: false,
     };
     this.#drafts.set(match.path, draft);
-    draft.writes.push(...writes);
+    draft.writes += writes.length;
     draft.newest = writes.reduce(newestOf, draft.newest);
     draft.isNested ||= nesting.some((other) => matchKey(other, key, segments) !== undefined);
     this.#heldWrites += writes.length;
@@ -203,13 +211,16 @@ class Tally {
   }
 
   #finish({ writes, isUndone, ...draft }: Draft): void {
-    const { isFolder } = this.#layout.pattern;
-    // An object is replaced at once, so an open upload does not change a checkpoint that is one object.
-    const state = stateOf(draft.lastFile && writeOf(draft.lastFile), isFolder ? writes : []);
-    // An undo may bring back a last file without all the shards that belonged to it.
-    this.#finished.push({ ...draft, state: isFolder && isUndone ? 'changed' : state });
     this.#drafts.delete(draft.path);
-    this.#heldWrites -= writes.length;
+    this.#heldWrites -= writes;
+    if (writes === 0) return;
+    const { lastFile, newest } = draft;
+    let state: Checkpoint['state'] = lastFile === undefined ? 'incomplete' : 'complete';
+    // An object is replaced at once, so only a folder can be changed. Revisions do not count, because tags, locks and
+    // moves alter them. An undo may bring back a last file without all the shards that belonged to it.
+    if (lastFile && this.#layout.pattern.isFolder && (isUndone || newest.atMs > lastFile.record.modifiedAtMs))
+      state = 'changed';
+    this.#finished.push({ ...draft, state });
   }
 }
 

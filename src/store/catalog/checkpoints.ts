@@ -13,6 +13,8 @@ import type { Kv } from '../kv/kv.ts';
 import { findCurrent } from './find-version.ts';
 import { listKeys } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
+import { partCodec, partsOf } from './records/part.ts';
+import { uploadCodec, uploadsIn } from './records/upload.ts';
 
 /** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
 const maxRules = 100;
@@ -73,6 +75,7 @@ type Search = CallOptions & { readonly kv: Kv; readonly bucket: BucketRecord; re
 /** These bounds limit the cost of a write. Beyond them, only the clocks order the files. */
 const maxPages = 20;
 const keysPerPage = 1000;
+const maxUploads = 16;
 const maxHigherSteps = 16;
 const maxMatchingRules = 4;
 
@@ -95,7 +98,7 @@ export function* matchRules({ checkpointRules }: BucketRecord, key: string) {
  * clock may be set back. So a new file of a checkpoint is dated later than its node's clock says if that is needed:
  *
  * - A shard follows its folder's last file. A half-overwritten checkpoint would otherwise count as complete.
- * - A last file does not precede its shards. A whole checkpoint would otherwise count as changed.
+ * - A last file does not precede its shards or abandoned uploads. A whole checkpoint would otherwise count as changed.
  * - A last file follows those of higher steps. A step that was rolled back would otherwise supersede it.
  *
  * Dates reach the other sites unchanged. Concurrent writes have no order, so no commit expects what is read here.
@@ -109,6 +112,14 @@ export async function earliestDateMs(kv: Kv, bucket: BucketRecord, key: string, 
     if (dates.length === maxMatchingRules) break;
   }
   return Math.max(0, ...dates);
+}
+
+/** Like `earliestDateMs`, for the start of an upload or for a part. Both follow the last file, as a shard does. */
+export async function earliestUploadDateMs(kv: Kv, bucket: BucketRecord, key: string, { signal }: CallOptions) {
+  let dateMs = 0;
+  for (const { rule, match } of matchRules(bucket, key).take(maxMatchingRules))
+    if (patternOf(rule).isFolder) dateMs = Math.max(dateMs, await afterLastFileMs({ kv, bucket, rule, signal }, match));
+  return dateMs;
 }
 
 function lastFileOf({ lastFile = '' }: CheckpointRule, { path }: PatternMatch): string {
@@ -133,9 +144,23 @@ async function* pagesBelow({ kv, bucket, signal }: Search, prefix: string, delim
 
 async function newestShardMs(search: Search, { path }: PatternMatch): Promise<number> {
   if (!patternOf(search.rule).isFolder) return 0;
-  let newestMs = 0;
+  let newestMs = await newestUploadMs(search, path);
   for await (const { versions } of pagesBelow(search, path, ''))
     newestMs = Math.max(newestMs, ...versions.map(({ modifiedAtMs }) => modifiedAtMs));
+  return newestMs;
+}
+
+const partDateDecoder = partCodec.only('modifiedAtMs');
+
+async function newestUploadMs({ kv, bucket, signal }: Search, folder: string): Promise<number> {
+  let newestMs = 0;
+  const uploads = await kv.range({ ...uploadsIn(bucket.id, folder), limit: maxUploads }, { signal });
+  for (const upload of uploads.entries) {
+    const { id, startedAtMs } = uploadCodec.decode(upload.value);
+    const parts = await kv.range({ ...partsOf(id), limit: keysPerPage }, { signal });
+    const dates = parts.entries.map(({ value }) => partDateDecoder.decode(value).modifiedAtMs);
+    newestMs = Math.max(newestMs, startedAtMs, ...dates);
+  }
   return newestMs;
 }
 

@@ -4,6 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId, type UploadId } from '../../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { earliestUploadDateMs } from '../catalog/checkpoints.ts';
 import { planFences } from '../catalog/fences.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { putPart, removeUpload } from '../catalog/parts.ts';
@@ -38,7 +39,6 @@ export async function createUpload(
   const upload = {
     id: newId<UploadId>(context.random),
     key: path.key,
-    startedAtMs: context.stamps.next().modifiedAtMs,
     ...headersOf(request.headers),
     tags: request.tags,
     acl: request.acl,
@@ -58,10 +58,15 @@ export async function createUpload(
     checkLock(context, bucket.record, request);
     const asked = chooseEncryption(bucket.record, request.encryption);
     const encryption = asked && (await wrapContentKey(context, asked, options)).record;
-    const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
+    const startedAtMs = await dateOfWrite(context, bucket.record, path.key, options);
+    const record = { ...upload, startedAtMs, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
     if (await addUpload(context.kv, bucket, record, options)) return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
+}
+
+async function dateOfWrite({ kv, stamps }: ObjectContext, bucket: BucketRecord, key: string, call: CallOptions) {
+  return Math.max(await earliestUploadDateMs(kv, bucket, key, call), stamps.next().modifiedAtMs);
 }
 
 export type PartPath = UploadPath & { readonly number: number };
@@ -128,7 +133,7 @@ export async function recordPart(
       const checksum = kind === undefined ? written.checksum : await checksumOfContent(context, stored, kind, call);
       const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
       const { kv, stamps } = context;
-      const { modifiedAtMs } = stamps.next();
+      const modifiedAtMs = await dateOfWrite(context, bucket.record, path.key, call);
       const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, ...content };
       const committing = { ...call, contents: [content] };
       await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), committing);

@@ -1,0 +1,7 @@
+/**
+ * Whether an object only stands for a folder. It is then no file of a checkpoint. PyArrow writes `NAME/` again after
+ * each move or delete in the folder, and Hadoop's clients write `NAME_$folder$`.
+ */
+export function isFolderMarker({ key, bytes }: { readonly key: string; readonly bytes: number }): boolean {
+  return bytes === 0 && (key.endsWith('/') || key.endsWith('_$folder$'));
+}
