@@ -26,6 +26,7 @@ import { bench } from './commands/bench.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
+import { checkpointAccept, checkpointKeep } from './commands/checkpoint-marks.ts';
 import { checkpointRule } from './commands/checkpoint-rule.ts';
 import { checkpointLatest, checkpointLs } from './commands/checkpoints.ts';
 import { clockConfirm } from './commands/clock.ts';
@@ -75,6 +76,8 @@ export const commands: readonly Command[] = [
   checkpointRule,
   checkpointLs,
   checkpointLatest,
+  checkpointKeep,
+  checkpointAccept,
   ...keyCommands,
   ...roleCommands,
   ...s3Commands,

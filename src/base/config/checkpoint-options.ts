@@ -15,4 +15,5 @@ export const checkpointOptions = {
   },
   graceMs: option(duration(0, 30 * day), defaultGraceMs, 'how long a superseded checkpoint stays for its readers'),
   off: option(switchValue, false, 'remove the rule; other rules still apply'),
+  keepOff: { ...option(switchValue, false, 'remove the mark from all files of the checkpoint'), flag: 'off' },
 };

@@ -157,6 +157,17 @@ type S3DeleteOptions = S3VersionOptions & {
 /** With `atHome`, a replica passes the question on to the bucket's home. */
 export type S3SiteOptions = CallOptions & { readonly atHome?: boolean };
 
+/** Writes an object again with its tags and encryption, and with the lock and the ACL that the access key may read. */
+export type S3Rewrite = {
+  readonly metadata: Readonly<Record<string, string>>;
+  /** The time by the store's clock, in whole seconds. */
+  readonly answeredAtMs: number;
+  /** Rejects if the access key lacks a permission for `write`. Changes nothing. */
+  check(): Promise<void>;
+  /** Rejects with `precondition_failed` or `not_found` if the object has other content by now, or is gone. */
+  write(metadata: Readonly<Record<string, string>>): Promise<void>;
+};
+
 export type S3Client = CheckpointCalls<S3SiteOptions> & {
   listBuckets(options?: CallOptions): Promise<readonly S3Bucket[]>;
   createBucket(bucket: string, options?: CallOptions): Promise<void>;
@@ -178,6 +189,8 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
   checkpointLayouts(bucket: string, prefix: string, options?: CallOptions): Promise<readonly CheckpointLayout[]>;
   /** Stores or removes one checkpoint rule. Removing a rule that does not exist is not an error. */
   changeCheckpointRules(bucket: string, change: CheckpointRuleChange, options?: CallOptions): Promise<void>;
+  /** Prepares to give an object of a Copyset store a new date. */
+  prepareRewrite(path: S3Path, options?: CallOptions): Promise<S3Rewrite>;
 
   /** Returns the ETag. */
   put(path: S3Path, body: S3Body, options?: S3PutOptions): Promise<string>;

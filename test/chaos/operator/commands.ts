@@ -204,6 +204,8 @@ export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
     'rm',
     'du',
     'wait',
+    'checkpoint keep',
+    'checkpoint accept',
     'lock',
     'lock ls',
     'import',

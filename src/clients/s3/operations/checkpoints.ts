@@ -7,6 +7,7 @@ import { MiB } from '../../../base/units.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';
+import { prepareRewrite } from './rewrite.ts';
 
 const maxReplyBytes = 64 * MiB;
 const onRules = { 'copyset-checkpoint-rules': '' };
@@ -43,6 +44,7 @@ export function checkpointOperations(sender: RequestSender) {
     },
     latestCheckpoint: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'latest' }, options),
     checkpointProgress: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'one' }, options),
+    prepareRewrite: ({ bucket, key }, options) => prepareRewrite(sender, { bucket, key }, options),
   } satisfies Partial<S3Client>;
 }
 
