@@ -69,9 +69,10 @@ export async function connectForeignS3(
   credentials: string | undefined,
   use: ConnectionUse,
 ): Promise<Connection> {
-  const { readCredentials } = await import('../clients/s3/location.ts');
-  const keys = credentials === undefined ? {} : { credentials: await readCredentials(credentials) };
-  return open({ endpoint, ...keys }, use);
+  if (credentials === undefined) return open({ endpoint }, use);
+  const { readProfile } = await import('../clients/s3/location.ts');
+  const renewCredentials = async () => (await readProfile(credentials)).credentials;
+  return open({ endpoint, ...(await readProfile(credentials)), renewCredentials }, use);
 }
 
 /**

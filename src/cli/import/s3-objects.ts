@@ -2,7 +2,7 @@
  * Lists and reads the objects of a bucket, including all versions. An import uses this code to read its source and to
  * list its target.
  */
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3ListedObject } from '../../clients/s3/client.ts';
 import { partsOf } from '../../clients/transfer/checksums.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
@@ -17,6 +17,12 @@ import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts
 
 export type Versioning = 'never' | 'Enabled' | 'Suspended';
 
+type SourceOptions = {
+  readonly versioning: Versioning | undefined;
+  readonly hasMd5Etags: boolean;
+  readonly withoutTags?: boolean;
+};
+
 /**
  * Opens a bucket or prefix as the source of an import. `versioning` is undefined if the access key may not read that
  * setting. In that case, as with `never`, only the current versions are read.
@@ -24,7 +30,7 @@ export type Versioning = 'never' | 'Enabled' | 'Suspended';
 export function openS3Source(
   client: S3Client & { readonly endpoint: string },
   { bucket, key }: S3Location,
-  { versioning, hasMd5Etags }: { readonly versioning: Versioning | undefined; readonly hasMd5Etags: boolean },
+  { versioning, hasMd5Etags, withoutTags }: SourceOptions,
 ): ImportSource {
   const prefix = prefixBelow(key);
   const pathOf = (name: string) => ({ bucket, key: prefix + name });
@@ -33,6 +39,7 @@ export function openS3Source(
   // A server without versioning may not know the version id parameter.
   const optionOf = ({ versionId }: Pick<SourceVersion, 'versionId'>) => (hasVersions ? { versionId } : {});
   const tagsOf = async (name: string, version: SourceVersion) => {
+    if (withoutTags) return undefined;
     const tags = await client.getTags(pathOf(name), optionOf(version)).catch(unlessDenied).catch(rethrow);
     if (tags === undefined) denied.add('tags of objects');
     return tags;
@@ -44,7 +51,15 @@ export function openS3Source(
     server: normalEndpoint(client.endpoint),
     urlOf: (name) => printS3Location(pathOf(name)),
     objects: () => (hasVersions ? objectsWithVersions(client, bucket, prefix) : currentObjects(client, bucket, prefix)),
-    has: (name, versionId) => client.head(pathOf(name), optionOf({ versionId })).then(() => true, unlessAbsent),
+    has: (name, versionId) =>
+      client.head(pathOf(name), optionOf({ versionId })).then(
+        () => true,
+        async (error: unknown) => {
+          if (!hasVersions || !isCopysetError(error, 'request.invalid')) return unlessAbsent(error);
+          // Some services answer 400 for a missing version. Amazon does so for an expired token, whatever is asked.
+          return await client.head(pathOf(name)).then(() => false, unlessAbsent);
+        },
+      ),
     describe: async (name, version) => {
       const [{ etag, headers, checksum }, tags = {}] = await Promise.all([
         client.head(pathOf(name), { ...optionOf(version), withChecksum: true }).catch(rethrow),
@@ -57,8 +72,14 @@ export function openS3Source(
     partsOf: (name, version) => partsOf(client, pathOf(name), version, optionOf(version)).catch(rethrow),
     read: async function* (name, version, range) {
       if (version.bytes === 0) return;
-      const options = { ...optionOf(version), ifMatch: version.etag, range };
-      yield* (await client.get(pathOf(name), options).catch(rethrow)).chunks;
+      const refusal = new AbortController();
+      const options = { ...optionOf(version), ifMatch: version.etag, range, signal: refusal.signal };
+      const { info, from, chunks } = await client.get(pathOf(name), options).catch(rethrow);
+      // Some services and proxies ignore If-Match.
+      if (info.etag === version.etag && from === range.from) return yield* chunks;
+      refusal.abort();
+      if (from === range.from) throw sourceChanged();
+      throw new CopysetError('unsupported', 'the source returned another range than the requested one');
     },
   };
 }
@@ -69,11 +90,8 @@ function rethrow(error: unknown): never {
   throw sourceChanged(error);
 }
 
-/**
- * Returns false if the error means that the version does not exist. Some services report that as an invalid request.
- */
 function unlessAbsent(error: unknown): false {
-  if (!isCopysetError(error, 'not_found', 'request.invalid')) throw error;
+  if (!isCopysetError(error, 'not_found')) throw error;
   return false;
 }
 

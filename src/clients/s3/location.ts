@@ -49,7 +49,7 @@ export async function openS3Url(url: string, settings: Pick<S3ClientOptions, 'us
   const client = openS3Client({
     ...settings,
     endpoint,
-    credentials: await readCredentials(credentials),
+    credentials: (await readProfile(credentials)).credentials,
     ...(region === undefined ? {} : { region }),
     ...(ca === undefined ? {} : { trustedAuthorities: await readText(ca) }),
     clock: systemClock,
@@ -64,13 +64,17 @@ export function parseS3Url(text: string): URL {
   throw new CopysetError('request.invalid', `${text} is not a valid URL`);
 }
 
-/** Reads the first profile from a file in the format of `~/.aws/credentials`. */
-export async function readCredentials(file: string): Promise<S3Credentials> {
-  const text = await readText(file);
-  const [accessKeyId, secretAccessKey] = ['aws_access_key_id', 'aws_secret_access_key'].map(
-    (name) => new RegExp(`^\\s*${name}\\s*=\\s*(\\S+)`, 'm').exec(text)?.[1],
-  );
-  if (accessKeyId !== undefined && secretAccessKey !== undefined) return { accessKeyId, secretAccessKey };
+/** Reads the first profile that has a key from a file in the format of `~/.aws/credentials`. */
+export async function readProfile(file: string): Promise<{ credentials: S3Credentials; region?: string }> {
+  const names = ['aws_access_key_id', 'aws_secret_access_key', 'aws_session_token', 'region'];
+  for (const profile of (await readText(file)).split(/^\s*\[/m)) {
+    const [accessKeyId, secretAccessKey, sessionToken, region] = names.map(
+      (name) => new RegExp(`^\\s*${name}\\s*=[ \\t]*(\\S+)`, 'm').exec(profile)?.[1],
+    );
+    if (accessKeyId === undefined || secretAccessKey === undefined) continue;
+    const credentials = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
+    return { credentials, ...(region && { region }) };
+  }
   throw new CopysetError('request.invalid', `${file} must contain aws_access_key_id and aws_secret_access_key`);
 }
 

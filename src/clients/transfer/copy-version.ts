@@ -1,17 +1,19 @@
 /**
  * Copies one version and verifies it before it becomes visible. The target returns the MD5 of each part that it
  * received, and these MD5s must combine to the source's ETag. If that ETag is not based on MD5, for example because the
- * object is encrypted, the source is read a second time and both reads must return the same content.
+ * object is encrypted, the content must have the checksum that the source has stored. Failing that too, the source is
+ * read a second time and both reads must return the same content.
  *
  * A multipart object is copied with the same part boundaries, so its ETag stays the same. Such a copy resumes after an
  * interruption. If the source has stored a checksum, the copy includes it, so that the target verifies and stores it.
  */
 
 import { createHash, type Hash } from 'node:crypto';
-import { type ChecksumKind, isCombinable } from '../../base/checksum.ts';
+import { equalBytes } from '../../base/bytes.ts';
+import { type ChecksumKind, combineChecksums, compositeChecksum, isCombinable, startChecksum } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
-import { checksumOf, isMd5, type ObjectPart } from './checksums.ts';
+import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
 import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
 import { withFence } from './upload-states.ts';
@@ -31,6 +33,9 @@ export type VersionCopy = {
   readonly target: S3Path;
   readonly origin: Origin;
   readonly condition: S3Condition;
+  /** A cache never reads the source twice just to store its checksum. */
+  readonly isCache?: boolean;
+  readonly onSecondRead?: (bytes: number) => void;
 };
 
 export type Copied = { readonly etag: string; readonly resumedBytes: number };
@@ -67,7 +72,7 @@ async function putWhole(
   const { version, target, condition } = copy;
   let sent = '';
   const open = () =>
-    verifiedContent(copy, (md5) => {
+    verifiedContent({ ...copy, checksum: object.checksum }, (md5) => {
       sent = md5;
     });
   const etag = await client.put(target, { bytes: version.bytes, open }, { ...object, ...condition });
@@ -75,36 +80,43 @@ async function putWhole(
   return etag;
 }
 
-export type Content = Pick<VersionCopy, 'source' | 'name' | 'version'>;
+export type Content = Pick<VersionCopy, 'source' | 'name' | 'version' | 'onSecondRead'>;
+
+/** `checksum` is the one that the source has stored for the version. */
+type CheckedContent = Content & Partial<WithChecksum>;
 
 /**
  * Yields the content of a version. Throws before the last piece if the content fails verification against the source.
  */
-export function verifiedContent(content: Content, onMd5: (md5: string) => void): AsyncIterable<Uint8Array> {
+export function verifiedContent(content: CheckedContent, onMd5: (md5: string) => void): AsyncIterable<Uint8Array> {
   const range = { from: 0, to: content.version.bytes };
-  return readAndHash(content, range, async (md5) => {
+  return readAndHash(content, range, async (md5, checksum) => {
     onMd5(md5);
-    if (md5 !== content.version.etag) await expectSameContent(content, [range], [md5]);
+    if (md5 === content.version.etag || isSameChecksum(checksum, content.checksum)) return;
+    await expectSameContent(content, [range], [md5]);
   });
 }
 
 /**
- * Yields a range of a version and computes its MD5. Calls `check` before the last piece, so that a request with wrong
- * content never completes.
+ * Yields a range of a version, and computes its MD5 and a checksum of the source's kind. Calls `check` before the last
+ * piece, so that a request with wrong content never completes.
  */
 async function* readAndHash(
-  { source, name, version }: Content,
+  { source, name, version, checksum }: CheckedContent,
   range: ByteRange,
-  check: (md5: string) => Promise<void>,
+  check: (md5: string, checksum: S3Checksum | undefined) => Promise<void>,
 ): AsyncGenerator<Uint8Array> {
   const hash = createHash('md5');
+  const kind = source.verifiesReads ? undefined : checksum?.kind;
+  const hasher = kind && (await startChecksum(kind));
   let last: Uint8Array | undefined;
   for await (const piece of source.read(name, version, range)) {
     if (last !== undefined) yield last;
     hash.update(piece);
+    hasher?.update(piece);
     last = piece;
   }
-  await check(hash.digest('hex'));
+  await check(hash.digest('hex'), kind && hasher && { kind, digest: hasher.digest() });
   if (last !== undefined) yield last;
 }
 
@@ -112,17 +124,23 @@ type Parts = WithChecksum & { readonly object: S3NewObject; readonly parts: read
 
 async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<Copied> {
   const { client, states } = context;
-  const { upload, uploaded, checksum } = await beginOrResume(copy, wanted, context);
+  // The source's checksum of a part is used only if the object has a composite checksum.
+  const storedOf = (part: ObjectPart) => (wanted.checksum?.parts === undefined ? undefined : part.checksum);
+  const isCostly = wanted.parts.some((part) => !storedOf(part) && part.to - part.from > maxBufferedBytes);
+  const announced = copy.isCache && isCostly ? { ...wanted, checksum: undefined } : wanted;
+  const { upload, uploaded, checksum } = await beginOrResume(copy, announced, context);
+  const actual = wanted.parts.map((_, at) => uploaded.get(at + 1)?.checksum);
   const send: SendPart<ObjectPart> = async (number, range) => {
     const known = uploaded.get(number);
     if (known !== undefined && isMd5(known.etag)) return { ...known, isResumed: true };
-    // The source's checksum of a part is used only if the object has a composite checksum.
-    const stored = checksum?.parts === undefined ? undefined : range.checksum;
-    return copyPart(copy, { upload, number, range, kind: checksum?.kind, stored }, context);
+    const part = { upload, number, range, kind: checksum?.kind, stored: checksum && storedOf(range) };
+    const sent = await copyPart({ ...copy, checksum: wanted.checksum }, part, context);
+    actual[number - 1] = sent.actual;
+    return sent;
   };
   const { parts, resumedBytes } = await uploadParts(wanted.parts, send, context);
   const etags = parts.map(({ etag }) => etag);
-  if (multipartEtag(etags) !== copy.version.etag) {
+  if (multipartEtag(etags) !== copy.version.etag && !(await hasChecksumOfSource(wanted, actual))) {
     await expectSameContent(copy, wanted.parts, etags).catch(async (error: unknown) => {
       await abandonUpload(upload, context);
       throw error;
@@ -133,6 +151,19 @@ async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferCont
   await states.forget(stateName(copy, context));
   // Some releases of Ceph answer with an empty ETag.
   return { etag: etag || multipartEtag(etags), resumedBytes };
+}
+
+/** Whether the checksums of the bytes that were sent combine to the checksum that the source has stored. */
+async function hasChecksumOfSource({ parts, checksum }: Parts, actual: readonly (S3Checksum | undefined)[]) {
+  if (checksum === undefined) return false;
+  const { kind, digest } = checksum;
+  const pieces = parts.flatMap(({ from, to }, at) =>
+    actual[at]?.kind === kind ? { bytes: to - from, digest: actual[at].digest } : [],
+  );
+  if (pieces.length < parts.length) return false;
+  if (checksum.parts === undefined) return isCombinable(kind) && equalBytes(combineChecksums(kind, pieces), digest);
+  const digests = pieces.map((piece) => piece.digest);
+  return equalBytes(await compositeChecksum(kind, digests), digest);
 }
 
 type Part = {
@@ -150,19 +181,22 @@ type Part = {
  */
 const maxBufferedBytes = 32 * 2 ** 20;
 
-async function copyPart(copy: VersionCopy, { upload, number, range, kind, stored }: Part, { client }: TransferContext) {
+async function copyPart(copy: CheckedContent, { upload, number, range, kind, stored }: Part, { client }: TransferContext) {
   const bytes = range.to - range.from;
   let sent = '';
+  let actual: S3Checksum | undefined;
   const open = () =>
-    readAndHash(copy, range, async (md5) => {
+    readAndHash(copy, range, async (md5, checksum) => {
+      actual = checksum;
       sent = md5;
     });
   const isUnknown = kind !== undefined && stored === undefined;
   const buffered = isUnknown && bytes <= maxBufferedBytes ? await Array.fromAsync(open()) : undefined;
-  const checksum = isUnknown ? await checksumOf(kind, buffered ?? open()) : stored;
+  const checksum = isUnknown ? (actual ?? (await checksumOf(kind, buffered ?? open()))) : stored;
+  if (isUnknown && buffered === undefined) copy.onSecondRead?.(bytes);
   const etag = await client.uploadPart(upload, number, buffered ?? { bytes, open }, { checksum });
   if (etag !== sent) throw changedOnTheWay(copy);
-  return { etag, checksum };
+  return { etag, checksum, actual };
 }
 
 /** An upload that was started or resumed. `checksum` is undefined if the upload uses no checksum. */
@@ -214,7 +248,7 @@ function multipartEtag(md5s: readonly string[]): string {
 
 /** Reads the ranges from the source a second time, and throws unless they have the given MD5s. */
 export async function expectSameContent(
-  { source, name, version }: Content,
+  { source, name, version, onSecondRead }: Content,
   ranges: readonly ByteRange[],
   md5s: readonly string[],
 ): Promise<void> {
@@ -222,12 +256,13 @@ export async function expectSameContent(
   for (const [at, range] of ranges.entries()) {
     const hash: Hash = createHash('md5');
     for await (const piece of source.read(name, version, range)) hash.update(piece);
+    onSecondRead?.(range.to - range.from);
     if (hash.digest('hex') === md5s[at]) continue;
     const message = `two reads of ${source.urlOf(name)} returned different content`;
     throw new CopysetError('request.digest_mismatch', message);
   }
 }
 
-function changedOnTheWay({ source, name }: VersionCopy): CopysetError {
+function changedOnTheWay({ source, name }: Content): CopysetError {
   return new CopysetError('request.digest_mismatch', `the target received other bytes than ${source.urlOf(name)} has`);
 }

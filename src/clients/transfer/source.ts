@@ -73,6 +73,7 @@ export type VersionSource = SourceNames &
  */
 const field = 'copyset-source';
 const maxMetadataBytes = 2048;
+const maxTagBytes = 256;
 
 /** Identifies the source version from which an object was imported. It is empty if another client wrote the object. */
 export type Origin = string;
@@ -86,16 +87,27 @@ export function originOf({ modifiedAtMs, versionId, etag }: SourceVersion, targe
 
 /**
  * Adds the origin field to an object's metadata. The field is omitted if it would exceed S3's limit for metadata, and
- * the object is then recognized by its ETag.
+ * the object is then recognized by its ETag. That is not enough to refresh or delete it, so a cache uses a tag instead.
  */
 export function withOrigin(
   { headers = {}, tags = {} }: S3NewObject,
-  copy: Ends & { readonly origin: Origin; readonly version: SourceVersion },
+  copy: Ends & { readonly origin: Origin; readonly version: SourceVersion; readonly isCache?: boolean },
 ): S3NewObject {
   const digests = `check=${checkOf(copy, copy.version.bytes)} server=${shortDigest(copy.source.server)}`;
   const metadata = { ...headers.metadata, [field]: `${copy.origin} ${digests}` };
-  const bytes = Object.entries(metadata).reduce((sum, pair) => sum + utf8(pair.join('')).byteLength, 0);
-  return { tags, headers: bytes > maxMetadataBytes ? headers : { ...headers, metadata } };
+  if (bytesOf(metadata) <= maxMetadataBytes) return { tags, headers: { ...headers, metadata } };
+  return { tags: copy.isCache ? { [field]: metadata[field] } : tags, headers };
+}
+
+function bytesOf(metadata: Readonly<Record<string, string>> = {}): number {
+  return Object.entries(metadata).reduce((sum, pair) => sum + utf8(pair.join('')).byteLength, 0);
+}
+
+/** Prepares an object of a cache for `readOrigin`. Its tags are read only if its metadata is nearly full. */
+export async function withOriginFromTag(object: S3ObjectInfo, readTags: () => Promise<S3Tags>): Promise<S3ObjectInfo> {
+  const { metadata } = object.headers;
+  if (bytesOf(metadata) + field.length + maxTagBytes <= maxMetadataBytes) return object;
+  return { ...object, headers: { metadata: { ...metadata, ...(await readTags()) } } };
 }
 
 /**

@@ -8,7 +8,7 @@ import { retry } from '../../../base/async/retry.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BodyReader, type BodyRequest } from '../../../base/body-reader.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { http } from '../../../base/node-http.ts';
 import type { Random } from '../../../base/random.ts';
 import { defaultS3ClientLimits, type S3Body, type S3ClientLimits, type S3ClientOptions } from '../client.ts';
@@ -39,7 +39,8 @@ export class RequestSender {
   readonly #endpoint: Endpoint;
   readonly #ownHeaders: readonly HeaderPair[];
   readonly #fences: S3ClientOptions['fences'];
-  readonly #signer: Signer | undefined;
+  #signer: Signer | undefined;
+  readonly #renewCredentials: S3ClientOptions['renewCredentials'];
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #limits: S3ClientLimits;
@@ -55,6 +56,7 @@ export class RequestSender {
     this.#ownHeaders = options.userAgent === undefined ? [] : [['user-agent', options.userAgent]];
     this.#fences = options.fences;
     this.#signer = credentials && { ...credentials, region };
+    this.#renewCredentials = options.renewCredentials;
     this.#clock = clock;
     this.#random = random;
     this.#limits = { ...defaultS3ClientLimits, ...options.limits };
@@ -141,7 +143,7 @@ export class RequestSender {
 
   #retry<T>(attempt: () => Promise<T>, { signal }: CallOptions): Promise<T> {
     const both = anySignal(signal, this.#closed.signal);
-    return retry(attempt, {
+    return retry(this.#renewCredentials === undefined ? attempt : () => this.#withRenewal(attempt), {
       policy: this.#limits,
       clock: this.#clock,
       random: this.#random,
@@ -149,6 +151,22 @@ export class RequestSender {
       isOver: () => both.aborted,
       signal: both,
     });
+  }
+
+  /** Amazon refuses an expired token with 400, and MinIO with 403. A response to HEAD says no more than that. */
+  async #withRenewal<T>(attempt: () => Promise<T>): Promise<T> {
+    const used = this.#signer;
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!isCopysetError(error, 'access.denied', 'request.invalid')) throw error;
+      // If no credentials can be read, the refusal is the more useful error.
+      const renewed = await this.#renewCredentials?.().catch(throwIfBug);
+      const signer = renewed && { ...renewed, region: this.region };
+      if (!signer || JSON.stringify(signer) === JSON.stringify(used)) throw error;
+      this.#signer = signer;
+      return await attempt();
+    }
   }
 
   /** Sends the request once. Throws if the status is not 2xx. */

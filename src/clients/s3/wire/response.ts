@@ -155,6 +155,8 @@ const byS3Code: Readonly<Record<string, ErrorMapping>> = {
   BucketAlreadyExists: { code: 'already_exists' },
   BucketAlreadyOwnedByYou: { code: 'already_exists' },
   BucketNotEmpty: { code: 'not_empty' },
+  ExpiredToken: { code: 'access.denied' },
+  InvalidToken: { code: 'access.denied' },
   BadDigest: { code: 'request.digest_mismatch' },
   InvalidDigest: { code: 'request.digest_mismatch' },
   XAmzContentSHA256Mismatch: { code: 'request.digest_mismatch' },
