@@ -22,6 +22,8 @@ export class UnrulyProxy {
   decide: (asked: Asked) => Unruly | undefined = () => undefined;
   /** A request waits for this, so that a test can change something at an exact step. */
   before: ((asked: Asked) => Promise<unknown> | undefined) | undefined;
+  /** Returns headers that replace those of the endpoint's response. */
+  changeHeaders: ((asked: Asked) => Record<string, string>) | undefined;
   readonly asked: Asked[] = [];
   readonly #server: Server;
   readonly #targetPort: number;
@@ -92,7 +94,8 @@ export class UnrulyProxy {
     const cut = () => incoming.socket.destroy();
     passed.on('response', (response) => {
       if (unruly === 'lose') return void response.resume().on('end', cut);
-      outgoing.writeHead(response.statusCode ?? 0, response.rawHeaders);
+      const changed = this.changeHeaders?.({ method: method ?? '', target: path ?? '' });
+      outgoing.writeHead(response.statusCode ?? 0, changed ? { ...response.headers, ...changed } : response.rawHeaders);
       if (unruly === undefined) return void response.pipe(outgoing);
       response.on('end', cut);
       response.once('data', (piece: Buffer) => outgoing.write(piece.subarray(0, piece.byteLength / 2), cut));

@@ -15,6 +15,11 @@ export const targetOptions = {
     false,
     'copy only the current versions, and leave the versioning of the target alone',
   ),
+  asCache: option(
+    switchValue,
+    false,
+    'make the target equal to the current objects of the source, which keeps the master copy; this deletes outdated copies',
+  ),
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
   overwrite: option(

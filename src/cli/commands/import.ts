@@ -12,9 +12,10 @@ import {
   stateOf,
 } from '../import/copy-buckets.ts';
 import { openHdfsDirectory, openHdfsSource } from '../import/hdfs-source.ts';
+import { importAsCache } from '../import/import-as-cache.ts';
 import { parseS3Location } from '../s3-location.ts';
 
-const options = ['fromEndpoint', 'fromCredentials', ...copyOptionNames] as const;
+const options = ['fromEndpoint', 'fromCredentials', 'asCache', ...copyOptionNames] as const;
 type ImportCall = Call<(typeof options)[number]>;
 
 export const importCommand = defineCommand({
@@ -25,15 +26,19 @@ export const importCommand = defineCommand({
     { name: 'to', text: 's3://BUCKET[/PREFIX]; the bucket is created if it is missing', optional: true },
   ],
   options,
-  question: ({ options }) => options.delete && 'Delete the imported copies of what the source no longer has?',
+  question: ({ options }) =>
+    (options.delete || options.asCache) && 'Delete the imported copies of what the source no longer has?',
   run: async (call, context) => {
+    const { fromEndpoint, fromCredentials, asCache, allBuckets } = call.options;
+    if (asCache && (allBuckets || isHdfsLocation(call.args[0] ?? '')))
+      throw new CopysetError('request.invalid', '--as-cache needs one S3 bucket or prefix, not HDFS or --all-buckets');
     using target = await connectS3(call, context, connectionUse(call));
-    const { fromEndpoint, fromCredentials } = call.options;
     if (isHdfsLocation(call.args[0] ?? '')) return await importFiles(call, context, target);
     if (fromEndpoint === undefined)
       throw new CopysetError('request.invalid', 'say where to import from: --from-endpoint http://HOST:PORT');
     using source = await connectForeignS3(fromEndpoint, fromCredentials, connectionUse(call));
-    return await copyBuckets(call, context, { source, target, hasMd5Etags: false }).catch((error: unknown) =>
+    const copy = asCache ? importAsCache : copyBuckets;
+    return await copy(call, context, { source, target, hasMd5Etags: false }).catch((error: unknown) =>
       blameService(error, source, '--from'),
     );
   },

@@ -29,8 +29,9 @@ import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import { copySettings, deniedResults, type SettingResult } from './copy-settings.ts';
 import { enableVersioning } from './copy-versioning.ts';
-import { Findings } from './findings.ts';
-import { type ImportJob, importObjects } from './import-objects.ts';
+import { type FindingKind, Findings } from './findings.ts';
+import type { Cache, ImportJob } from './import-job.ts';
+import { importObjects } from './import-objects.ts';
 import { openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
@@ -56,7 +57,7 @@ export async function copyBuckets(call: CopyCall, context: CommandContext, ends:
   let exitCode: ExitCode = exitCodes.ok;
   for (const buckets of await bucketsToCopy(call, ends.source)) {
     const copy = { ...ends, ...buckets };
-    if (overlaps(copy.from, copy.to) && (await isSameStore(copy))) refuseOverlap(copy.from, copy.to);
+    await refuseCopyOntoItself(copy);
     const code = await copyBucket(call, context, copy).catch((thrown: unknown) => {
       const error = toCommandError(thrown);
       if (!call.options.allBuckets || (endsAll(error) && error.details.what !== 'bucket')) throw error;
@@ -81,6 +82,10 @@ async function bucketsToCopy({ args, options }: CopyCall, source: S3Client): Pro
 }
 
 type BucketCopy = S3Ends & Buckets;
+
+export async function refuseCopyOntoItself(copy: BucketCopy): Promise<void> {
+  if (overlaps(copy.from, copy.to) && (await isSameStore(copy))) refuseOverlap(copy.from, copy.to);
+}
 
 /**
  * Whether both endpoints belong to the same store, which can have several addresses. They do if both list the same
@@ -121,7 +126,20 @@ export type ObjectsCopy = {
   readonly to: S3Location;
   readonly targetState: ImportJob['targetState'];
   readonly settings: readonly SettingResult[];
+  /** `lost` aborts if the lock of the cache is lost. */
+  readonly cache?: Cache & { readonly lost: AbortSignal | undefined };
 };
+
+/** After any of these, a cache differs from the listing of its source. */
+const differences: readonly FindingKind[] = [
+  'conflict',
+  'foreign',
+  'gone',
+  'unlisted',
+  'addedMeanwhile',
+  'changedMeanwhile',
+  'deletedMeanwhile',
+];
 
 /** Copies the objects and prints the report. */
 export async function copyObjects(call: CopyCall, context: CommandContext, copy: ObjectsCopy): Promise<ExitCode> {
@@ -130,12 +148,17 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   const findings = new Findings(context);
   const transfer = contextOf(options, copy.target, progress);
   await using listing = await createListingFile();
+  const listedAt = new Date(systemClock.wallMs()).toISOString();
   await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
   progress.clear();
   const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to) };
   const settings = [...copy.settings, ...deniedResults([...copy.source.denied])];
-  report(context, { ...ends, dryRun: options.dryRun }, { progress, findings, settings });
-  return progress.failed + findings.count('conflict') === 0 ? exitCodes.ok : exitCodes.notMet;
+  if (copy.cache?.lost?.aborted) throw new CopysetError('conflict', 'the import has lost its lock; run it again');
+  const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict'];
+  const isMet = progress.failed === 0 && fatal.every((kind) => findings.count(kind) === 0);
+  const verdict = copy.cache && !options.dryRun && (isMet ? { asOf: listedAt } : { state: 'failed' as const });
+  report(context, { ...ends, dryRun: options.dryRun, ...verdict }, { progress, findings, settings });
+  return isMet ? exitCodes.ok : exitCodes.notMet;
 }
 
 export async function stateOf(
@@ -173,7 +196,14 @@ function settingsCopy({ options }: CopyCall, { source, target, from, to }: Bucke
   };
 }
 
-type Ends = { readonly from: string; readonly to: string; readonly dryRun: boolean };
+type Ends = {
+  readonly from: string;
+  readonly to: string;
+  readonly dryRun: boolean;
+  /** A cache has either the time at which the listing of its source began, or has failed to equal that listing. */
+  readonly asOf?: string;
+  readonly state?: 'failed';
+};
 export type Results = {
   readonly progress: TransferProgress;
   readonly findings: Findings;
@@ -189,6 +219,8 @@ export function report({ output }: CommandContext, ends: Ends, { progress, findi
     const notes = settings.map(
       ({ setting, result, reason }) => `  ${setting}: ${result}${reason ? `: ${reason}` : ''}\n`,
     );
+    if (ends.asOf !== undefined) notes.push(`  The copy equals the source as of ${ends.asOf}.\n`);
+    if (ends.state === 'failed') notes.push('  The copy differs from the source.\n');
     const summary = `${ends.from} to ${ends.to}: ${amount}, ${printCount(unchanged)} unchanged${failures}`;
     const isEmpty = copied + unchanged + failed + findings.count('conflict') === 0;
     return `${summary}${isEmpty ? '; the source is empty' : ''}\n${findings.describe()}${notes.join('')}`;

@@ -4,7 +4,7 @@
  */
 import { counted } from '../../base/counted.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
-import { printLine } from '../../clients/terminal/print.ts';
+import { printBytes, printLine } from '../../clients/terminal/print.ts';
 
 const texts = {
   conflict:
@@ -14,6 +14,8 @@ const texts = {
   gone: 'deleted at the source, but still in the target (--delete deletes them there)',
   deleted: 'deleted at the source, and now in the target (--delete)',
   unlisted: 'missing in the listing of the source, but still there; kept in the target, without later changes',
+  foreign: 'not at the source, and kept because this import did not write them; move or delete them',
+  openUpload: 'with an unfinished upload, which counts against the quota; abort it if no client is writing',
   retagged: 'got the tags that they have at the source',
   renamed: 'whose names files cannot have; they are in copyset-renamed/ with percent-encoded names',
   addedMeanwhile: 'added at the source while this was running; run it again to copy them',
@@ -29,6 +31,7 @@ export class Findings {
   readonly #output: CommandContext['output'];
   readonly #examples = new Map<FindingKind, string[]>();
   readonly #counts = new Map<FindingKind, number>();
+  #bytesReadTwice = 0;
 
   constructor({ output }: Pick<CommandContext, 'output'>) {
     this.#output = output;
@@ -41,24 +44,31 @@ export class Findings {
     if (this.#output.lines) this.#output.value({ state: kind, object }, String);
   }
 
+  addSecondRead(bytes: number): void {
+    this.#bytesReadTwice += bytes;
+  }
+
   count(kind: FindingKind): number {
     return this.#counts.get(kind) ?? 0;
   }
 
   /** The number of findings of each kind, for the final JSON line. */
-  counts(): Readonly<Record<FindingKind, number>> {
+  counts(): Readonly<Record<FindingKind | 'bytesReadTwice', number>> {
     const kinds = Object.keys(texts) as FindingKind[];
-    return Object.fromEntries(kinds.map((kind) => [kind, this.count(kind)])) as Record<FindingKind, number>;
+    const counts = Object.fromEntries(kinds.map((kind) => [kind, this.count(kind)])) as Record<FindingKind, number>;
+    return { ...counts, bytesReadTwice: this.#bytesReadTwice };
   }
 
   /** Summarizes the findings as text, with one line for each kind. */
   describe(): string {
+    const twice = `  ${printBytes(this.#bytesReadTwice)} had to be read twice to verify the copies\n`;
     return [...this.#counts]
       .map(([kind, count]) => {
         const examples = (this.#examples.get(kind) ?? []).map(printLine).join(', ');
         const more = count > maxExamples ? ', …' : '';
         return `  ${counted(count, 'object')} ${texts[kind]}: ${examples}${more}\n`;
       })
+      .concat(this.#bytesReadTwice > 0 ? twice : [])
       .join('');
   }
 }

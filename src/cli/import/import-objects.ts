@@ -2,158 +2,190 @@
  * Copies the objects that the target does not have yet or that have changed since the last import. An interrupted
  * import is therefore resumed simply by running it again.
  */
-import { eachBounded, mapBounded } from '../../base/async/promises.ts';
-import { isCopysetError } from '../../base/errors.ts';
-import type { S3Condition, S3Path, S3Tags } from '../../clients/s3/client.ts';
-import { copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
+import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import type { S3Condition, S3Tags } from '../../clients/s3/client.ts';
+import { type Copied, copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
+import { withHint } from '../report-error.ts';
+import { printS3Location } from '../s3-location.ts';
+import { type Deletion, deleteGone, deleteOne, findGone } from './delete-gone.ts';
 import {
-  type ImportSource,
-  isSourceChanged,
-  originOf,
-  readOrigin,
-  type SourceObject,
-  type SourceVersion,
-  versionIdIn,
-} from '../../clients/transfer/source.ts';
-import type { TransferContext } from '../../clients/transfer/transfer.ts';
-import { toCommandError } from '../report-error.ts';
-import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { endsAll } from '../transfer/run-transfers.ts';
-import type { TransferProgress } from '../transfer/transfer-progress.ts';
-import type { Findings } from './findings.ts';
-import { type ObjectPlan, planObject, type TargetVersion } from './plan-object.ts';
-import { currentObjects, objectsWithVersions } from './s3-objects.ts';
+  bytesOf,
+  type Comparison,
+  compare,
+  type ImportJob,
+  type Listed,
+  listAgain,
+  listBoth,
+  pathOf,
+  readStored,
+  reportFailure,
+  versionOption,
+} from './import-job.ts';
+import { LastFiles } from './last-files.ts';
+import { makeRoom, quotaHint } from './make-room.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
 
-type ImportOptions = {
-  /** Whether to delete imported objects that the source no longer has. */
-  readonly delete: boolean;
-  /** Whether to replace objects that other clients have written in the target. */
-  readonly overwrite: boolean;
-  readonly dryRun: boolean;
+type RunningImport = ImportJob & {
+  readonly lastFiles: LastFiles;
+  /** What --delete has to delete when all objects are copied. */
+  readonly deletions: Deletion[];
+  /** The objects that were no longer as the source had listed them. */
+  readonly skipped: Set<string>;
+  /** The last files that only the target has, and that were dealt with before their turn. */
+  readonly settled: Set<string>;
 };
 
-export type ImportJob = {
-  readonly source: ImportSource;
-  readonly target: S3Location;
-  /** The state of the target bucket. It is `missing` only in a dry run before the first import. */
-  readonly targetState: 'missing' | 'without versions' | 'with versions';
-  readonly options: ImportOptions;
-  readonly transfer: TransferContext;
-  readonly progress: TransferProgress;
-  readonly findings: Findings;
-};
-
-type Comparison = {
-  readonly versions: readonly SourceVersion[];
-  readonly held: readonly TargetVersion[];
-  readonly plan: ObjectPlan;
-};
-
-const parallelVersions = 4;
-
-export async function importObjects(job: ImportJob, listing: ListingFile): Promise<void> {
-  const { source, target, transfer, progress } = job;
-  await listing.write(source.objects(), ({ versions }) => progress.expect({ bytes: bytesOf(versions) }));
-  const list = { missing: nothing, 'without versions': currentObjects, 'with versions': objectsWithVersions };
-  const existing = list[job.targetState](transfer.client, target.bucket, prefixBelow(target.key));
-  const atOnce = transfer.pieces.capacity;
-  const bounds = { atOnce, maxBytes: atOnce, bytesOf: () => 1 };
-  const deletions: Deletion[] = [];
-  await eachBounded(joinByName(listing.read(), existing), bounds, async ({ name, left, right }) => {
-    if (left?.problem !== undefined) {
-      const directory = { from: source.urlOf(name), to: printS3Location(target), bytes: 0 };
-      return progress.fail(directory, { code: 'access.denied', message: left.problem });
-    }
-    const deletion = await importObject(job, name, { versions: left?.versions ?? [], existing: right?.versions ?? [] });
-    if (deletion !== undefined) deletions.push(deletion);
+export async function importObjects(given: ImportJob, listing: ListingFile): Promise<void> {
+  const { source, transfer, progress, cache } = given;
+  const { bucket, key: prefix } = pathOf(given, '');
+  const layouts = given.targetState === 'missing' ? [] : await transfer.client.checkpointLayouts(bucket, prefix);
+  const lastFiles = new LastFiles(given, layouts);
+  const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set(), settled: new Set() };
+  await listing.write(source.objects(), (object) => {
+    progress.expect({ bytes: bytesOf(object.versions) });
+    lastFiles.noteListed(object);
   });
-  const hasFailed = progress.failed > 0;
-  if (hasFailed && deletions.length > 0) progress.note('Nothing was deleted, because there were errors.');
-  await eachBounded(deletions, bounds, async (deletion) =>
-    hasFailed ? job.findings.add('gone', printS3Location(deletion.path)) : deleteGone(job, deletion),
-  );
+  if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
+  await copyInOrder(listBoth(job, listing), {
+    layouts,
+    atOnce: transfer.pieces.capacity,
+    describe: ({ name, versions, problem }) => ({
+      // A directory that cannot be listed stands for its files.
+      key: prefix + name + (problem === undefined ? '' : '*'),
+      modifiedAtMs: currentOf(versions)?.modifiedAtMs,
+    }),
+    copy: (object, turn) => importObject(job, object, turn),
+    remove: (object) => (object.versions.length > 0 ? lastFiles.remove(object) : deleteEarly(job, object)),
+    onDoubt: (text) => progress.note(text),
+  });
+  await deleteGone(job, job.deletions, lastFiles);
   if (!job.options.dryRun) await findChanges(job, listing);
 }
 
-async function* nothing(): AsyncGenerator<SourceObject> {}
-
 /** Compares a new listing of the source with the one that was imported. */
 export async function findChanges(
-  { source, findings }: Pick<ImportJob, 'source' | 'findings'>,
+  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped?: ReadonlySet<string> },
   listing: ListingFile,
 ): Promise<void> {
   for await (const { name, left, right } of joinByName(listing.read(), source.objects())) {
-    if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions)) continue;
+    if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions) && !skipped?.has(name)) continue;
     const kind = left === undefined ? 'addedMeanwhile' : right === undefined ? 'deletedMeanwhile' : 'changedMeanwhile';
     findings.add(kind, source.urlOf(name));
   }
 }
 
-function bytesOf(versions: readonly SourceVersion[]): number {
-  return versions.reduce((sum, { bytes }) => sum + bytes, 0);
+function currentOf<Version extends SourceVersion>(versions: readonly Version[]): Version | undefined {
+  return versions.at(-1)?.isDeleteMarker ? undefined : versions.at(-1);
 }
 
-/** Imports one object. Returns what --delete has to delete, because deletions wait until all objects are copied. */
-async function importObject(
-  job: ImportJob,
-  name: string,
-  { versions, existing }: { readonly versions: readonly SourceVersion[]; readonly existing: readonly SourceVersion[] },
-): Promise<Deletion | undefined> {
-  const { source, target, progress, findings, options } = job;
-  const path = { bucket: target.bucket, key: prefixBelow(target.key) + name };
-  const object = { from: source.urlOf(name), to: printS3Location(path) };
+/** Applies --delete to a last file whose shards are about to be replaced. */
+async function deleteEarly(job: RunningImport, object: Listed): Promise<void> {
+  if (job.cache) return;
+  job.settled.add(object.name);
+  const deletion = await findGone(job, await compare(job, object));
+  if (deletion !== undefined) await deleteOne(job, deletion);
+}
+
+async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn): Promise<CopyResult> {
+  const { source, target, progress, lastFiles } = job;
+  const { name, versions, problem } = listed;
+  if (problem !== undefined) {
+    const directory = { from: source.urlOf(name), to: printS3Location(target), bytes: 0 };
+    progress.fail(directory, { code: 'access.denied', message: problem });
+    return 'failed';
+  }
+  if (versions.length === 0 && (job.cache || job.settled.delete(name))) return { keptAtMs: 0 };
   try {
-    const held = await mapBounded(existing, parallelVersions, (version) =>
-      withOriginOf(job, { name, path, versions }, version),
-    );
-    const plan = planObject(versions, held, (version) => originOf(version, path));
-    const replaces = plan.conflict !== undefined;
-    if (replaces) findings.add(options.overwrite ? 'overwritten' : 'conflict', object.to);
-    const missing = replaces && !options.overwrite ? [] : plan.missing;
-    if (versions.length > 0) progress.skip(bytesOf(versions) - bytesOf(missing), missing.length === 0);
-    if (missing.length > 0) {
-      const outcome = await copyMissing(job, { name, path, missing, newest: held.at(-1) });
-      progress.finish(object, outcome, options.dryRun ? 'to copy' : 'copied');
-    }
-    await updateTags(job, { name, path }, plan);
-    await restoreHidden(job, path, plan);
-    return await findGone(job, { name, path }, { versions, held, plan });
-  } catch (thrown) {
-    const error = toCommandError(thrown);
-    if (endsAll(error)) throw error;
-    if (error.code === 'precondition_failed') findings.add('conflict', object.to);
+    const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, turn);
+    // The failure of a tag must not keep the content from being copied.
+    if (!job.cache)
+      await updateTags(job, object).catch((error: unknown) => {
+        if (!isSourceChanged(error)) reportFailure(job, listed, error);
+      });
+    const result = versions.length === 0 ? { keptAtMs: 0 } : await updateContent(job, object, turn);
+    const deletion = await findGone(job, object);
+    if (deletion !== undefined) job.deletions.push(deletion);
+    return result;
+  } catch (error) {
     // An object that changed at the source is not a failure here, because `findChanges` reports it.
-    else if (!isSourceChanged(error)) progress.fail({ ...object, bytes: bytesOf(versions) }, error);
-    return undefined;
+    if (isSourceChanged(error)) job.skipped.add(name);
+    else reportFailure(job, listed, error);
+    return 'failed';
   }
 }
 
-/** Returns the version id as a request option, but only for a target with versioning. Other servers may not know it. */
-function versionOption({ targetState }: ImportJob, { versionId }: SourceVersion) {
-  return targetState === 'with versions' ? { versionId } : {};
+async function updateContent(job: RunningImport, object: Comparison, turn: CopyTurn): Promise<CopyResult> {
+  const { progress, findings, options, lastFiles } = job;
+  const { name, path, versions, held, plan } = object;
+  const marker = await lastFiles.ownMarker(object);
+  const obstacle = plan.conflict !== undefined ? 'conflict' : plan.hiding.length > 0 ? 'hidden' : undefined;
+  if (obstacle !== undefined && marker === undefined) {
+    findings.add(options.overwrite ? 'overwritten' : obstacle, printS3Location(path));
+    if (!options.overwrite) return keep(job, object, turn);
+  }
+  const copy = currentCopyOf(object);
+  const isTooOld = copy !== undefined && copy.origin !== '' && copy.modifiedAtMs < turn.notBeforeMs;
+  const isRewritten = plan.missing.length === 0 && copy !== undefined && (marker !== undefined || isTooOld);
+  if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, turn);
+
+  const isDeleted = currentOf(versions) === undefined;
+  if (!isDeleted) await turn.beforeWrite();
+  if (job.cache || currentOf(held) !== undefined) await lastFiles.removeAround(name);
+  const missing = isRewritten ? versions.slice(-1) : plan.missing;
+  progress.skip(bytesOf(versions) - bytesOf(missing), missing.length === 0);
+  if (missing.length === 0) await deleteVersions(job, object, plan.hiding);
+  else {
+    const outcome = await copyMissing(job, object, missing);
+    const ends = { from: job.source.urlOf(name), to: printS3Location(path) };
+    progress.finish(ends, outcome, options.dryRun ? 'to copy' : 'copied');
+    // The history should be that of the source. If a lock or a policy keeps these versions, they do no harm.
+    const spare = isRewritten ? [...(copy.origin === '' ? [] : [copy]), ...plan.hiding] : marker ? [marker] : [];
+    await deleteVersions(
+      job,
+      object,
+      spare.filter(({ versionId }) => versionId !== 'null'),
+    ).catch(throwIfBug);
+  }
+  lastFiles.noteImported(name, Number.POSITIVE_INFINITY);
+  return isDeleted ? { keptAtMs: 0 } : 'written';
 }
 
-async function withOriginOf(
-  job: ImportJob,
-  { name, path, versions }: Pick<MissingVersions, 'name' | 'path'> & Pick<Comparison, 'versions'>,
-  version: SourceVersion,
-): Promise<TargetVersion> {
-  if (version.isDeleteMarker) return { ...version, origin: '' };
-  const object = await job.transfer.client.head(path, versionOption(job, version)).catch(unlessDenied);
-  // An unreadable object is treated as if another client had written it, so that it is never replaced by mistake.
-  return { ...version, origin: object ? readOrigin(object, { source: job.source, name, target: path }, versions) : '' };
+/** The copy of the source's current version, unless a client has written another version over it. */
+function currentCopyOf({ versions, held, plan }: Comparison) {
+  const pair = plan.same.at(-1);
+  if (pair === undefined || pair.source !== currentOf(versions)) return undefined;
+  return held.findLast(({ isDeleteMarker }) => !isDeleteMarker)?.versionId === pair.target.versionId
+    ? pair.target
+    : undefined;
+}
+
+/** Leaves an object as it is. A checkpoint must not be completed if a client has changed one of its files. */
+function keep({ progress, lastFiles }: RunningImport, object: Comparison, { checkpoint }: CopyTurn): CopyResult {
+  const { name, versions, held, plan } = object;
+  progress.skip(bytesOf(versions), true);
+  const copy = currentOf(held) && currentCopyOf(object);
+  const keptAtMs = copy?.origin ? copy.modifiedAtMs : 0;
+  const last = plan.same.at(-1)?.target;
+  lastFiles.noteImported(name, last?.isDeleteMarker ? last.modifiedAtMs : keptAtMs);
+  const differs = copy === undefined && currentOf(versions) !== undefined;
+  return differs && (checkpoint !== undefined || plan.conflict !== undefined) ? 'failed' : { keptAtMs };
+}
+
+async function deleteVersions(
+  { transfer, options }: ImportJob,
+  { path }: Comparison,
+  versions: readonly SourceVersion[],
+) {
+  for (const { versionId } of options.dryRun ? [] : versions) await transfer.client.delete(path, { versionId });
 }
 
 /** Updates the tags of the versions that were already imported, because tags can change without a new version. */
-async function updateTags(
-  job: ImportJob,
-  { name, path }: { readonly name: string; readonly path: S3Path },
-  { same }: ObjectPlan,
-): Promise<void> {
+async function updateTags(job: ImportJob, { name, path, plan }: Comparison): Promise<void> {
   const { source, transfer, options, findings } = job;
-  for (const pair of same) {
+  for (const pair of plan.same) {
     if (pair.source.isDeleteMarker) continue;
     const version = versionOption(job, pair.target);
     const [wanted, present] = await Promise.all([
@@ -170,80 +202,18 @@ function textOf(tags: S3Tags): string {
   return JSON.stringify(Object.entries(tags).map(String).toSorted());
 }
 
-async function restoreHidden(
-  { transfer, options, findings }: ImportJob,
-  path: S3Path,
-  { hiding }: ObjectPlan,
-): Promise<void> {
-  if (hiding.length === 0) return;
-  findings.add(options.overwrite ? 'overwritten' : 'hidden', printS3Location(path));
-  if (!options.overwrite || options.dryRun) return;
-  for (const { versionId } of hiding) await transfer.client.delete(path, { versionId });
-}
-
-/**
- * The requests that delete an object: one for each version, or one for the current object if the source is unversioned.
- */
-type Deletion = {
-  readonly path: S3Path;
-  readonly requests: readonly ({ readonly versionId: string } | { readonly ifMatch: string })[];
-};
-
-/** Handles objects and old versions that an import stored and the source no longer has. */
-async function findGone(
-  { source, options, findings }: ImportJob,
-  { name, path }: Pick<MissingVersions, 'name' | 'path'>,
-  { versions, held, plan }: Comparison,
-): Promise<Deletion | undefined> {
-  const isGone = versions.length === 0;
-  const newest = held.at(-1);
-  const isOurs = newest !== undefined && newest.origin !== '';
-  if (source.hasVersions ? plan.gone.length === 0 : !(isGone && isOurs)) return undefined;
-  // MinIO leaves `run/1` out of its listings while there is an object `run`.
-  for (const { origin } of isGone ? plan.gone : []) {
-    if (!(await source.has(name, versionIdIn(origin)))) continue;
-    findings.add('unlisted', source.urlOf(name));
-    return undefined;
-  }
-  if (!options.delete) {
-    findings.add('gone', printS3Location(path));
-    return undefined;
-  }
-  if (!source.hasVersions) return { path, requests: [{ ifMatch: newest?.etag ?? '' }] };
-  const isAllImported = held.every(({ origin, isDeleteMarker }) => isDeleteMarker || origin !== '');
-  return { path, requests: (isGone && isAllImported ? held : plan.gone).map(({ versionId }) => ({ versionId })) };
-}
-
-async function deleteGone({ transfer, options, findings, progress }: ImportJob, { path, requests }: Deletion) {
-  const url = printS3Location(path);
-  try {
-    for (const request of options.dryRun ? [] : requests) await transfer.client.delete(path, request);
-    findings.add('deleted', url);
-  } catch (thrown) {
-    const error = toCommandError(thrown);
-    if (endsAll(error)) throw error;
-    if (error.code === 'precondition_failed') findings.add('conflict', url);
-    else progress.fail({ from: url, to: url, bytes: 0 }, error);
-  }
-}
-
-type MissingVersions = {
-  readonly name: string;
-  readonly path: S3Path;
-  readonly missing: readonly SourceVersion[];
-  readonly newest: TargetVersion | undefined;
-};
-
 /**
  * Copies the missing versions in order. Each write is conditional on the target still having the expected current
  * version.
  */
 async function copyMissing(
-  { source, transfer, options }: ImportJob,
-  { name, path, missing, newest }: MissingVersions,
+  job: ImportJob,
+  { name, path, held }: Comparison,
+  missing: readonly SourceVersion[],
 ): Promise<{ readonly bytes: number; readonly resumedBytes: number; readonly etag: string }> {
+  const { source, transfer, options, findings, cache } = job;
   if (options.dryRun) transfer.onBytes(bytesOf(missing));
-  let current = newest?.isDeleteMarker ? undefined : newest?.etag;
+  let current = currentOf(held)?.etag;
   let resumedBytes = 0;
   for (const version of options.dryRun ? [] : missing) {
     const condition: S3Condition = current === undefined ? { ifNoneMatch: '*' } : { ifMatch: current };
@@ -253,8 +223,16 @@ async function copyMissing(
       continue;
     }
     const origin = originOf(version, path);
-    const copy = { source, name, version, target: path, origin, condition };
-    const copied = await copyVersion(copy, transfer).catch((error: unknown) => storedBefore(error, copy, transfer));
+    const onSecondRead = (bytes: number) => findings.addSecondRead(bytes);
+    const copy = { source, name, version, target: path, origin, condition, isCache: cache !== undefined, onSecondRead };
+    const copied = await store(job, copy).catch(async (error: unknown) => {
+      if (!cache || !isCopysetError(error) || error.details.s3 !== 'QuotaExceeded') throw error;
+      // `makeRoom` could not see the quota. The old copy goes only if that leaves enough room for the new one.
+      const [old] = held;
+      if (!old?.origin || old.bytes < version.bytes) throw withHint(error, quotaHint);
+      await transfer.client.delete(path, { ifMatch: old.etag });
+      return await store(job, { ...copy, condition: { ifNoneMatch: '*' } });
+    });
     current = copied.etag;
     resumedBytes += copied.resumedBytes;
   }
@@ -262,14 +240,16 @@ async function copyMissing(
 }
 
 /**
- * Recovers from a lost response. The retry of a conditional write then fails, because the first attempt has already
- * stored the object. Any other error is rethrown.
+ * Copies a version, and recovers from a lost response. The retry of a conditional write then fails, because the first
+ * attempt has already stored the object.
  */
-async function storedBefore(error: unknown, copy: VersionCopy, { client }: TransferContext) {
-  if (!isCopysetError(error, 'precondition_failed')) throw error;
-  const object = await client.head(copy.target).catch(() => {
-    throw error;
-  });
-  if (readOrigin(object, copy, [copy.version]) !== copy.origin) throw error;
-  return { etag: object.etag, resumedBytes: 0 };
+async function store(job: ImportJob, copy: VersionCopy): Promise<Copied> {
+  try {
+    return await copyVersion(copy, job.transfer);
+  } catch (error) {
+    if (!isCopysetError(error, 'precondition_failed')) throw error;
+    const stored = await readStored(job, { name: copy.name, versions: [copy.version] }).catch(throwIfBug);
+    if (!stored || stored.origin !== copy.origin) throw error;
+    return { etag: stored.etag, resumedBytes: 0 };
+  }
 }

@@ -60,6 +60,22 @@ export function planObject(
 }
 
 /**
+ * Leaves out the earlier copy of a last file that an import has written again, and was unable to remove. If the source
+ * has deleted that version, it is a client who has restored it.
+ */
+export function withoutRewritten(
+  source: readonly SourceVersion[],
+  held: readonly TargetVersion[],
+  originOf: (version: SourceVersion) => Origin,
+): readonly TargetVersion[] {
+  const deleted = new Set(source.filter((_, at) => source[at + 1]?.isDeleteMarker).map(originOf));
+  return held.filter(({ origin }, at) => {
+    const next = held[at + 1]?.isDeleteMarker ? held[at + 2] : held[at + 1];
+    return origin === '' || origin !== next?.origin || deleted.has(origin);
+  });
+}
+
+/**
  * Clears the origin of a version if an older version has the same origin. This happens when a client restores an old
  * version, because the client copies the metadata too.
  */

@@ -10,7 +10,13 @@
 
 import { createHash, type Hash } from 'node:crypto';
 import { equalBytes } from '../../base/bytes.ts';
-import { type ChecksumKind, combineChecksums, compositeChecksum, isCombinable, startChecksum } from '../../base/checksum.ts';
+import {
+  type ChecksumKind,
+  combineChecksums,
+  compositeChecksum,
+  isCombinable,
+  startChecksum,
+} from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
@@ -181,7 +187,11 @@ type Part = {
  */
 const maxBufferedBytes = 32 * 2 ** 20;
 
-async function copyPart(copy: CheckedContent, { upload, number, range, kind, stored }: Part, { client }: TransferContext) {
+async function copyPart(
+  copy: CheckedContent,
+  { upload, number, range, kind, stored }: Part,
+  { client }: TransferContext,
+) {
   const bytes = range.to - range.from;
   let sent = '';
   let actual: S3Checksum | undefined;

@@ -1,0 +1,67 @@
+/** Finds and deletes the copies of what the source no longer has. */
+import { eachBounded } from '../../base/async/promises.ts';
+import { versionIdIn } from '../../clients/transfer/source.ts';
+import { printS3Location } from '../s3-location.ts';
+import { boundsOf, type Comparison, type ImportJob, pathOf, reportFailure } from './import-job.ts';
+import type { LastFiles } from './last-files.ts';
+
+/**
+ * The requests that delete an object: one for each version, or one for the current object if the source is unversioned.
+ */
+export type Deletion = {
+  readonly name: string;
+  readonly requests: readonly ({ readonly versionId: string } | { readonly ifMatch: string })[];
+};
+
+/** Handles objects and old versions that an import stored and the source no longer has. */
+export async function findGone(
+  { source, options, findings }: ImportJob,
+  { name, path, versions, held, plan }: Comparison,
+): Promise<Deletion | undefined> {
+  const isGone = versions.length === 0;
+  const newest = held.at(-1);
+  const isOurs = newest !== undefined && newest.origin !== '';
+  if (source.hasVersions ? plan.gone.length === 0 : !(isGone && isOurs)) return undefined;
+  // MinIO leaves `run/1` out of its listings while there is an object `run`.
+  for (const { origin } of isGone ? plan.gone : []) {
+    if (!(await source.has(name, versionIdIn(origin)))) continue;
+    findings.add('unlisted', source.urlOf(name));
+    return undefined;
+  }
+  if (!options.delete) {
+    findings.add('gone', printS3Location(path));
+    return undefined;
+  }
+  if (!source.hasVersions) return { name, requests: [{ ifMatch: newest?.etag ?? '' }] };
+  const isAllImported = held.every(({ origin, isDeleteMarker }) => isDeleteMarker || origin !== '');
+  return { name, requests: (isGone && isAllImported ? held : plan.gone).map(({ versionId }) => ({ versionId })) };
+}
+
+/** Deletes last files first, so that an interruption leaves no folder that looks complete. */
+export async function deleteGone(job: ImportJob, deletions: readonly Deletion[], lastFiles: LastFiles): Promise<void> {
+  const { progress, findings } = job;
+  const { first = [], rest = [] } = Object.groupBy(deletions, ({ name }) =>
+    lastFiles.folderOf(name) === undefined ? 'rest' : 'first',
+  );
+  if (progress.failed > 0 && deletions.length > 0) progress.note('Deletions were skipped, because there were errors.');
+  for (const group of [first, rest]) {
+    const hasFailed = progress.failed > 0;
+    await eachBounded(group, boundsOf(job), async (deletion) => {
+      const { name } = deletion;
+      if (hasFailed) return findings.add('gone', printS3Location(pathOf(job, name)));
+      try {
+        // A cache deletes before it copies, so an old last file may still need this object.
+        if (job.cache) await lastFiles.removeAround(name);
+        await deleteOne(job, deletion);
+      } catch (error) {
+        reportFailure(job, { name, versions: [] }, error);
+      }
+    });
+  }
+}
+
+export async function deleteOne(job: ImportJob, { name, requests }: Deletion): Promise<void> {
+  const path = pathOf(job, name);
+  for (const request of job.options.dryRun ? [] : requests) await job.transfer.client.delete(path, request);
+  job.findings.add('deleted', printS3Location(path));
+}
