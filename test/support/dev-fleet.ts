@@ -71,7 +71,7 @@ export async function startDevFleet(memberCount: number, ...args: readonly strin
 }
 
 /** Returns the options that put a site behind the link. On its own address, no other test can take the site's port. */
-async function behind(link: SlowLink): Promise<string[]> {
+export async function behind(link: SlowLink): Promise<string[]> {
   const host = `127.${randomInt(1, 255)}.${randomInt(255)}.${randomInt(1, 255)}`;
   const port = await freePort(host);
   return ['--site-listen', `${host}:${port}`, '--site-address', await link.expose('near', port, { serverHost: host })];

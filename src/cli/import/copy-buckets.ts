@@ -151,7 +151,7 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   const listedAt = new Date(systemClock.wallMs()).toISOString();
   await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
   progress.clear();
-  const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to) };
+  const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to), bytesReadTwice: findings.bytesReadTwice };
   const settings = [...copy.settings, ...deniedResults([...copy.source.denied])];
   if (copy.cache?.lost?.aborted) throw new CopysetError('conflict', 'the import has lost its lock; run it again');
   const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict'];
@@ -200,6 +200,7 @@ type Ends = {
   readonly from: string;
   readonly to: string;
   readonly dryRun: boolean;
+  readonly bytesReadTwice?: number;
   /** A cache has either the time at which the listing of its source began, or has failed to equal that listing. */
   readonly asOf?: string;
   readonly state?: 'failed';

@@ -44,6 +44,10 @@ export class Findings {
     if (this.#output.lines) this.#output.value({ state: kind, object }, String);
   }
 
+  get bytesReadTwice(): number {
+    return this.#bytesReadTwice;
+  }
+
   addSecondRead(bytes: number): void {
     this.#bytesReadTwice += bytes;
   }
@@ -53,10 +57,9 @@ export class Findings {
   }
 
   /** The number of findings of each kind, for the final JSON line. */
-  counts(): Readonly<Record<FindingKind | 'bytesReadTwice', number>> {
+  counts(): Readonly<Record<FindingKind, number>> {
     const kinds = Object.keys(texts) as FindingKind[];
-    const counts = Object.fromEntries(kinds.map((kind) => [kind, this.count(kind)])) as Record<FindingKind, number>;
-    return { ...counts, bytesReadTwice: this.#bytesReadTwice };
+    return Object.fromEntries(kinds.map((kind) => [kind, this.count(kind)])) as Record<FindingKind, number>;
   }
 
   /** Summarizes the findings as text, with one line for each kind. */

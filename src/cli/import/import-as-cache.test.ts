@@ -42,7 +42,7 @@ async function expectFailure(last = {}): Promise<void> {
 
 const objectRequests = () => source.proxy.asked.filter((asked) => asked.target.startsWith('/bucket/home'));
 const reads = () => objectRequests().filter(({ method }) => method === 'GET');
-const unitBytes = 1024;
+const unitBytes = 4096;
 const contentOf = (seed: number) => seededRandom(seed).bytes(12 * unitBytes);
 
 test('an unchanged source is only listed, and asOf is from before that listing', async () => {

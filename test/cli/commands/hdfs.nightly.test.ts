@@ -23,6 +23,8 @@ test.skipIf(missing !== undefined)(missing === undefined ? title : `${title}, sk
     await files.write('/data/z', utf8('z'));
     const query = `op=SETPERMISSION&permission=700&user.name=${user}`;
     for (const node of nameNodes) await fetch(`http://${node}/webhdfs/v1/data/private?${query}`, { method: 'PUT' });
+    // A last file must not arrive without the rest of its folder.
+    await files.write('/data/_SUCCESS', utf8(''));
     expect(await runImport()).toMatchObject({ code: 3, last: { copied: 1, deleted: 0 } });
     expect(await box.objects()).toEqual({ 'private/a': 'a', z: 'z' });
   } finally {
