@@ -21,7 +21,7 @@ class Checkpoint:
 
     url: str
     step: int
-    state: Literal["complete", "incomplete", "changed"]
+    state: Literal["complete", "incomplete", "changed", "undersized"]
     bytes: int
     modified_at: datetime
     durable_in: tuple[str, ...]

@@ -27,8 +27,14 @@ export const keepTag = 'copyset-keep';
 /** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
 export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly remove: string };
 
-/** A checkpoint is `incomplete` without its last file, and `changed` if another file was written after that one. */
-export type CheckpointState = 'complete' | 'incomplete' | 'changed';
+/**
+ * A checkpoint is `incomplete` without its last file, and `changed` if another file was written after that one. It is
+ * `undersized` if it is so much smaller than the previous ones that its save may have been cut short.
+ */
+export type CheckpointState = 'complete' | 'incomplete' | 'changed' | 'undersized';
+
+/** This metadata of a last file has the checkpoint's size in bytes, if a person has accepted that size. */
+export const acceptedBytesName = 'copyset-accepted-bytes';
 
 /** Why a checkpoint is not due, with a text for people. */
 export const keepReasons = {
@@ -39,6 +45,7 @@ export const keepReasons = {
   locked: 'protected by object lock',
   'other-rule': 'shares files with a checkpoint of another rule',
   newest: 'among the newest',
+  size: 'needed to judge the size of higher steps',
   'not-superseded': 'higher steps are too small, not later, or in conflict',
   'not-durable': 'higher steps are in too few sites',
 } as const;
@@ -92,9 +99,9 @@ export type CheckpointPage = {
 /** `warnings` has a few texts for people about what speaks against the answer. A client must show them. */
 export type LatestCheckpoint =
   | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo; readonly warnings: readonly string[] }
-  /** No checkpoint has its last file at the bucket's home, so a job may start from scratch. */
+  /** The bucket's home has nothing that looks like a finished save, so a job may start from scratch. */
   | { readonly outcome: 'none'; readonly warnings: readonly string[] }
-  /** No checkpoint has its last file in this replica, but the home may have one. */
+  /** This replica has no finished save, but the home may have one. */
   | { readonly outcome: 'ask-home' }
   /** A person must choose the checkpoint. */
   | { readonly outcome: 'unclear'; readonly problem: string };

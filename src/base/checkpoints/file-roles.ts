@@ -12,7 +12,7 @@ export type FileRole = {
   readonly last?: { readonly of: string; readonly rank: number } | undefined;
 };
 
-const lastNames = ['.metadata', 'meta.pt', 'commit_success.txt', '_SUCCESS'];
+export const lastNames = ['.metadata', 'meta.pt', 'commit_success.txt', '_SUCCESS'];
 const weights = /\.(ckpt|pt|pth|safetensors|bin)$/;
 
 export function fileRoles(layouts: readonly CheckpointLayout[]): (key: string) => FileRole {

@@ -43,7 +43,17 @@ function problemOf(folders: readonly string[], name: string): string | undefined
 }
 
 /** Returns the step in the name of a checkpoint. A step that is too large to be compared exactly matches nothing. */
-export function stepOf({ pieces }: Pattern, name: string): number | undefined {
+export function stepOf(pattern: Pattern, name: string): number | undefined {
+  return exactStepOf(pattern, name) ?? exactStepOf(pattern, versionOf(name).name);
+}
+
+/** Lightning overwrites no checkpoint. It saves `NAME.ckpt` again as `NAME-v1.ckpt`, which the same pattern matches. */
+export function versionOf(name: string): { readonly name: string; readonly version: number } {
+  const found = /-v(\d{1,9})(\.ckpt\/?)$/.exec(name);
+  return { name: found === null ? name : `${name.slice(0, found.index)}${found[2]}`, version: Number(found?.[1] ?? 0) };
+}
+
+function exactStepOf({ pieces }: Pattern, name: string): number | undefined {
   let at = 0;
   let step: number | undefined;
   for (const piece of pieces) {

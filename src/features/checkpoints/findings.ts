@@ -12,6 +12,7 @@ const reasons = {
   ...keepReasons,
   due: 'waiting for the grace period',
   incomplete: 'without the last file',
+  undersized: 'much smaller than earlier steps',
   changed: 'changed after the last file was written',
 };
 

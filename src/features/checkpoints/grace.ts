@@ -14,7 +14,8 @@ export type Sightings = ReadonlyMap<string, number>;
 
 /** A file that is written changes the revision in this text, and one that is deleted changes the size. */
 export function fingerprintOf({ path, state, bytes, newest, lastFile, isTagged, isLocked }: Checkpoint): string {
-  return JSON.stringify([path, state, bytes, newest.revision, lastFile?.revision, isTagged, isLocked]);
+  // Whether it is undersized depends on other checkpoints, so that is left out.
+  return JSON.stringify([path, state === 'changed', bytes, newest.revision, lastFile?.revision, isTagged, isLocked]);
 }
 
 /** Passes remember digests, so that long keys take no more memory than short ones. */

@@ -4,7 +4,8 @@ import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Scanned } from '../../store/catalog/stored.ts';
-import { type Checkpoint, findLatest, judgeRun, type Run } from './judge.ts';
+import { type Checkpoint, judgeRun, type Run, type Verdict } from './judge.ts';
+import { findRival } from './resume/decide.ts';
 
 type Save = Partial<Checkpoint> & { readonly step: number; readonly atMs: number; readonly revision?: number };
 
@@ -27,6 +28,12 @@ const dueIn = async (run: Run, isSafe: (checkpoint: Checkpoint) => boolean) =>
   new Set(
     (await judgeRun(run, isSafe, { clock })).flatMap(({ checkpoint, isDue }) => (isDue ? [checkpoint.path] : [])),
   );
+
+function findLatest(verdicts: readonly Verdict[]) {
+  const all = verdicts.map(({ checkpoint }) => checkpoint);
+  const highest = all.findLast(({ state }) => state === 'complete');
+  return highest && { highest, rival: findRival(highest, all) };
+}
 
 test('step 1000 is higher than step 900', async () => {
   expect(await reasons(inOrder(900, 1000), 1)).toEqual({ 900: 'due', 1000: 'newest' });
@@ -110,7 +117,8 @@ function dueByDefinition(all: Checkpoint[], { keep, every }: CheckpointRule, isS
 }
 
 test('the judgment follows its definition, in whatever order the checkpoints are read', async () => {
-  const property = fc.asyncProperty(runs, rules, durabilities, async (checkpoints, rule, isSafe) => {
+  const property = fc.asyncProperty(runs, rules, durabilities, async (saves, rule, isSafe) => {
+    const checkpoints = saves.map((each) => ({ ...each, isAccepted: true }));
     for (const order of [checkpoints, checkpoints.toReversed()])
       expect(await dueIn([{ rule, checkpoints: order }], isSafe)).toEqual(dueByDefinition(checkpoints, rule, isSafe));
   });
@@ -125,7 +133,9 @@ test('deleting all that is due leaves enough safe checkpoints above each, and th
       const above = left.filter((each) => each.step > step && each.state === 'complete' && isSafe(each));
       expect(above.length).toBeGreaterThanOrEqual(rule.keep ?? Number.POSITIVE_INFINITY);
     }
-    expect(findLatest(await judge(left, 1))).toEqual(findLatest(await judge(checkpoints, 1)));
+    const [before, after] = [findLatest(await judge(checkpoints, 1)), findLatest(await judge(left, 1))];
+    expect(after?.highest).toEqual(before?.highest);
+    if (before?.rival !== undefined && before.rival.step < before.highest.step) expect(after?.rival).toBeDefined();
   });
   await fc.assert(property, { numRuns: 300 });
 });
@@ -144,7 +154,7 @@ test('two rules delete only what each would delete alone', async () => {
   await fc.assert(property);
 });
 
-test('a run of empty checkpoints is refused before each was compared with all others', async () => {
-  const run = Array.from({ length: 20_000 }, (_, step) => saved({ step, atMs: step, bytes: 0 }));
+test('a run of accepted, empty checkpoints is refused before each was compared with all others', async () => {
+  const run = Array.from({ length: 20_000 }, (_, step) => saved({ step, atMs: step, bytes: 0, isAccepted: true }));
   await expect(judge(run, 3)).rejects.toThrow('too many comparisons');
 });

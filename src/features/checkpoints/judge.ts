@@ -1,5 +1,5 @@
 /**
- * Decides which checkpoints of a run may be deleted, and from which one a job resumes. This file does no I/O.
+ * Decides which checkpoints of a run may be deleted. This file does no I/O.
  *
  * Steps alone would delete the new checkpoints of a run that was rolled back. Times alone fail when a clock jumps, and
  * revisions alone when a move rewrites records. So a checkpoint goes only if all three agree:
@@ -14,6 +14,7 @@ import { assert, present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import type { CheckpointFile, CheckpointRule, CheckpointState, KeepReason } from '../../base/checkpoints/contract.ts';
+import { versionOf } from '../../base/checkpoints/pattern.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
@@ -21,6 +22,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
 import type { Revision } from '../../store/kv/kv.ts';
+import { findUndersized, type Sized } from './sizes.ts';
 
 /** When an object, an upload or a part was written, and which commit last changed its record. */
 export type Write = { readonly atMs: number; readonly revision: Revision };
@@ -31,12 +33,10 @@ export type LastFile = {
   readonly record: Pick<VersionRecord, 'key' | 'stamp' | 'site' | 'modifiedAtMs'>;
 };
 
-export type Checkpoint = {
-  /** The key of its object, or its folder with the final slash. */
-  readonly path: string;
+export type Checkpoint = Sized & {
   readonly step: number;
+  /** Only a judgment finds it `undersized`, because that depends on the rest of its run. */
   readonly state: CheckpointState;
-  readonly bytes: number;
   readonly lastFile?: LastFile | undefined;
   readonly newestOtherFile?: CheckpointFile | undefined;
   /** The greatest time and the greatest revision among its objects, uploads and parts. */
@@ -88,7 +88,7 @@ export async function judgeRun(run: Run, isSafe: IsSafe, { clock, signal }: Judg
   const add = (verdict: Verdict) => getOrCreate(byPath, verdict.checkpoint.path, () => []).push(verdict);
   for (const series of run) await mapInSteps(await judgeSeries(series, isSafe, effort), add, effort);
   const verdicts = await mapInSteps(byPath.values(), agreement, effort);
-  return verdicts.sort((left, right) => byStep(left.checkpoint, right.checkpoint));
+  return verdicts.sort((left, right) => byStepAndDate(left.checkpoint, right.checkpoint));
 }
 
 async function mapInSteps<T, R>(items: Iterable<T>, map: (item: T) => R, { steps, signal }: Effort): Promise<R[]> {
@@ -104,10 +104,17 @@ function byStep(left: Checkpoint, right: Checkpoint): number {
   return left.step - right.step;
 }
 
+function byStepAndDate(left: Checkpoint, right: Checkpoint): number {
+  const dateOf = ({ lastFile }: Checkpoint) => lastFile?.record.modifiedAtMs ?? 0;
+  return (
+    byStep(left, right) || dateOf(left) - dateOf(right) || versionOf(left.path).version - versionOf(right.path).version
+  );
+}
+
 async function judgeSeries({ rule, checkpoints }: Series, isSafe: IsSafe, effort: Effort): Promise<Verdict[]> {
   const { keep = Number.POSITIVE_INFINITY } = rule;
   assert(keep >= 1, 'a rule keeps at least one checkpoint');
-  const ascending = checkpoints.toSorted(byStep);
+  const ascending = await judgeSizes(checkpoints.toSorted(byStepAndDate), effort);
   if (effort.steps.isPauseDue()) await effort.steps.pause(effort);
   const conflicting = findConflicts(ascending);
   const complete = ascending.filter(({ state }) => state === 'complete').reverse();
@@ -126,14 +133,49 @@ async function judgeSeries({ rule, checkpoints }: Series, isSafe: IsSafe, effort
       findSuccessors(checkpoint, undisputed, keep, effort).length === keep ? 'not-durable' : 'not-superseded',
     );
   };
-  return await mapInSteps(ascending, judge, effort);
+  return await keepingSizes(await mapInSteps(ascending, judge, effort), effort);
+}
+
+async function judgeSizes(ascending: readonly Checkpoint[], effort: Effort): Promise<Checkpoint[]> {
+  const undersized = await findUndersized(ascending.filter(isFinished), effort);
+  return await mapInSteps(
+    ascending,
+    (each) => (undersized.has(each) ? { ...each, state: 'undersized' } : each),
+    effort,
+  );
+}
+
+function isFinished({ state }: Checkpoint): boolean {
+  return state === 'complete' || state === 'undersized';
+}
+
+/**
+ * Sizes are judged by earlier checkpoints, so deleting those could make a broken one complete, or a good one
+ * undersized. The highest due checkpoints therefore stay, as far as a job would otherwise resume from another step.
+ */
+async function keepingSizes(verdicts: Verdict[], effort: Effort): Promise<Verdict[]> {
+  const finished = verdicts.map(({ checkpoint }) => checkpoint).filter(isFinished);
+  const highest = finished.findLast(({ state }) => state === 'complete');
+  const due = verdicts.filter(({ isDue }) => isDue).map(({ checkpoint }) => checkpoint);
+  let going = new Set(due);
+  for (let spared = 1; going.size > 0; spared *= 2) {
+    const left = finished.filter((each) => !going.has(each));
+    const undersized = await findUndersized(left, effort);
+    if (left.findLast((each) => !undersized.has(each)) === highest) break;
+    going = new Set(due.slice(0, -spared));
+  }
+  return verdicts.map((each) =>
+    each.isDue && !going.has(each.checkpoint) ? { ...each, isDue: false, keptBecause: 'size', successors: [] } : each,
+  );
 }
 
 /** One sweep finds the higher checkpoint of each conflicting pair, and one the lower. */
 function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
   const conflicting = new Set<Checkpoint>();
-  // A killed job may leave only an open upload, and its successor may give the same step another name.
-  const stored = ascending.filter(({ lastFile, bytes }) => lastFile !== undefined || bytes > 0);
+  // A killed job may leave only an open upload or a stub, and its successor may give the same step another name.
+  const stored = ascending.filter(
+    ({ lastFile, bytes, state }) => state !== 'undersized' && (lastFile !== undefined || bytes > 0),
+  );
   for (const [index, checkpoint] of stored.entries())
     if ([stored[index - 1]?.step, stored[index + 1]?.step].includes(checkpoint.step)) conflicting.add(checkpoint);
   const steps = [...Map.groupBy(ascending, ({ step }) => step).values()];
@@ -150,8 +192,9 @@ function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
   return conflicting;
 }
 
-function finishedAtMs({ lastFile }: Checkpoint): number {
-  return lastFile?.record.modifiedAtMs ?? Number.POSITIVE_INFINITY;
+/** A job does not resume from an undersized checkpoint, so it may save lower steps afterwards. */
+function finishedAtMs({ lastFile, state }: Checkpoint): number {
+  return lastFile === undefined || state === 'undersized' ? Number.POSITIVE_INFINITY : lastFile.record.modifiedAtMs;
 }
 
 function exemptionOf(checkpoint: Checkpoint, { keep, every }: CheckpointRule): KeepReason | undefined {
@@ -203,19 +246,6 @@ function agreement(verdicts: readonly Verdict[]): Verdict {
       return [...new Map(all.map((each) => [each.lastFile?.record.key, each])).values()].sort(byStep).reverse();
     },
   };
-}
-
-/**
- * Returns the complete checkpoint with the highest step, given the result of `judgeRun`. A job must not resume from it
- * if it has a `rival`: a complete checkpoint that has the same step or is newer. Revisions do not count here, because
- * a tag, a move or the scan of a replica would otherwise hide a rollback.
- */
-export function findLatest(verdicts: readonly Verdict[]) {
-  const complete = verdicts.map(({ checkpoint }) => checkpoint).filter(({ state }) => state === 'complete');
-  const highest = complete.pop();
-  if (highest === undefined) return undefined;
-  const rival = complete.findLast((each) => each.step === highest.step || finishedAtMs(each) > finishedAtMs(highest));
-  return { highest, rival };
 }
 
 /** Returns in how many sites a checkpoint must be durable before it supersedes another one. */

@@ -1,4 +1,4 @@
-/** Answers questions about checkpoints. judge.ts makes the decisions. */
+/** Answers questions about checkpoints. judge.ts and resume/decide.ts make the decisions. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type {
@@ -21,8 +21,10 @@ import type { ObjectContext } from '../../store/object/context.ts';
 import { sitesWith } from '../../store/object/replication-info.ts';
 import type { Charged } from '../../store/object/store.ts';
 import { findRuns } from './find-runs.ts';
-import { type Checkpoint, findLatest, judgeRun, requiredSites } from './judge.ts';
+import { type Checkpoint, judgeRun, requiredSites } from './judge.ts';
 import { readRun } from './read-run.ts';
+import { decide, showsProgress } from './resume/decide.ts';
+import { type SurveyedRun, surveyRun } from './resume/survey.ts';
 
 /** A page ends when it reaches one of these numbers. */
 const perPage = { runs: 100, checkpoints: 1000 } as const;
@@ -47,7 +49,9 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
         latest(await openView(context, withoutKeep(await find(name, options)), options), run),
       ),
     checkpointProgress: async (name, path, options = {}) =>
-      inTurn(options, async () => progress(await openView(context, await find(name, options), options), path)),
+      inTurn(options, async () =>
+        progress(await openView(context, withoutKeep(await find(name, options)), options), path),
+      ),
   };
 }
 
@@ -80,6 +84,7 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
       const run = await readRun(kv, bucket, folder, { nowMs: stamps.passedMs(), only, clock, signal });
       return { rules: run.map(({ rule }) => rule), verdicts: await judgeRun(run, isSafe, { clock, signal }) };
     },
+    survey: (run: SurveyedRun) => surveyRun(kv, bucket, run, { clock, signal }),
     describe: (checkpoint: Checkpoint): CheckpointInfo => ({
       url: urlOf(checkpoint.path),
       run: urlOf(runOf(checkpoint.path)),
@@ -151,23 +156,18 @@ async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
   const { rules, verdicts } = await view.judge(folder);
   if (rules.length === 0) throw noRule(bucket, `the run ${urlOf(folder)}`);
   if (isBeingRestored(bucket, folder)) return unclear(unfinishedRestore(bucket));
-  const { highest, rival } = findLatest(verdicts) ?? {};
-  if (highest !== undefined) {
-    if (rival === undefined) return { outcome: 'found', checkpoint: view.describe(highest), warnings: [] };
-    const relation = rival.step === highest.step ? 'has the same step as' : 'was written after';
-    return unclear(
-      `${urlOf(rival.path)} ${relation} ${urlOf(highest.path)}, ` +
-        'as after a rollback, with two jobs in one folder, or when a clock was ahead. ' +
-        'Move or delete the checkpoints that you have given up, or name the one to resume from',
-    );
-  }
-  const doubtful = verdicts.findLast(({ lastFiles }) => lastFiles.length > 0);
-  if (doubtful === undefined) return isReplica(bucket) ? { outcome: 'ask-home' } : { outcome: 'none', warnings: [] };
-  const { path, state } = doubtful.checkpoint;
-  return unclear(
-    `No checkpoint of ${urlOf(folder)} is complete. ${urlOf(path)} has a last file, but is ${state}. ` +
-      'If its files belong together, write its last file again',
+  // Where rules name different last files, any of them shows that a save has ended.
+  const checkpoints = verdicts.map(({ checkpoint, lastFiles: [lastFile] }) =>
+    checkpoint.lastFile === undefined ? { ...checkpoint, lastFile } : checkpoint,
   );
+  if (isReplica(bucket) && !checkpoints.some(showsProgress)) return { outcome: 'ask-home' };
+  const run = { folder, rules, checkpoints };
+  const decision = decide({ ...run, survey: await view.survey(run), urlOf });
+  if ('problem' in decision) return unclear(decision.problem);
+  const { checkpoint, warnings } = decision;
+  return checkpoint
+    ? { outcome: 'found', checkpoint: view.describe(checkpoint), warnings }
+    : { outcome: 'none', warnings };
 }
 
 async function progress(view: View, path: string): Promise<CheckpointProgress> {
@@ -176,7 +176,8 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
   if (rules.length === 0) throw noRule(bucket, view.urlOf(path));
   if (path.endsWith('/') && isBeingRestored(bucket, path))
     throw new CopysetError('request.invalid', unfinishedRestore(bucket));
-  const checkpoint = verdicts[0]?.checkpoint;
+  const alone = verdicts[0]?.checkpoint;
+  const checkpoint = alone?.state === 'complete' ? await judgeInRun(view, alone) : alone;
   return {
     checkpoint: checkpoint && view.describe(checkpoint),
     lastFiles: [...new Set(rules.flatMap(({ lastFile }) => lastFile ?? []))],
@@ -185,6 +186,17 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
     absentSite: view.absentSite,
     isSafe: checkpoint !== undefined && rules.every((rule) => view.isSafe(checkpoint, rule)),
   };
+}
+
+/** Only the rest of its run shows whether a checkpoint is undersized. */
+async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | undefined> {
+  try {
+    const { verdicts } = await view.judge(runOf(alone.path));
+    return verdicts.find(({ checkpoint }) => checkpoint.path === alone.path)?.checkpoint;
+  } catch (error) {
+    if (isCopysetError(error, 'request.too_large')) return alone;
+    throw error;
+  }
 }
 
 function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {

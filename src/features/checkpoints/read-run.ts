@@ -4,7 +4,12 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
-import { type CheckpointFile, type CheckpointRule, keepTag } from '../../base/checkpoints/contract.ts';
+import {
+  acceptedBytesName,
+  type CheckpointFile,
+  type CheckpointRule,
+  keepTag,
+} from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import {
   matchesRun,
@@ -25,6 +30,7 @@ import { type VersionRecord, versionsIn, versionsOf } from '../../store/catalog/
 import { type KeyRange, type Scanned, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { type Checkpoint, type LastFile, type Run, type Series, type Write, writeOf } from './judge.ts';
+import { areAlike } from './sizes.ts';
 
 type Reading = CallOptions & { readonly clock: Clock };
 type Scan = CallOptions & { readonly steps: Steps };
@@ -139,6 +145,9 @@ type Draft = PatternMatch & {
   newest: Write;
   lastFile?: LastFile;
   newestOtherFile?: CheckpointFile;
+  repeatedBytes?: number;
+  hasShards?: boolean;
+  acceptedBytes?: number;
   isUndone?: boolean;
   isTagged?: boolean;
   isLocked: boolean;
@@ -163,7 +172,7 @@ class Tally {
 
   addObject(file: Scanned<VersionRecord>): void {
     const { rule, nowMs } = this.#layout;
-    const { key, bytes, lock, stamp, site, modifiedAtMs, undoOf } = file.record;
+    const { key, bytes, lock, stamp, site, modifiedAtMs, undoOf, replacedBytes = 0, metadata } = file.record;
     const isMarker = isFolderMarker(file.record);
     // A marker is no write, but its tag or lock keeps the checkpoint.
     const draft = this.#add(key, isMarker ? [] : [writeOf(file)]);
@@ -174,11 +183,14 @@ class Tally {
     draft.isTagged ||= file.record.tags?.[keepTag] !== undefined;
     draft.isLocked ||= protectionOf(lock, { nowMs }) !== undefined;
     if (isMarker) return;
+    if (areAlike([bytes, replacedBytes])) draft.repeatedBytes = (draft.repeatedBytes ?? 0) + bytes;
     if (key !== `${draft.path}${rule.lastFile ?? ''}`) {
+      draft.hasShards ||= bytes > 0;
       if (modifiedAtMs >= (draft.newestOtherFile?.modifiedAtMs ?? 0)) draft.newestOtherFile = { key, modifiedAtMs };
       return;
     }
     draft.lastFile = { revision: file.revision, record: { key, stamp, site, modifiedAtMs } };
+    draft.acceptedBytes = Number(metadata[acceptedBytesName]);
     draft.isUndone = undoOf !== undefined;
   }
 
@@ -210,7 +222,7 @@ class Tally {
     throw new CopysetError('request.too_large', `${problem}, so it is not judged. Move or delete some of them`);
   }
 
-  #finish({ writes, isUndone, ...draft }: Draft): void {
+  #finish({ writes, isUndone, acceptedBytes, ...draft }: Draft): void {
     this.#drafts.delete(draft.path);
     this.#heldWrites -= writes;
     if (writes === 0) return;
@@ -220,7 +232,7 @@ class Tally {
     // moves alter them. An undo may bring back a last file without all the shards that belonged to it.
     if (lastFile && this.#layout.pattern.isFolder && (isUndone || newest.atMs > lastFile.record.modifiedAtMs))
       state = 'changed';
-    this.#finished.push({ ...draft, state });
+    this.#finished.push({ ...draft, state, isAccepted: acceptedBytes === draft.bytes });
   }
 }
 

@@ -182,6 +182,7 @@ async function planNewVersion(
     ...request.version,
     stamp: stamp.stamp,
     modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
+    ...(isJudged && { replacedBytes: visibleObject(current)?.bytes }),
     ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: origin,

@@ -16,6 +16,7 @@ const states = {
   complete: { tone: 'good', detail: undefined },
   incomplete: { tone: 'neutral', detail: 'has no last file' },
   changed: { tone: 'warn', detail: 'written to after its last file' },
+  undersized: { tone: 'warn', detail: 'its save may have been cut short' },
 } as const;
 
 export function CheckpointTable({ bucket, checkpoints }: Props) {

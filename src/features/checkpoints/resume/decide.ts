@@ -1,0 +1,126 @@
+/**
+ * Decides from which checkpoint a job resumes. This file does no I/O.
+ *
+ * The answer comes without a word only if nothing in the run speaks against it. Going back some steps costs time, so
+ * it gets a warning. Starting from scratch or continuing an abandoned branch can cost the run, so it is refused.
+ */
+import { versionOf } from '../../../base/checkpoints/pattern.ts';
+import { shellWord } from '../../../base/shell-word.ts';
+import type { Checkpoint } from '../judge.ts';
+import { type Doubt, doubtsAbout, type Evidence } from './doubts.ts';
+import { isKnownLastFile } from './names.ts';
+
+/** Without a problem and without a checkpoint, the job starts from scratch. */
+type Decision =
+  | { readonly problem: string }
+  | { readonly checkpoint: Checkpoint | undefined; readonly warnings: readonly string[] };
+
+const maxNamed = 3;
+
+export function decide(evidence: Evidence): Decision {
+  const { checkpoints } = evidence;
+  const chosen = checkpoints.findLast(({ state }) => state === 'complete');
+  const doubts = [
+    ...(chosen ? aboutOrder(chosen, evidence) : aboutStartingAnew(evidence)),
+    ...doubtsAbout(chosen, evidence),
+    ...aboutHigherSteps(chosen, evidence),
+    ...(chosen ? aboutSize(chosen, evidence) : []),
+  ];
+  const problem = doubts.find(({ forbids }) => forbids)?.text;
+  return problem === undefined ? { checkpoint: chosen, warnings: doubts.map(({ text }) => text) } : { problem };
+}
+
+/**
+ * Returns a finished checkpoint that has the same step as the chosen one, or a lower step and a later date. Revisions
+ * do not count here, because a tag, a move or the scan of a replica would otherwise hide a rollback.
+ */
+export function findRival(chosen: Checkpoint, checkpoints: readonly Checkpoint[]): Checkpoint | undefined {
+  return checkpoints.findLast((each) => {
+    if (each === chosen || each.lastFile === undefined || each.step > chosen.step) return false;
+    if (each.step < chosen.step) return each.lastFile.record.modifiedAtMs > (chosen.lastFile?.record.modifiedAtMs ?? 0);
+    const [own, other] = [versionOf(chosen.path), versionOf(each.path)];
+    return each.state === 'complete' && !(own.name === other.name && own.version > other.version);
+  });
+}
+
+function* aboutOrder(chosen: Checkpoint, { checkpoints, folder, urlOf }: Evidence): Generator<Doubt> {
+  const url = urlOf(chosen.path);
+  const rival = findRival(chosen, checkpoints);
+  if (rival !== undefined) {
+    const isTwin = rival.step === chosen.step;
+    const text =
+      `${urlOf(rival.path)} ${isTwin ? 'has the same step as' : 'was written after'} ${url}, ` +
+      'as after a rollback, with two jobs in one folder, or when a clock was ahead. ' +
+      'Move or delete the checkpoints that you have given up, or name the one to resume from' +
+      (isTwin ? '' : `. If the highest step is the right one, run ${acceptCommand(urlOf(folder))}`);
+    yield { text, forbids: true };
+  }
+  const twin = checkpoints.find((each) => each !== chosen && each.step === chosen.step && each.state === 'complete');
+  if (twin !== undefined)
+    yield { text: `${url} has replaced ${urlOf(twin.path)}. Delete the older one if you have given it up` };
+  const begun = checkpoints.findLast(
+    ({ step, state, newest }) => step < chosen.step && state === 'incomplete' && newest.atMs > chosen.newest.atMs,
+  );
+  if (begun !== undefined)
+    yield {
+      text: `${urlOf(begun.path)} is incomplete, but newer than ${url}. If the run was rolled back, delete its higher steps`,
+    };
+}
+
+/** An empty object is what a job can leave in its first save. An empty folder with a last file has lost its shards. */
+export function showsProgress({ lastFile, path, bytes }: Checkpoint): boolean {
+  return lastFile !== undefined && (bytes > 0 || path.endsWith('/'));
+}
+
+function* aboutStartingAnew(evidence: Evidence): Generator<Doubt> {
+  const { checkpoints, folder, urlOf } = evidence;
+  const finished = checkpoints.findLast(showsProgress);
+  if (finished !== undefined)
+    yield { text: `No checkpoint of ${urlOf(folder)} is complete. ${explain(finished, evidence)}`, forbids: true };
+}
+
+function* aboutHigherSteps(chosen: Checkpoint | undefined, evidence: Evidence): Generator<Doubt> {
+  const { checkpoints, urlOf } = evidence;
+  const higher = checkpoints.slice(chosen ? checkpoints.indexOf(chosen) + 1 : 0).reverse();
+  const [highest] = higher;
+  // Any job that is killed in a save leaves one incomplete checkpoint.
+  if (highest === undefined || (higher.length === 1 && highest.state === 'incomplete')) return;
+  const result = chosen
+    ? `Resuming from ${urlOf(chosen.path)} (${chosen.bytes} bytes) goes back ${highest.step - chosen.step} steps`
+    : 'The job starts from scratch';
+  const finishedFirst = [...higher.filter(({ lastFile }) => lastFile), ...higher.filter(({ lastFile }) => !lastFile)];
+  const reasons = finishedFirst.slice(0, maxNamed).map((each) => explain(each, evidence));
+  const more = higher.length > maxNamed ? [`\`copyset checkpoint ls\` shows ${higher.length - maxNamed} more`] : [];
+  yield { text: [result, ...reasons, ...more].join('. ') };
+}
+
+function* aboutSize(chosen: Checkpoint, { checkpoints, urlOf }: Evidence): Generator<Doubt> {
+  const { path, bytes, hasShards, isAccepted, lastFile } = chosen;
+  if (isAccepted) return;
+  const advice = 'If it does not load, delete it';
+  const recent = checkpoints.filter(({ state }) => state === 'complete').slice(-5);
+  const larger = recent.findLast((each) => 0.9 * each.bytes > bytes);
+  if (larger !== undefined)
+    yield { text: `${urlOf(path)} has only ${bytes} bytes, while step ${larger.step} has ${larger.bytes}. ${advice}` };
+  else if (!hasShards && isKnownLastFile(lastFile?.record.key ?? ''))
+    yield { text: `${urlOf(path)} has nothing but its last file. ${advice}` };
+}
+
+function explain(checkpoint: Checkpoint, { urlOf }: Evidence): string {
+  const { path, state, bytes } = checkpoint;
+  const url = urlOf(path);
+  if (state === 'incomplete') return `${url} lacks its last file`;
+  if (state === 'undersized')
+    return `${url} has only ${bytes} bytes, as if its save was cut short. If it is whole, run ${acceptCommand(url)}`;
+  return `${url} is changed: ${causeOfChange(checkpoint)}. If its files belong together, run ${acceptCommand(url)}`;
+}
+
+function causeOfChange({ path, lastFile, newest, newestOtherFile: other }: Checkpoint): string {
+  if (newest.atMs === lastFile?.record.modifiedAtMs) return 'an undo may have restored only some of its files';
+  const name = other?.modifiedAtMs === newest.atMs ? other.key.slice(path.length) : 'an open upload';
+  return `${name} was written after its last file`;
+}
+
+function acceptCommand(url: string): string {
+  return `\`copyset checkpoint accept ${shellWord(url)}\``;
+}

@@ -1,0 +1,76 @@
+/**
+ * Guesses from its name whether a file is saved state. A guess never chooses or deletes a checkpoint. It only makes
+ * `latest` warn or refuse. All names are relative to the run.
+ */
+import { lastNames } from '../../../base/checkpoints/file-roles.ts';
+
+/** Without collectives, each rank of DCP ends with such a file. */
+const rankMetadata = /^__\d+\.metadata$/;
+const weights = /\.(pt|pth|ckpt|safetensors|distcp|h5|hdf5|keras|msgpack|nemo|gguf|pdparams|ocdbt)([.-]|$)/i;
+/** Data sets use these formats too, so such a file counts only if its name says what it is. */
+const container = /^[^.]*$|\.(bin|pkl|pickle|joblib|npz|npy|tar|tgz|zip|index)(\.|$)/i;
+const stateWord = /model|weights|params|optim|state|checkpoint|ckpt|snapshot|^(last|latest|best)\./i;
+const setting = /^(tokenizer|vocab|spiece|config|hparams|args|training_args)/i;
+const log = /tfevents|\.trace\.|\.(log|out|err|txt|csv|tsv|jsonl|wandb|md|html|py|sh|png|jpe?g|gif|svg|pdf|wav|mp4)$/i;
+const text = /\.(json|ya?ml|toml|cfg|ini)$/i;
+const temporary = /[._-](tmp|temp|partial|incomplete)([./_-]|$)|\.part$|^te?mp[_-]|(^|\/)\.(lr_find|scale_batch)/i;
+const output =
+  /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z=]|_loss|_acc)|^(data|datasets?|cache|code)\//i;
+const copy = /(?<![a-z])(best|final|exports?|exported|merged|converted|consolidated|ema|hf)(?![a-z])/i;
+
+/** The first expression that matches finds the step. */
+const stepNumbers = [
+  /(?<=(?:steps?|iter|iteration|updates?|-ba)[-_=.]?)\d+/i,
+  /(?<=(?:checkpoint|ckpt|chkpt|snapshot|epoch|model|weights|state|save)[-_=.]?)\d+(?![\da-z]|-of-)/i,
+  /(?<=^|\/)\d+(?=[/.]|$)/,
+];
+
+export type Guess = {
+  /** The step, and where its digits begin in the name. */
+  readonly number?: { readonly step: number; readonly at: number } | undefined;
+  readonly isLastFile: boolean;
+  /** Whether it seems to have been made from a checkpoint, like `best.ckpt` or an export. */
+  readonly isCopy: boolean;
+};
+
+export function baseNameOf(name: string): string {
+  return name.slice(name.lastIndexOf('/') + 1);
+}
+
+export function isTemporary(name: string): boolean {
+  return temporary.test(name);
+}
+
+export function isKnownLastFile(name: string): boolean {
+  const base = baseNameOf(name);
+  return lastNames.includes(base) || rankMetadata.test(base);
+}
+
+export function isWeights(name: string): boolean {
+  const base = baseNameOf(name);
+  return (
+    !setting.test(base) && !log.test(base) && (weights.test(base) || (container.test(base) && stateWord.test(base)))
+  );
+}
+
+/** `prefixes` are the texts with which the run's rules expect a name to begin. */
+export function guessState(name: string, isLastFile: boolean, prefixes: readonly string[]): Guess | undefined {
+  if ((!isLastFile && log.test(name)) || isTemporary(name) || output.test(name)) return undefined;
+  const number = numberIn(name, prefixes);
+  const guess = { number, isLastFile, isCopy: copy.test(name) };
+  if (isLastFile || isWeights(name)) return guess;
+  if (number === undefined || setting.test(baseNameOf(name))) return undefined;
+  const isSibling = !name.slice(0, number.at).includes('/');
+  if (text.test(name)) return isSibling && number.at > 0 ? guess : undefined;
+  return isSibling || (/step|checkpoint|ckpt/i.test(name) && !/^(logs?|wandb|tensorboard|tb)\//.test(name))
+    ? guess
+    : undefined;
+}
+
+function numberIn(name: string, prefixes: readonly string[]): Guess['number'] {
+  const at =
+    stepNumbers.map((expression) => name.search(expression)).find((index) => index >= 0) ??
+    prefixes.find((prefix) => prefix !== '' && name.startsWith(prefix) && /\d/.test(name.charAt(prefix.length)))
+      ?.length;
+  return at === undefined ? undefined : { at, step: Number.parseInt(name.slice(at), 10) };
+}
