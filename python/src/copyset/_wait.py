@@ -48,6 +48,7 @@ class _NotYet(Exception):
 def _check_folder(connection: Connection, bucket: str, folder: str, sites: int | None) -> list[str]:
     progress = progress_of(connection, bucket, folder)
     wanted = _reachable_sites(bucket, folder, progress, sites)
+    _expect_full_size(progress)
     checkpoint = progress.get("checkpoint")
     if checkpoint is None:
         raise _NotYet("does not exist yet")
@@ -59,6 +60,7 @@ def _check_folder(connection: Connection, bucket: str, folder: str, sites: int |
 def _check_object(connection: Connection, bucket: str, key: str, sites: int | None) -> list[str]:
     if progress := _progress_if_known(connection, bucket, key):
         sites = _reachable_sites(bucket, key, progress, sites)
+        _expect_full_size(progress)
     try:
         headers = connection.send("HEAD", f"{bucket}/{key}", headers=AT_HOME).headers
     except Refused as error:
@@ -107,6 +109,11 @@ def _wanted_sites(bucket: str, sites: int | None, available: int) -> int:
         advice = f"pass sites={available}, or add sites with `copyset bucket replicate`"
         raise ConfigurationError(f"bucket {bucket} is in only {available} of {wanted} sites; {advice}")
     return wanted
+
+
+def _expect_full_size(progress: dict[str, Any]) -> None:
+    if progress.get("checkpoint", {}).get("state") == "undersized":
+        raise _NotYet("is undersized, as if its save was cut short; if it is whole, run `copyset checkpoint accept`")
 
 
 def _expect_durable(durable_in: list[str], wanted: int) -> list[str]:

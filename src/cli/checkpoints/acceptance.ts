@@ -6,7 +6,7 @@
  * follows from a listing, so the same command continues after an interruption.
  */
 import { present } from '../../base/assert.ts';
-import type { CheckpointInfo } from '../../base/checkpoints/contract.ts';
+import { acceptedBytesName, type CheckpointInfo } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3Path, S3Rewrite } from '../../clients/s3/client.ts';
@@ -19,7 +19,7 @@ export type Acceptance = {
   readonly run: S3Path;
   /** The run as the user is shown it. */
   readonly seen: readonly CheckpointInfo[];
-  /** The changed checkpoints for which the user vouches. */
+  /** The changed or undersized checkpoints for which the user vouches. */
   readonly accepted: ReadonlySet<string>;
   /** Lower steps are left as they are. */
   readonly fromStep: number;
@@ -38,7 +38,7 @@ export function planRewrites({ accepted, fromStep }: Acceptance, run: readonly C
   let newestBelowMs = 0;
   for (const each of run.filter(({ step }) => step >= fromStep)) {
     const isEarly = plan.length > 0 || finishedAtMs(each) < newestBelowMs;
-    if (each.state === 'complete' ? isEarly : each.state === 'changed' && accepted.has(each.url)) plan.push(each);
+    if (each.state === 'complete' ? isEarly : each.state !== 'incomplete' && accepted.has(each.url)) plan.push(each);
     newestBelowMs = Math.max(newestBelowMs, each.modifiedAtMs);
   }
   return plan;
@@ -113,6 +113,7 @@ async function rewriteLastFile(acceptance: Acceptance, listed: CheckpointInfo): 
     const rewrite = await prepare(acceptance, listed);
     if (!isSame(listed, await read())) return undefined;
     const { [savedAtName]: _, ...own } = rewrite.metadata;
+    if (acceptance.accepted.has(listed.url)) own[acceptedBytesName] = String(listed.bytes);
     await rewrite.write(acceptsOrder ? own : { ...own, [savedAtName]: String(savedAtMsOf(listed, rewrite)) });
   } catch (error) {
     if (isCopysetError(error, 'not_found', 'precondition_failed')) return undefined;

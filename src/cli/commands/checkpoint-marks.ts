@@ -73,7 +73,9 @@ async function readAcceptance(client: S3Client, path: S3Path, { force }: { reado
   if (lowest === undefined) throw notFound(path, 'checkpoint or run');
   // This rejects during a restore, when a folder may lack files.
   await client.checkpointProgress(run.bucket, parseS3Location(lowest.url).key, { atHome: true });
-  const changed = seen.filter(({ url, state }) => state === 'changed' && (target ? url === target.url : force));
+  const changed = seen.filter(({ url, state }) =>
+    target ? url === target.url && state !== 'complete' : force && state === 'changed',
+  );
   const scope = { fromStep: target?.step ?? 0, acceptsOrder: force || target === undefined };
   return { ...scope, client, clock: systemClock, run, seen, target, accepted: new Set(changed.map(({ url }) => url)) };
 }

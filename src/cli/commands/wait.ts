@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
@@ -145,6 +146,12 @@ async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOption
     if (options.signal !== undefined) return obstacle;
     const advice = `Give --sites ${wanted - 1} to go on without it, or --timeout to wait for it`;
     throw new CopysetError('precondition_failed', `${printS3Location(path)} ${obstacle}. ${advice}`);
+  }
+  if (checkpoint?.state === 'undersized') {
+    const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
+    const obstacle = `is undersized, as if its save was cut short. If it is whole, run \`${command}\``;
+    if (options.signal !== undefined) return obstacle;
+    throw new CopysetError('precondition_failed', `${checkpoint.url} ${obstacle}`);
   }
   if (!isFolder(path)) return await checkObject(client, { path, siteCount: wanted }, options);
   if (checkpoint === undefined) return missing;

@@ -14,7 +14,8 @@ import type {
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { memoize } from '../../base/memoize.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
-import { changedRules } from '../../store/catalog/checkpoints.ts';
+import { changedRules, matchRules } from '../../store/catalog/checkpoints.ts';
+import { listKeys } from '../../store/catalog/listing.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplica, isReplicated, mayLackVersions, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
@@ -25,6 +26,7 @@ import { type Checkpoint, judgeRun, requiredSites } from './judge.ts';
 import { readRun } from './read-run.ts';
 import { decide, showsProgress } from './resume/decide.ts';
 import { type SurveyedRun, surveyRun } from './resume/survey.ts';
+import { areAlike, maxStubBytes } from './sizes.ts';
 
 /** A page ends when it reaches one of these numbers. */
 const perPage = { runs: 100, checkpoints: 1000 } as const;
@@ -84,6 +86,7 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
       const run = await readRun(kv, bucket, folder, { nowMs: stamps.passedMs(), only, clock, signal });
       return { rules: run.map(({ rule }) => rule), verdicts: await judgeRun(run, isSafe, { clock, signal }) };
     },
+    names: (prefix: string) => listKeys(kv, bucket, { prefix, delimiter: '/', after: '', limit: 5000 }, { signal }),
     survey: (run: SurveyedRun) => surveyRun(kv, bucket, run, { clock, signal }),
     describe: (checkpoint: Checkpoint): CheckpointInfo => ({
       url: urlOf(checkpoint.path),
@@ -191,12 +194,31 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
 /** Only the rest of its run shows whether a checkpoint is undersized. */
 async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | undefined> {
   try {
+    if (await hasUsualSize(view, alone)) return alone;
     const { verdicts } = await view.judge(runOf(alone.path));
     return verdicts.find(({ checkpoint }) => checkpoint.path === alone.path)?.checkpoint;
   } catch (error) {
     if (isCopysetError(error, 'request.too_large')) return alone;
     throw error;
   }
+}
+
+/** Compares a folder with the few steps before it. That spares a waiting client's polls the shards of a long run. */
+async function hasUsualSize(view: View, { path, step, bytes, hasShards }: Checkpoint): Promise<boolean> {
+  if (!hasShards || bytes < maxStubBytes) return false;
+  const { commonPrefixes, next } = await view.names(runOf(path));
+  const previous = commonPrefixes
+    .flatMap((folder) => matchRules(view.bucket, folder).find(({ match }) => match.path === folder)?.match ?? [])
+    .filter((other) => other.step < step)
+    .sort((left, right) => right.step - left.step)
+    .slice(0, 3);
+  if (next !== undefined || previous.length < 3) return false;
+  const sizes = [bytes];
+  for (const other of previous) {
+    const checkpoint = (await view.judge(runOf(path), other.path)).verdicts[0]?.checkpoint;
+    sizes.push(checkpoint?.state === 'complete' && checkpoint.hasShards ? checkpoint.bytes : 0);
+  }
+  return areAlike(sizes);
 }
 
 function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {

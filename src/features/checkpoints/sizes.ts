@@ -34,6 +34,8 @@ const remembered = 4;
 /** Counters and padding change the size of a checkpoint by a few bytes. */
 const noiseBytes = 256;
 
+export const maxStubBytes = 4 * KiB;
+
 export function areAlike(sizes: readonly number[], spread = 0.01): boolean {
   return Math.min(...sizes) >= (1 - spread) * Math.max(...sizes);
 }
@@ -64,7 +66,7 @@ export async function findUndersized<T extends Sized>(
 /** A save that fails before its first tensor leaves the same few bytes each time, so repeating it confirms nothing. */
 function isHollow({ bytes, hasShards }: Sized, previous: Sized | undefined): boolean {
   if (bytes === 0 || previous === undefined) return bytes === 0;
-  return bytes < Math.min(4 * KiB, previous.bytes / 100) || (previous.hasShards === true && !hasShards);
+  return bytes < Math.min(maxStubBytes, previous.bytes / 100) || (previous.hasShards === true && !hasShards);
 }
 
 function fits({ path, bytes }: Sized, trusted: readonly Sized[]): boolean {

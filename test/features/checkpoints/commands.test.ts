@@ -68,6 +68,21 @@ test('latest lets a job start from scratch only if a rule matches and no checkpo
   expect(await latest('a')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('rollback') });
 });
 
+test('latest and wait distrust a much smaller checkpoint until it is accepted', async () => {
+  await run(`${ruleLine} --yes`);
+  for (const step of [1, 2, 3, 4, 5]) {
+    await api.put(`/bucket/a/step-${step}/shard`, 'x'.repeat(step < 5 ? 20_000 : 5000));
+    await write(`a/step-${step}/done`);
+  }
+  const accept = 'checkpoint accept s3://bucket/a/step-5/';
+  const err = expect.stringContaining(accept);
+  expect(await latest('a')).toMatchObject({ code: 0, out: 's3://bucket/a/step-4/\n', err });
+  expect((await run('wait s3://bucket/a/step-4/')).code).toBe(0);
+  expect(await run('wait s3://bucket/a/step-5/')).toMatchObject({ lines: [], err });
+  await run(`${accept} --yes`);
+  expect(await latest('a')).toMatchObject({ out: 's3://bucket/a/step-5/\n', err: '' });
+});
+
 test('wait ends when a folder is complete, and fails at once without a rule or enough sites', async () => {
   const line = 'wait s3://bucket/a/step-1/';
   expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining('No checkpoint rule') });

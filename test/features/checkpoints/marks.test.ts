@@ -151,7 +151,7 @@ test('a date in the future is not passed on', async () => {
   await write('1/done', '1/eval');
   await putVersions(api.storage.kv, 'bucket', ['a/2/done'], { modifiedAtMs: systemClock.wallMs() + dayMs });
   expect((await accept('1')).err).toContain('a clock was ahead');
-  expect(await states()).toEqual(['changed', 'complete']);
+  expect(await states()).toEqual(['changed', 'undersized']);
 });
 
 test('a step that is saved meanwhile stays the latest', async () => {

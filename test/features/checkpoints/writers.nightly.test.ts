@@ -26,4 +26,21 @@ describeClient('s3fs, PyArrow, s3torchconnector and Lightning', writers, ({ pyth
       expect.soft(latest, prefix).toMatchObject({ checkpoint: { step: 2 }, warnings: [] });
     }
   });
+
+  test('never make a job resume from a broken or abandoned save', { timeout: 300_000 }, async () => {
+    await using api = await startTestS3Api();
+    const { store } = api.storage;
+    for (const pattern of ['*/step-{step}.pt', '*/step={step}.ckpt'])
+      await store.changeBucket('bucket', { checkpointRules: { put: { pattern } } });
+    const endpoint = `http://127.0.0.1:${api.server.address.port}`;
+    await output(python, [join(import.meta.dirname, 'interrupted.py')], awsEnvironment({ endpoint, ...testKey }));
+    for (const run of ['fsspec/', 'arrow/', 'connector/']) {
+      const warnings = [expect.stringContaining('cut short')];
+      expect
+        .soft(await store.latestCheckpoint('bucket', run), run)
+        .toMatchObject({ checkpoint: { step: 1 }, warnings });
+    }
+    const url = 's3://bucket/lightning/step=40-v1.ckpt';
+    expect(await store.latestCheckpoint('bucket', 'lightning/')).toMatchObject({ checkpoint: { url } });
+  });
 });
