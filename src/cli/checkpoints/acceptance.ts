@@ -112,7 +112,7 @@ async function rewriteLastFile(acceptance: Acceptance, listed: CheckpointInfo): 
   try {
     const rewrite = await prepare(acceptance, listed);
     if (!isSame(listed, await read())) return undefined;
-    const { [savedAtName]: _, ...own } = rewrite.metadata;
+    const { [savedAtName]: _, ...own } = { ...rewrite.metadata };
     if (acceptance.accepted.has(listed.url)) own[acceptedBytesName] = String(listed.bytes);
     await rewrite.write(acceptsOrder ? own : { ...own, [savedAtName]: String(savedAtMsOf(listed, rewrite)) });
   } catch (error) {

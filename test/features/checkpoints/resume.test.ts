@@ -69,6 +69,9 @@ describe('a run without a recognized checkpoint', () => {
     'step-1/model.safetensors step-2/model.safetensors',
     'step-1/a step-2/a step-3/a',
     'last.ckpt',
+    'step-4-eval_f1=0.3.pt',
+    'step=4-eval/loss=nan.ckpt',
+    'gpt-00500.bin',
     'final/pytorch_model.bin',
     'model-00001-of-00002.safetensors',
   ])('does not start anew beside %s', async (written) => {

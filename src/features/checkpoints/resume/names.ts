@@ -10,17 +10,20 @@ const weights = /\.(pt|pth|ckpt|safetensors|distcp|h5|hdf5|keras|msgpack|nemo|gg
 /** Data sets use these formats too, so such a file counts only if its name says what it is. */
 const container = /^[^.]*$|\.(bin|pkl|pickle|joblib|npz|npy|tar|tgz|zip|index)(\.|$)/i;
 const stateWord = /model|weights|params|optim|state|checkpoint|ckpt|snapshot|^(last|latest|best)\./i;
+const numberedContainer = /^(?!train|val|test|data|shard|token|vocab)[^/]*\d\.(bin|pkl|npz)$/i;
 const setting = /^(tokenizer|vocab|spiece|config|hparams|args|training_args)/i;
 const log = /tfevents|\.trace\.|\.(log|out|err|txt|csv|tsv|jsonl|wandb|md|html|py|sh|png|jpe?g|gif|svg|pdf|wav|mp4)$/i;
 const text = /\.(json|ya?ml|toml|cfg|ini)$/i;
 const temporary = /[._-](tmp|temp|partial|incomplete)([./_-]|$)|\.part$|^te?mp[_-]|(^|\/)\.(lr_find|scale_batch)/i;
 const output =
-  /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z=]|_loss|_acc)|^(data|datasets?|cache|code)\//i;
+  /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z])|^(data|datasets?|cache|code)\//i;
+/** The name of a checkpoint may have a metric such as `eval_loss=0.3`, which does not make it an output. */
+const scored = /\.ckpt(\/|$)|(eval|samples)[\w/]*[-_=]\d+\.\d/i;
 const copy = /(?<![a-z])(best|final|exports?|exported|merged|converted|consolidated|ema|hf)(?![a-z])/i;
 
 /** The first expression that matches finds the step. */
 const stepNumbers = [
-  /(?<=(?:steps?|iter|iteration|updates?|-ba)[-_=.]?)\d+/i,
+  /(?<=(?:steps?|iter|iteration|updates?|-ba|^it)[-_=.]?)\d+/i,
   /(?<=(?:checkpoint|ckpt|chkpt|snapshot|epoch|model|weights|state|save)[-_=.]?)\d+(?![\da-z]|-of-)/i,
   /(?<=^|\/)\d+(?=[/.]|$)/,
 ];
@@ -55,10 +58,11 @@ export function isWeights(name: string): boolean {
 
 /** `prefixes` are the texts with which the run's rules expect a name to begin. */
 export function guessState(name: string, isLastFile: boolean, prefixes: readonly string[]): Guess | undefined {
-  if ((!isLastFile && log.test(name)) || isTemporary(name) || output.test(name)) return undefined;
+  if ((!isLastFile && log.test(name)) || isTemporary(name)) return undefined;
+  if (output.test(name) && (text.test(name) || !scored.test(name))) return undefined;
   const number = numberIn(name, prefixes);
   const guess = { number, isLastFile, isCopy: copy.test(name) };
-  if (isLastFile || isWeights(name)) return guess;
+  if (isLastFile || isWeights(name) || numberedContainer.test(name)) return guess;
   if (number === undefined || setting.test(baseNameOf(name))) return undefined;
   const isSibling = !name.slice(0, number.at).includes('/');
   if (text.test(name)) return isSibling && number.at > 0 ? guess : undefined;
