@@ -24,7 +24,7 @@ export const issueCodes = {
   ),
   'data.checkpoints_conflict': warning(
     'The steps and the times of some checkpoints contradict each other.',
-    'Delete those that you do not need.',
+    'Delete those that you have given up, or run `copyset checkpoint accept`.',
   ),
   'data.checkpoints_kept': warning(
     'A rule cannot delete the old checkpoints of a run.',

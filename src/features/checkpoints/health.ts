@@ -37,6 +37,7 @@ export async function checkpointHealth(kv: Kv, buckets: readonly BucketRecord[],
 function issueOf(bucket: string, { kind, run, detail }: CheckpointStatus['findings'][number]): Issue | undefined {
   const about = { buckets: [bucket] };
   const list = `copyset checkpoint ls ${shellWord(run)}`;
+  const accept = `copyset checkpoint accept ${shellWord(run)}`;
   switch (kind) {
     case 'failed':
       return issue('data.checkpoints_kept', about, `The checkpoint rule could not be applied to ${run}: ${detail}.`);
@@ -46,10 +47,12 @@ function issueOf(bucket: string, { kind, run, detail }: CheckpointStatus['findin
       return issue(
         'data.checkpoints_conflict',
         about,
-        (_, show) =>
-          `Checkpoints of ${run} conflict, as after a rollback, with two jobs in one folder, ` +
-          `or when a clock was ahead: ${detail}. They stay ` +
-          `until you delete those that you do not need, each beginning with its last file. See ${show(list)}.`,
+        (offer, show) =>
+          `Checkpoints of ${run} conflict, so they all stay: ${detail}. See ${show(list)}. ` +
+          'After a rollback, with two jobs in one folder, or when a clock was ahead, delete those that you have ' +
+          'given up, each beginning with its last file. If no step was given up, as after an evaluation, a copy ' +
+          `or an undo, run ${offer(accept)}. If some are changed, and the files of each belong together, ` +
+          `run ${offer(`${accept} --force`)} instead.`,
       );
     case 'crowded':
       return undefined;

@@ -1,6 +1,7 @@
 /** The checkpoints in a folder, and the runs below it. A folder that has neither shows nothing. */
 import { Stack } from '@mantine/core';
 import { mayMatchBelow, parsePattern } from '../../../../src/base/checkpoints/pattern.ts';
+import { shellWord } from '../../../../src/base/shell-word.ts';
 import { type CheckpointListing, useCheckpointRules, useCheckpoints } from '../../../api/checkpoints.ts';
 import { isDenied } from '../../../api/request.ts';
 import { ErrorNotice, Notice } from '../../../ui/notice.tsx';
@@ -47,10 +48,18 @@ function warningsOf({ checkpoints, problems, next, isFromHome }: CheckpointListi
   const warnings = [...problems];
   if (!isFromHome && checkpoints.some(({ durableIn }) => durableIn.length > 0))
     warnings.push('The bucket’s home did not answer in time. It may have newer checkpoints than this site.');
-  if (checkpoints.some(({ keptBecause }) => keptBecause === 'conflict'))
+  const conflicting = checkpoints.find(({ keptBecause }) => keptBecause === 'conflict');
+  if (conflicting !== undefined)
     warnings.push(
-      'Some checkpoints conflict, as after a rollback or with two jobs in one folder. ' +
-        'They stay until you delete those that you do not need, each beginning with its last file.',
+      'Some checkpoints conflict, so they all stay. After a rollback or with two jobs in one folder, delete those ' +
+        'that you have given up, each beginning with its last file. ' +
+        `If no step was given up, run: copyset checkpoint accept ${shellWord(conflicting.run)}`,
+    );
+  const changed = checkpoints.findLast(({ state }) => state === 'changed');
+  if (changed !== undefined)
+    warnings.push(
+      'No job resumes from a checkpoint that was written to after its last file, or restored by an undo. ' +
+        `If its files belong together, run: copyset checkpoint accept ${shellWord(changed.url)}`,
     );
   if (next !== undefined) warnings.push('There may be more runs than these. Open the folder of a run to see it.');
   return warnings;
