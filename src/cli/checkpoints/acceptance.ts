@@ -19,10 +19,10 @@ export type Acceptance = {
   readonly run: S3Path;
   /** The run as the user is shown it. */
   readonly seen: readonly CheckpointInfo[];
-  /** The changed or undersized checkpoints for which the user vouches. */
+  /** The changed checkpoints for which the user vouches. */
   readonly accepted: ReadonlySet<string>;
-  /** Lower steps are left as they are. */
-  readonly fromStep: number;
+  /** The checkpoint that the user has named. Its size is accepted too, and lower steps are left as they are. */
+  readonly target: CheckpointInfo | undefined;
   /** Whether the user also vouches for the order of the steps. */
   readonly acceptsOrder: boolean;
 };
@@ -33,12 +33,14 @@ const maxRounds = 20;
 const maxAheadMs = 5000;
 
 /** Returns the checkpoints whose last files must be written again, in order. */
-export function planRewrites({ accepted, fromStep }: Acceptance, run: readonly CheckpointInfo[]): CheckpointInfo[] {
+export function planRewrites({ accepted, target }: Acceptance, run: readonly CheckpointInfo[]): CheckpointInfo[] {
   const plan: CheckpointInfo[] = [];
   let newestBelowMs = 0;
-  for (const each of run.filter(({ step }) => step >= fromStep)) {
+  for (const each of run.filter(({ step }) => step >= (target?.step ?? 0))) {
     const isEarly = plan.length > 0 || finishedAtMs(each) < newestBelowMs;
-    if (each.state === 'complete' ? isEarly : each.state !== 'incomplete' && accepted.has(each.url)) plan.push(each);
+    const isNamed = each.url === target?.url;
+    const needsWrite = { complete: isEarly, changed: accepted.has(each.url), undersized: isNamed, incomplete: false };
+    if (needsWrite[each.state]) plan.push(each);
     newestBelowMs = Math.max(newestBelowMs, each.modifiedAtMs);
   }
   return plan;
@@ -113,7 +115,7 @@ async function rewriteLastFile(acceptance: Acceptance, listed: CheckpointInfo): 
     const rewrite = await prepare(acceptance, listed);
     if (!isSame(listed, await read())) return undefined;
     const { [savedAtName]: _, ...own } = { ...rewrite.metadata };
-    if (acceptance.accepted.has(listed.url)) own[acceptedBytesName] = String(listed.bytes);
+    if (listed.url === acceptance.target?.url) own[acceptedBytesName] = String(listed.bytes);
     await rewrite.write(acceptsOrder ? own : { ...own, [savedAtName]: String(savedAtMsOf(listed, rewrite)) });
   } catch (error) {
     if (isCopysetError(error, 'not_found', 'precondition_failed')) return undefined;
@@ -128,7 +130,7 @@ async function rewriteLastFile(acceptance: Acceptance, listed: CheckpointInfo): 
     await late.write(late.metadata);
     throw changedMeanwhile(listed);
   }
-  if (state === 'complete') return result;
+  if (state === 'complete' || state === 'undersized') return result;
   const causes = 'a job is uploading into it, or two rules name different last files';
   throw new CopysetError('conflict', `${listed.url} is still ${state}: ${causes}`);
 }
@@ -141,8 +143,10 @@ function savedAtMsOf(checkpoint: CheckpointInfo, { metadata }: S3Rewrite): numbe
   return Number(metadata[savedAtName]) || finishedAtMs(checkpoint);
 }
 
+/** Whether a checkpoint is undersized depends on the others, so that is not compared. */
 function isSame(one: CheckpointInfo, other: CheckpointInfo | undefined): boolean {
-  return one.state === other?.state && one.bytes === other.bytes && one.modifiedAtMs === other.modifiedAtMs;
+  if (other === undefined || (one.state === 'changed') !== (other.state === 'changed')) return false;
+  return one.bytes === other.bytes && one.modifiedAtMs === other.modifiedAtMs;
 }
 
 function changedMeanwhile({ url }: CheckpointInfo): CopysetError {

@@ -24,11 +24,12 @@ export const checkpointAccept = defineCommand({
   run: async (call, context) => {
     const { output, confirm } = context;
     using client = await connectS3(call, context, 1);
-    const { target, ...acceptance } = await readAcceptance(client, parseS3Location(call.args[0] ?? ''), call.options);
+    const acceptance = await readAcceptance(client, parseS3Location(call.args[0] ?? ''), call.options);
     const plan = planRewrites(acceptance, acceptance.seen);
     if (plan.length === 0) output.note('No last file has to be written again.');
     else {
       if (!acceptance.acceptsOrder) await refuseRollback(acceptance, plan);
+      if (!call.options.force) await refuseOtherDoubts(acceptance);
       await checkPlan(acceptance, plan);
       output.rows(plan, columns);
       const effect =
@@ -45,7 +46,7 @@ export const checkpointAccept = defineCommand({
       output.note(`Wrote ${counted(count, 'last file')} again.`);
     }
     const isClean = await reportRemaining(acceptance, output);
-    return isClean || target !== undefined ? exitCodes.ok : exitCodes.notMet;
+    return isClean || acceptance.target !== undefined ? exitCodes.ok : exitCodes.notMet;
   },
 });
 
@@ -73,11 +74,19 @@ async function readAcceptance(client: S3Client, path: S3Path, { force }: { reado
   if (lowest === undefined) throw notFound(path, 'checkpoint or run');
   // This rejects during a restore, when a folder may lack files.
   await client.checkpointProgress(run.bucket, parseS3Location(lowest.url).key, { atHome: true });
-  const changed = seen.filter(({ url, state }) =>
-    target ? url === target.url && state !== 'complete' : force && state === 'changed',
-  );
-  const scope = { fromStep: target?.step ?? 0, acceptsOrder: force || target === undefined };
-  return { ...scope, client, clock: systemClock, run, seen, target, accepted: new Set(changed.map(({ url }) => url)) };
+  const changed = seen.filter(({ url, state }) => state === 'changed' && (target ? url === target.url : force));
+  const accepted = new Set(changed.map(({ url }) => url));
+  return { client, clock: systemClock, run, seen, target, accepted, acceptsOrder: force || target === undefined };
+}
+
+/** New dates could also hide a later checkpoint that no rule recognizes, which only `latest` knows of. */
+async function refuseOtherDoubts({ client, run, seen }: Acceptance): Promise<void> {
+  const highest = seen.findLast(({ state }) => state === 'complete');
+  if (highest === undefined) return;
+  if (seen.some((each) => each.step < highest.step && finishedAtMs(each) > finishedAtMs(highest))) return;
+  const answer = await client.latestCheckpoint(run.bucket, run.key, { atHome: true });
+  if (answer.outcome === 'unclear')
+    throw withHint(new CopysetError('conflict', answer.problem), 'settle that first, or add --force');
 }
 
 async function refuseRollback(acceptance: Acceptance, plan: readonly CheckpointInfo[]): Promise<void> {
@@ -90,7 +99,7 @@ async function refuseRollback(acceptance: Acceptance, plan: readonly CheckpointI
   );
 }
 
-/** Returns true if no checkpoint of the run is changed or in conflict. */
+/** Returns true if the run has no conflict, and its highest finished step is complete. */
 async function reportRemaining({ client, run }: Acceptance, output: Output): Promise<boolean> {
   const all = await listRun(client, run);
   const command = `copyset checkpoint accept ${shellWord(printS3Location(run))}`;
@@ -105,7 +114,9 @@ async function reportRemaining({ client, run }: Acceptance, output: Output): Pro
   else if (twin !== undefined) output.note(`warning: step ${twin.step} exists twice; move or delete one of the two`);
   else if (conflicting.length > 0)
     output.note(`warning: a lower step is still newer than a higher one. If no step was given up, run \`${command}\``);
-  return changed.length + conflicting.length === 0;
+  const highest = all.findLast(({ lastFile }) => lastFile !== undefined);
+  if (highest?.state === 'undersized') output.note(`warning: ${highest.url} is undersized; if it is whole, accept it`);
+  return conflicting.length === 0 && highest?.state === 'complete';
 }
 
 const tagsAtOnce = 8;

@@ -156,7 +156,11 @@ async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOption
   if (!isFolder(path)) return await checkObject(client, { path, siteCount: wanted }, options);
   if (checkpoint === undefined) return missing;
   const { state, durableIn } = checkpoint;
-  if (state !== 'complete') return state === 'changed' ? 'has changed since its last file' : 'lacks its last file';
+  if (state === 'incomplete') return 'lacks its last file';
+  if (state !== 'complete') {
+    const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
+    return `has changed since its last file (if no job is saving it, and its files belong together, run \`${command}\`)`;
+  }
   return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount };
 }
 

@@ -64,12 +64,27 @@ test.each([
   ['old', 'step-900/'],
 ])('the advice of latest works in the replica after an undo of %s/%s', async (name, part) => {
   await save(name);
-  await run(sites.a, `rm -r s3://runs/${name}/${part}`);
+  await run(sites.a, `rm -r s3://runs/${name}/${part} --yes`);
   expect(await run(sites.b, `undo s3://runs/${name}/ --since 1h`)).toMatchObject({ code: 0 });
   await pasteFrom((await run(sites.b, `checkpoint latest s3://runs/${name}/`)).err, sites.b);
   expect((await run(sites.a, `checkpoint latest s3://runs/${name}/`)).out).toContain('step-1100');
   expect(await run(sites.b, `checkpoint accept s3://runs/${name}/ --force --yes`)).toMatchObject({ code: 0 });
   await expectInOrder(name);
+});
+
+function orders(items: readonly string[]): string[][] {
+  if (items.length === 0) return [[]];
+  return items.flatMap((first, at) => orders(items.toSpliced(at, 1)).map((rest) => [first, ...rest]));
+}
+
+test('the advice of latest leads to the highest step, in whatever order a run was copied', async () => {
+  for (const [at, files] of orders(['1/shard', '1/.metadata', '2/shard', '2/.metadata']).entries()) {
+    for (const file of files) await write(`copy${at}/step-${file}`);
+    const latest = () => run(sites.a, `checkpoint latest s3://runs/copy${at}/`);
+    const { err } = await latest();
+    if (err !== '') await pasteFrom(err, sites.a);
+    expect(await latest(), files.join()).toEqual({ code: 0, out: `s3://runs/copy${at}/step-2/\n`, err: '' });
+  }
 });
 
 describeClient('awscli', await pythonTool('awscli'), ({ python }) => {

@@ -212,3 +212,19 @@ test('keep leaves the state and other tags as they are, and --off removes the ta
   expect((await store.head('bucket', 'a/1/done')).tags).toEqual({ loss: '3' });
   for (const verb of ['keep', 'accept']) expect((await run(`${verb} s3://bucket/a/7/`)).err).toContain('no rule finds');
 });
+
+test('a size is accepted only for the checkpoint that is named', async () => {
+  await api.put('/bucket/a/1/shard', new Uint8Array(10_000));
+  await write('1/done', '2/done', '2/shard');
+  expect(await accept(' --force')).toMatchObject({ code: 3, err: expect.stringContaining('undersized') });
+  expect(await states()).toEqual(['complete', 'undersized']);
+  await accept('2');
+  expect(await states()).toEqual(['complete', 'complete']);
+});
+
+test('a later checkpoint that no rule recognizes is not hidden', async () => {
+  await save(1, 2);
+  await write('step-2-v1/done', '1/eval');
+  expect(await accept('1')).toMatchObject({ code: 3, err: expect.stringContaining('step-2-v1') });
+  expect((await run('latest s3://bucket/a/')).code).toBe(3);
+});

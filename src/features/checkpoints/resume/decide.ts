@@ -106,13 +106,28 @@ function* aboutSize(chosen: Checkpoint, { checkpoints, urlOf }: Evidence): Gener
     yield { text: `${urlOf(path)} has nothing but its last file. ${advice}` };
 }
 
-function explain(checkpoint: Checkpoint, { urlOf }: Evidence): string {
+function explain(checkpoint: Checkpoint, evidence: Evidence): string {
   const { path, state, bytes } = checkpoint;
-  const url = urlOf(path);
+  const url = evidence.urlOf(path);
   if (state === 'incomplete') return `${url} lacks its last file`;
-  if (state === 'undersized')
-    return `${url} has only ${bytes} bytes, as if its save was cut short. If it is whole, run ${acceptCommand(url)}`;
-  return `${url} is changed: ${causeOfChange(checkpoint)}. If its files belong together, run ${acceptCommand(url)}`;
+  const fault =
+    state === 'undersized'
+      ? `has only ${bytes} bytes, as if its save was cut short`
+      : `is changed: ${causeOfChange(checkpoint)}`;
+  return `${url} ${fault}. ${remedyFor(checkpoint, evidence)}`;
+}
+
+/** Without --force, `accept` refuses to hide that a lower step was saved later. */
+function remedyFor(checkpoint: Checkpoint, { checkpoints, folder, urlOf }: Evidence): string {
+  const { path, step, state } = checkpoint;
+  const savedAtMs = ({ lastFile, newest }: Checkpoint) => lastFile?.record.modifiedAtMs ?? newest.atMs;
+  const later = checkpoints.findLast((each) => each.step < step && savedAtMs(each) > savedAtMs(checkpoint));
+  const condition = state === 'undersized' ? 'it is whole' : 'its files belong together';
+  if (later === undefined) return `If ${condition}, run ${acceptCommand(urlOf(path))}`;
+  const doubt = `Step ${later.step} was saved after it. If that was no rollback`;
+  return state === 'changed' && later.state === 'changed'
+    ? `${doubt}, but a finished copy of the whole run, run ${acceptCommand(urlOf(folder), '--force')}`
+    : `${doubt}, and ${condition}, run ${acceptCommand(urlOf(path), '--force')}`;
 }
 
 function causeOfChange({ path, lastFile, newest, newestOtherFile: other }: Checkpoint): string {
@@ -121,6 +136,6 @@ function causeOfChange({ path, lastFile, newest, newestOtherFile: other }: Check
   return `${name} was written after its last file`;
 }
 
-function acceptCommand(url: string): string {
-  return `\`copyset checkpoint accept ${shellWord(url)}\``;
+function acceptCommand(...words: readonly string[]): string {
+  return `\`copyset checkpoint accept ${words.map(shellWord).join(' ')}\``;
 }

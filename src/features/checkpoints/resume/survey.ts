@@ -2,6 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import { isFolderMarker } from '../../../base/checkpoints/folder-marker.ts';
 import { matchKey } from '../../../base/checkpoints/pattern.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
@@ -79,7 +80,7 @@ function collector({ families, contents }: Survey, { folder, rules }: SurveyedRu
   const lastFiles = new Set(rules.flatMap(({ lastFile }) => (lastFile === undefined ? [] : baseNameOf(lastFile))));
   const prefixes = rules.map((rule) => patternOf(rule).namePrefix);
   return ({ key, bytes, modifiedAtMs: atMs }: ListedVersion, checkpoint: Checkpoint | undefined): void => {
-    if (checkpoint?.lastFile !== undefined || key.endsWith('/')) return;
+    if (checkpoint?.lastFile !== undefined || isFolderMarker({ key, bytes })) return;
     const name = key.slice((checkpoint?.path ?? folder).length);
     const isLastFile = isKnownLastFile(name) || lastFiles.has(baseNameOf(name));
     if (checkpoint !== undefined) {
