@@ -36,6 +36,8 @@ test('replicas and edges answer, multi-primary is refused, and wait ends after a
   expect((await run(b, 'wait s3://runs/a/step-1/')).last).toMatchObject({ durableIn: ['a', 'b'] });
   expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
   expect((await run(b, 'checkpoint latest s3://runs/new')).code).toBe(4);
+  await a.client().putObject({ Bucket: bucket, Key: 'new/last.ckpt', Body: 'weights' });
+  expect((await run(b, 'checkpoint latest s3://runs/new')).err).toContain('new/last.ckpt');
   {
     await using edge = await TestEdge.start(a.admin, 'lab', [bucket]);
     const server = { endpoint: edge.status.endpoint, credentials: edge.grant };
