@@ -21,6 +21,8 @@ export type CopiedFile = {
   readonly key: string;
   /** When the source was written. It orders equal steps, and reveals doubts. */
   readonly modifiedAtMs?: number | undefined;
+  /** Whether the copy gets the date of its source, so that the order of the steps does not depend on the writes. */
+  readonly keepsDate?: boolean;
   /** Whether a filter excludes the file. It is then not passed to `copy`. */
   readonly isLeftOut?: boolean | undefined;
 };
@@ -179,6 +181,8 @@ class Schedule<T> {
 
   async #finish(run: Folder<T>[]): Promise<void> {
     run.sort((left, right) => (left.step ?? 0) - (right.step ?? 0) || finishedMs(left) - finishedMs(right));
+    // A job that starts during such a copy then finds the highest step at once.
+    if (run.every(({ lastFiles }) => lastFiles.every(({ keepsDate }) => keepsDate))) run.reverse();
     let belowMs = 0;
     let newest: Folder<T> | undefined;
     for (const folder of run) {

@@ -1,7 +1,8 @@
+import type { CallOptions } from '../../base/async/abort.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
-import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
+import { versionCodec, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
@@ -41,6 +42,10 @@ export type RestoreReport = {
   readonly missingKeys: string | undefined;
   /** Sentences about the settings that the buckets had in the snapshot, and do not have now. */
   readonly lostSettings: readonly string[];
+  /** The last files that were not written, because another file of their folder was not restored. */
+  readonly heldBack: readonly Damage[];
+  /** Sentences about overwrites and rollbacks of checkpoints that the new dates hide. */
+  readonly doubts: readonly string[];
   readonly damage: readonly Damage[];
   readonly damagedVersions: number;
 };
@@ -66,11 +71,6 @@ export async function restoreObjects(
   await records.load(snapshot, call);
   const buckets = await chooseBuckets(records, options);
   const restore = new Restore(context, repository.packs.reader(call), await records.bucketNames(call), options);
-  const versionsOf = async function* ({ id, name }: BucketRecord): AsyncGenerator<Saved> {
-    const isPrivate = (into ?? name) !== name;
-    for await (const { key, value } of records.existing(versionsIn(id, prefix), call))
-      yield { key, value, version: { ...versionCodec.decode(value), ...(isPrivate && { acl: undefined }) } };
-  };
   const sizeDecoder = versionCodec.only('bytes');
   let hasVersions = false;
   for (const { id } of buckets)
@@ -90,12 +90,14 @@ export async function restoreObjects(
     const { bucket, state } = await openBucket(context, { ...task, needsOriginal }, call);
     pairs.push({ saved, restored: bucket.record });
     const damagedBefore = restore.damage.count;
-    if (state === 'existing') await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: false });
+    const versions = () => savedVersions(records, saved, options);
+    const findSaved = (key: string) => findSavedVersion(records, saved, key, call);
+    if (state === 'existing') await restore.writeCurrent(bucket, versions(), { hasIds: false, findSaved });
     else if (state === 'partial') {
       // Clients may have written since. A version with an id cannot collide with theirs, but a null version can.
-      await restore.addAll(bucket, withIds(versionsOf(saved)), { mayExist: true });
-      await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: true });
-    } else await restore.addAll(bucket, versionsOf(saved), { mayExist: state === 'resumed' });
+      await restore.addAll(bucket, () => withIds(versions()), { mayExist: true });
+      await restore.writeCurrent(bucket, versions(), { hasIds: true, findSaved });
+    } else await restore.addAll(bucket, versions, { mayExist: state === 'resumed' });
     await context.kv.requireSameIncarnation(call);
     await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
   }
@@ -111,6 +113,8 @@ export async function restoreObjects(
     damagedVersions: damage.count,
     spared: spared.named,
     sparedVersions: spared.count,
+    heldBack: restore.heldBack.named,
+    doubts: restore.doubts,
     lostSettings: describeLostSettings(pairs),
     missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };
@@ -126,6 +130,24 @@ async function chooseBuckets(records: Records, { bucket, signal }: RestoreOption
   throw new CopysetError('not_found', `This backup has no bucket ${bucket}. It has: ${names || 'none'}`, {
     details: { hint: '`copyset backup ls` lists the other backups' },
   });
+}
+
+async function* savedVersions(
+  records: Records,
+  { id, name }: BucketRecord,
+  { prefix = '', into = name, signal }: RestoreOptions,
+): AsyncGenerator<Saved> {
+  let previousKey: string | undefined;
+  for await (const { key, value } of records.existing(versionsIn(id, prefix), { signal })) {
+    const version = { ...versionCodec.decode(value), ...(into !== name && { acl: undefined }) };
+    yield { key, value, version, isCurrent: version.key !== previousKey };
+    previousKey = version.key;
+  }
+}
+
+async function findSavedVersion(records: Records, { id }: BucketRecord, key: string, options: CallOptions) {
+  for await (const { value } of records.existing(versionsOf(id, key), options)) return versionCodec.decode(value);
+  return undefined;
 }
 
 async function* withIds(versions: AsyncIterable<Saved>): AsyncGenerator<Saved> {
@@ -159,6 +181,12 @@ const losses: readonly Loss[] = [
     describe: (buckets) =>
       `The checkpoint rules of ${buckets} have no --keep, so that they do not delete what was restored. Set it again ` +
       'with `copyset checkpoint rule`.',
+  },
+  {
+    applies: ({ restored }) => prunes(restored),
+    describe: (buckets) =>
+      `The checkpoint rules of ${buckets} also delete old checkpoints that were restored. Mark those that you need ` +
+      'with `copyset checkpoint keep`.',
   },
   {
     applies: ({ saved, restored }) => isReplicated(saved) && !isReplicated(restored),

@@ -4,11 +4,13 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { describeKeys } from '../../clients/admin/backup-service.ts';
 import { findNullVersions, findReplaceable, stillCurrent } from '../../store/catalog/find-version.ts';
+import { heldBackReason, IncompleteFolders, isLastFile } from '../../store/catalog/last-files.ts';
 import { bindingRetention } from '../../store/catalog/object-lock.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
@@ -16,8 +18,8 @@ import { epochKey } from '../../store/catalog/records/layout-entry.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { requireWriter } from '../../store/catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
-import { reloadBucket } from '../../store/catalog/versions.ts';
-import type { Put } from '../../store/kv/kv.ts';
+import { reloadBucket, removeVersion } from '../../store/catalog/versions.ts';
+import type { Expectation, Put } from '../../store/kv/kv.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
 import { writeContent } from '../../store/object/content/write-content.ts';
 import { WriteSession } from '../../store/object/content/write-session.ts';
@@ -27,6 +29,7 @@ import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
 import type { PooledBuffer } from '../../store/object/store.ts';
+import { type FindSaved, joinsOtherSave, keepsDate } from './checkpoint-dates.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
@@ -41,7 +44,11 @@ const blocksAtOnce = 8;
 const maxHeldBytes = 48 * MiB;
 
 /** A version with its key and its value in the snapshot. */
-export type Saved = Put & { readonly version: VersionRecord };
+export type Saved = Put & { readonly version: VersionRecord; readonly isCurrent: boolean };
+
+/** `hasIds` says that `addAll` has already dealt with the versions that have ids. */
+type Existing = { readonly hasIds: boolean; readonly findSaved: FindSaved };
+type Turn = Existing & CopyTurn;
 
 export type WriteOptions = WorkOptions & {
   readonly overwrites?: boolean | undefined;
@@ -56,6 +63,8 @@ export class Restore {
   /** The objects that were not overwritten, because their saved versions cannot be decrypted. */
   readonly spared = new DamageList();
   readonly damage = new DamageList();
+  readonly heldBack = new DamageList();
+  readonly doubts: string[] = [];
   /** The first check tries the keys of saved versions, and the second those of the store's own. */
   readonly keys: KeyCheck;
   readonly #keysInStore: KeyCheck;
@@ -81,8 +90,13 @@ export class Restore {
     this.#keysInStore = new KeyCheck(context.keys, this.#call);
   }
 
-  /** Fills a new bucket. */
-  addAll(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { mayExist }: { readonly mayExist: boolean }) {
+  /** Fills a new bucket. The versions keep their dates, so last files need no order among themselves. */
+  async addAll(
+    bucket: Stored<BucketRecord>,
+    versions: () => AsyncIterable<Saved>,
+    { mayExist }: { readonly mayExist: boolean },
+  ) {
+    const incomplete = new IncompleteFolders(bucket.record);
     const add = (batch: readonly Saved[]) =>
       this.#inSession(bucket, async (session) => {
         for (const { version } of batch) if (await this.keys.findMissing(version)) this.counts.undecryptable += 1;
@@ -92,9 +106,28 @@ export class Restore {
         for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
         const whole = missing.filter((_, at) => copies[at]?.status === 'fulfilled' && copies[at].value);
         await this.#commitBatch(session, bucket, whole);
-        for (const saved of whole) this.#count(saved);
+        for (const saved of missing) {
+          if (whole.includes(saved)) this.#count(saved);
+          else if (saved.isCurrent) incomplete.noteMissing(saved.version.key);
+        }
       });
-    return eachBounded(batchesOf(versions), inParallel(batchesAtOnce), add, this.#call);
+    const addWhere = (isWanted: (saved: Saved) => boolean) =>
+      eachBounded(batchesOf(versions(), isWanted), inParallel(batchesAtOnce), add, this.#call);
+    let hasLastFiles = false;
+    await addWhere(({ version }) => {
+      const isLast = isLastFile(bucket.record, version.key);
+      hasLastFiles ||= isLast;
+      return !isLast;
+    });
+    if (!hasLastFiles) return;
+    let heldKey: string | undefined;
+    await addWhere((saved) => {
+      const { key, isDeleteMarker } = saved.version;
+      if (saved.isCurrent && !isDeleteMarker && incomplete.holdsBack(key)) heldKey = key;
+      // The older versions stay out too, because one of them would become current.
+      if (key === heldKey) this.#skip(saved, 'held-back');
+      return key !== heldKey && isLastFile(bucket.record, key);
+    });
   }
 
   async #withoutExisting({ record }: Stored<BucketRecord>, batch: readonly Saved[]): Promise<Saved[]> {
@@ -124,38 +157,58 @@ export class Restore {
     }, committing);
   }
 
-  /** Writes to an existing bucket. `hasIds` says that `addAll` has already dealt with the versions that have ids. */
-  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { hasIds }: { readonly hasIds: boolean }) {
-    let lastKey: string | undefined;
-    const write = async (saved: Saved) => {
-      const { key, isDeleteMarker, isNull } = saved.version;
-      const isCurrent = key !== lastKey;
-      lastKey = key;
-      if (isDeleteMarker) return;
-      const own = await readRecord(
-        this.#context.kv,
-        versionCodec,
-        versionKey(bucket.record.id, saved.version),
-        this.#call,
-      );
-      const wasAdded = hasIds && !isNull;
-      // `addAll` has reported that the backup lacks this version.
-      if (wasAdded && own === undefined) return;
-      const isLost = own !== undefined && !(await this.#isReadable(own.record));
-      if (isLost) await this.#heal(bucket, own.record, saved);
-      const isCounted = wasAdded || isLost;
-      if (isCurrent) await this.#writeObject(bucket, saved, { checked: own?.record, isCounted });
-      else if (!isCounted) this.#advance(saved.version.bytes);
-    };
-    return eachBounded(versions, inParallel(objectsAtOnce), write, this.#call);
+  /** Writes to an existing bucket. */
+  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, existing: Existing): Promise<void> {
+    return copyInOrder(versions, {
+      ...this.#call,
+      layouts: bucket.record.checkpointRules ?? [],
+      atOnce: objectsAtOnce,
+      describe: ({ version: { key, isDeleteMarker, modifiedAtMs }, isCurrent }) => {
+        // Like a folder marker, a version that is only checked takes no part in the order.
+        if (!isCurrent || isDeleteMarker) return { key: key.slice(0, key.lastIndexOf('/') + 1) };
+        return keepsDate(bucket.record, key, this.#options) ? { key, keepsDate: true } : { key, modifiedAtMs };
+      },
+      copy: (saved, turn) => this.#writeVersion(bucket, saved, { ...existing, ...turn }),
+      remove: (saved) => this.#removeLastFile(bucket, saved),
+      onDoubt: (text) => this.doubts.push(text),
+    });
+  }
+
+  async #removeLastFile(bucket: Stored<BucketRecord>, { version }: Saved): Promise<void> {
+    const { kv, stamps } = this.#context;
+    const { overwrites, force } = this.#options;
+    if (!overwrites || (!force && (await this.keys.findMissingExactly(version)) !== undefined)) return;
+    const { current } = await findReplaceable(kv, bucket.record, version.key, this.#call);
+    if (current?.record.isDeleteMarker !== false) return;
+    // The store's last file may be the only one, if the backup is damaged.
+    const read: ReadBlock = (name) => this.#reader.read(name);
+    for await (const { name } of blocksOf(version, read, { ...this.#call, clock: this.#context.clock }))
+      if ((await read(name)) === undefined) return;
+    await removeVersion(kv, bucket, version.key, { ...this.#call, stamps });
+  }
+
+  async #writeVersion(bucket: Stored<BucketRecord>, saved: Saved, turn: Turn): Promise<CopyResult> {
+    const { version, isCurrent } = saved;
+    if (version.isDeleteMarker) return { keptAtMs: 0 };
+    const own = await readRecord(this.#context.kv, versionCodec, versionKey(bucket.record.id, version), this.#call);
+    const wasAdded = turn.hasIds && !version.isNull;
+    // `addAll` has reported why it left this version out.
+    if (wasAdded && own === undefined) return 'failed';
+    const isLost = own !== undefined && !(await this.#isReadable(own.record));
+    if (isLost) await this.#heal(bucket, own.record, saved);
+    const isCounted = wasAdded || isLost;
+    if (isCurrent) return await this.#writeObject(bucket, saved, { ...turn, checked: own?.record, isCounted });
+    if (!isCounted) this.#advance(version.bytes);
+    return { keptAtMs: 0 };
   }
 
   /** `checked` is a version whose blocks need no further check. */
   async #writeObject(
     bucket: Stored<BucketRecord>,
     saved: Saved,
-    { checked, isCounted }: { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
-  ): Promise<void> {
+    turn: Turn & { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
+  ): Promise<CopyResult> {
+    const { checked, isCounted } = turn;
     const { overwrites = false, force = false } = this.#options;
     const { kv } = this.#context;
     const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
@@ -164,15 +217,20 @@ export class Restore {
     const isSame =
       current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
     const isIntact = isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current)));
-    const skipUnchanged = () => (isCounted ? undefined : this.#skip(saved, 'unchanged'));
+    const skipUnchanged = ({ modifiedAtMs }: VersionRecord) => {
+      if (!isCounted) this.#skip(saved, 'unchanged');
+      // The order among files that are as they were saved is left alone.
+      return { keptAtMs: modifiedAtMs === saved.version.modifiedAtMs ? 0 : modifiedAtMs };
+    };
+    const isInPlace = isIntact && !this.#needsOtherDate(bucket.record, current, saved, turn);
     // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
-    if (isIntact && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged();
+    if (isInPlace && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged(current);
     const missingKey = await (overwrites
       ? this.keys.findMissingExactly(saved.version)
       : this.keys.findMissing(saved.version));
     if (isIntact && missingKey !== undefined) {
       if (!isCounted) this.counts.undecryptable += 1;
-      return skipUnchanged();
+      return skipUnchanged(current);
     }
     // While versioning is suspended, a write also replaces a null version that a delete marker hides.
     const replaced =
@@ -180,26 +238,58 @@ export class Restore {
     const isInTheWay = [current, ...replaced.map(({ record }) => record)].some(
       (version) => version?.isDeleteMarker === false && !(isSame && version.stamp === current.stamp),
     );
-    if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
+    if (isInTheWay && !overwrites) {
+      this.#skip(saved, 'kept');
+      return 'failed';
+    }
     if (isInTheWay && missingKey !== undefined && !force) {
       this.spared.add(saved, this.#names, `it was kept, because its backup needs ${describeKeys([missingKey])}`);
-      return this.#advance(saved.version.bytes);
+      this.#advance(saved.version.bytes);
+      return 'failed';
     }
     if (missingKey !== undefined) this.counts.undecryptable += 1;
-    await this.#inSession(bucket, async (session) => {
-      const stored = encrypts
-        ? await this.#encryptBlocks(session, bucket.record, saved)
-        : (await this.#copyBlocks(session, saved)) && saved.version;
-      if (!stored) return;
-      const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
-      const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.passedMs());
-      const version = { ...stored, ...unrelated, lock, classId: session.classId };
-      const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
-      const write = { cause: 'writeBack', session, bucket, version, expect } as const;
-      const outcome = await tryCommitVersion(this.#context, write, this.#call);
-      if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
-      else this.#count(saved);
-    });
+    const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
+    return await this.#inSession(bucket, (session) => this.#commitObject({ session, bucket, expect }, saved, turn));
+  }
+
+  /** Whether an equal object must be written again, so that its checkpoint counts as complete and in order. */
+  #needsOtherDate(bucket: BucketRecord, { key, modifiedAtMs }: VersionRecord, { version }: Saved, turn: Turn): boolean {
+    if (!keepsDate(bucket, key, this.#options)) return modifiedAtMs < turn.notBeforeMs;
+    return this.#options.overwrites === true && modifiedAtMs !== version.modifiedAtMs;
+  }
+
+  async #commitObject(
+    write: { session: WriteSession; bucket: Stored<BucketRecord>; expect: readonly Expectation[] },
+    saved: Saved,
+    turn: Turn,
+  ): Promise<CopyResult> {
+    const { kv, stamps } = this.#context;
+    const { session } = write;
+    const bucket = write.bucket.record;
+    const { key, modifiedAtMs } = saved.version;
+    const stored = needsEncryption(bucket, saved.version)
+      ? await this.#encryptBlocks(session, bucket, saved)
+      : (await this.#copyBlocks(session, saved)) && saved.version;
+    if (!stored) return 'failed';
+    try {
+      await turn.beforeWrite();
+    } catch (error) {
+      if (!turn.isLastFile || !isCopysetError(error, 'conflict')) throw error;
+      this.heldBack.add(saved, this.#names, heldBackReason);
+      return 'failed';
+    }
+    const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
+    const lock = remainingLock(bucket, saved.version, stamps.passedMs());
+    const version = { ...stored, ...unrelated, lock, classId: session.classId };
+    const isDated =
+      keepsDate(bucket, key, this.#options) && !(await joinsOtherSave(kv, bucket, key, { ...turn, ...this.#call }));
+    const commit = { ...write, cause: 'writeBack', version, place: isDated ? { modifiedAtMs } : undefined } as const;
+    if ((await tryCommitVersion(this.#context, commit, this.#call)) === 'lost-race') {
+      this.kept.add(saved, this.#names, differsInStore);
+      return 'failed';
+    }
+    this.#count(saved);
+    return 'written';
   }
 
   /** Reads every block, because only that reveals a damaged copy. */
@@ -230,9 +320,9 @@ export class Restore {
     return heal().finally(session.end);
   }
 
-  async #inSession({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<void>): Promise<void> {
+  async #inSession<T>({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<T>): Promise<T> {
     const session = new WriteSession(this.#context, { classId: classOf(record), quorum: record.writeQuorum });
-    await work(session).finally(session.end);
+    return await work(session).finally(session.end);
   }
 
   /** Resolves with false if the backup lacks a block of the version. */
@@ -281,8 +371,9 @@ export class Restore {
     this.counts.bytes += version.bytes;
   }
 
-  #skip(saved: Saved, why: 'unchanged' | 'kept'): void {
+  #skip(saved: Saved, why: 'unchanged' | 'kept' | 'held-back'): void {
     if (why === 'kept') this.kept.add(saved, this.#names, differsInStore);
+    else if (why === 'held-back') this.heldBack.add(saved, this.#names, heldBackReason);
     else this.counts.unchanged += 1;
     this.#advance(saved.version.bytes);
   }
@@ -377,9 +468,13 @@ function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
   return describe(left) === describe(right);
 }
 
-async function* batchesOf(versions: AsyncIterable<Saved>): AsyncGenerator<Saved[]> {
+async function* batchesOf(
+  versions: AsyncIterable<Saved>,
+  isWanted: (saved: Saved) => boolean,
+): AsyncGenerator<Saved[]> {
   let [batch, recordBytes, contentBytes] = [[] as Saved[], 0, 0];
   for await (const saved of versions) {
+    if (!isWanted(saved)) continue;
     batch.push(saved);
     recordBytes += saved.value.byteLength;
     contentBytes += saved.version.bytes;
