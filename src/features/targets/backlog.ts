@@ -14,6 +14,8 @@ export type Due = {
   /** How often the copy has failed in a row, and when to try again by the monotonic clock. */
   readonly failures?: number;
   readonly notBeforeMs?: number;
+  /** The key does not start while this other key is in the backlog, unless the time has come to look again. */
+  readonly waits?: { readonly key: string; readonly untilMs: number } | undefined;
 };
 
 export type BacklogSummary = Pick<Due, 'sinceMs' | 'revision' | 'bytes'> & {
@@ -60,7 +62,7 @@ export class Backlog {
   }
 
   /** Ends the copy of a key. With `again`, the key goes to the end of the queue. */
-  finish(key: string, again?: Pick<Due, 'failures' | 'notBeforeMs'>): void {
+  finish(key: string, again?: Pick<Due, 'failures' | 'notBeforeMs' | 'waits'>): void {
     const [due, later] = [this.#running.get(key), this.#waiting.get(key)];
     this.#running.delete(key);
     if (due === undefined || again === undefined) return;
@@ -107,6 +109,7 @@ function merged(earlier: Due, later: Due): Due {
   return {
     ...earlier,
     ...later,
+    waits: undefined,
     sinceMs: Math.min(earlier.sinceMs, later.sinceMs),
     revision: Math.min(earlier.revision, later.revision),
   };

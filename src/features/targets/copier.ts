@@ -13,8 +13,10 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { isSourceChanged } from '../../clients/transfer/source.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+import { lastFilesAbove } from '../../store/catalog/last-files.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
+import { findHindrance } from './checkpoint-order.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
@@ -23,7 +25,8 @@ import type { TargetParts } from './parts.ts';
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 
 type Context = TargetParts &
-  Pick<CopyContext, 'target' | 'bucket' | 'ledger' | 'bandwidth'> & {
+  Pick<CopyContext, 'target' | 'ledger' | 'bandwidth'> & {
+    readonly currentBucket: () => CopyContext['bucket'];
     /**
      * Called if the target's bucket does not exist. One that is created later under its name has none of the copies.
      */
@@ -39,6 +42,8 @@ const firstPauseMs = 250;
 const maxPauseMs = 10_000;
 /** An object that does not fit may have been sent almost completely, so it waits longer. */
 const maxUnfitPauseMs = 60_000;
+/** A last file looks again after this time, because the bucket's rules may have changed. */
+const maxWaitMs = 60_000;
 const idleCheckMs = 30_000;
 
 export class Copier {
@@ -49,6 +54,8 @@ export class Copier {
   #outages = 0;
   /** The keys for which the target had no room, with the error messages. */
   readonly #unfit = new Map<string, string>();
+  /** The end of the latest work on each key that is in use. */
+  readonly #turns = new Map<string, Promise<unknown>>();
   #full = { pauses: 0, untilMs: 0 };
   #wakeUp = Promise.withResolvers<void>();
 
@@ -96,7 +103,7 @@ export class Copier {
       for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
         this.#wakeUp = Promise.withResolvers();
         for (let next = this.#take(); next !== undefined; next = this.#take())
-          void running.track(this.#work(context, next.key, next.due, session));
+          void running.track(this.#work({ ...context, bucket: context.currentBucket() }, next.key, next.due, session));
         if (clock.monotonicMs() - checkedMs < idleCheckMs) continue;
         if (this.#backlog.runningCount === 0) await destination.checkReachable();
         checkedMs = clock.monotonicMs();
@@ -112,13 +119,33 @@ export class Copier {
     if (this.#backlog.runningCount >= parallelKeys) return undefined;
     const nowMs = this.#context.clock.monotonicMs();
     const isFull = nowMs < this.#full.untilMs;
-    return this.#backlog.take(({ notBeforeMs = 0, bytes }) => nowMs >= notBeforeMs && !(isFull && bytes > 0));
+    return this.#backlog.take(({ notBeforeMs = 0, bytes, waits }) => {
+      const isWaiting = waits !== undefined && nowMs < waits.untilMs && this.#backlog.has(waits.key);
+      return nowMs >= notBeforeMs && !isWaiting && !(isFull && bytes > 0);
+    });
+  }
+
+  /** The ledger allows one caller for each key, and the copy of a shard also works on its last file. */
+  async #inTurn<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const turn = this.#turns.get(key)?.then(work, work) ?? work();
+    this.#turns.set(key, turn);
+    try {
+      return await turn;
+    } finally {
+      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    }
+  }
+
+  async #withdrawLastFiles(context: CopyContext, shard: string): Promise<void> {
+    if (!context.target.deletes) return;
+    for (const key of lastFilesAbove(context.bucket, shard))
+      await this.#inTurn(key, async () => (await KeyCopy.open(context, key)).withdraw());
   }
 
   async #work(context: CopyContext, key: string, due: Due, session: LinkedAbort): Promise<void> {
     let again: Again = {};
     try {
-      again = await this.#attempt(context, key, due);
+      again = await this.#inTurn(key, () => this.#attempt(context, key, due));
     } catch (error) {
       session.abort(error);
     }
@@ -132,7 +159,19 @@ export class Copier {
     const copy = await KeyCopy.open(context, key);
     let obstacle: Obstacle | undefined;
     try {
-      obstacle = await copy.run({ isLoggedDelete: Number.isFinite(due.revision) && due.bytes === 0 });
+      const isLogged = Number.isFinite(due.revision);
+      const hindrance = await copy.run({
+        isLoggedDelete: isLogged && due.bytes === 0,
+        findHindrance: (file) => findHindrance({ ...context, backlog: this.#backlog, asksTarget: !isLogged }, file),
+        beforeLoss: () => this.#withdrawLastFiles(context, key),
+      });
+      if (hindrance !== undefined && 'waitsFor' in hindrance) {
+        const nowMs = context.clock.monotonicMs();
+        const { waitsFor } = hindrance;
+        const waits = waitsFor === undefined ? undefined : { key: waitsFor, untilMs: nowMs + maxWaitMs };
+        return { notBeforeMs: nowMs + firstPauseMs, waits };
+      }
+      obstacle = hindrance;
       this.#outages = 0;
       if (obstacle === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
     } catch (thrown) {

@@ -49,6 +49,21 @@ const maxAttemptsKept = 16;
 /** Why an object cannot be copied. */
 export type Obstacle = { readonly problem: string; readonly isNameTaken?: true };
 
+/** Why an object is not copied now. Without a key to wait for, it is tried again after a pause. */
+export type Hindrance = Obstacle | { readonly waitsFor: string | undefined };
+
+type Turn = {
+  readonly isLoggedDelete: boolean;
+  /** Is asked before a version is written. */
+  readonly findHindrance: (record: VersionRecord) => Promise<Hindrance | undefined>;
+  /** Is awaited before an object at the target is replaced or deleted. */
+  readonly beforeLoss: () => Promise<void>;
+};
+
+export function versionOf({ stamp, site }: Pick<VersionRecord, 'stamp' | 'site'>): string {
+  return `${stamp} ${site}`;
+}
+
 /** The records of copies stay behind when a target moves, so Copyset cannot tell who has written such an object. */
 const nameIsTaken =
   'the target has an unknown object with this name: a copy from before the target was moved or added again, ' +
@@ -60,6 +75,7 @@ export class KeyCopy {
   #records: KeyRecords;
   /** The doubt that an earlier attempt has left. */
   readonly #earlierDoubtMs: number | undefined;
+  #isWithdrawn = false;
 
   private constructor(context: CopyContext, key: string, records: KeyRecords) {
     this.#context = context;
@@ -72,18 +88,28 @@ export class KeyCopy {
     return new KeyCopy(context, key, await context.ledger.read(key));
   }
 
-  /** Resolves with the reason if the object cannot be copied. The caller must then call `setAside`. */
-  async run({ isLoggedDelete }: { readonly isLoggedDelete: boolean }): Promise<Obstacle | undefined> {
+  /** Resolves with the reason if the object is not copied. After an obstacle, the caller must call `setAside`. */
+  async run(turn: Turn): Promise<Hindrance | undefined> {
     const { target, confirmation, signal } = this.#context;
     let current = await this.#findCurrent(this.#key);
-    if (current === undefined && !isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
+    if (current === undefined && !turn.isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
       // Only the lack of a record says that the object was deleted.
       await confirmation.ensure({ signal });
       current = await this.#findCurrent(this.#key);
     }
-    if (current !== undefined) return await this.#copy(current);
-    await this.#remove();
+    if (current !== undefined) return await this.#copy(current, turn);
+    await this.#remove(turn);
     return undefined;
+  }
+
+  /** Deletes the copy of a last file if it is outdated. Such a key is due anyway, so it is copied again later. */
+  async withdraw(): Promise<void> {
+    const { copy } = this.#records;
+    if (copy === undefined) return;
+    const current = await this.#findCurrent(this.#key);
+    if (current !== undefined && versionOf(current) === copy.version) return;
+    this.#isWithdrawn = true;
+    await this.#remove();
   }
 
   /** Records that the object is not copied, and when to try again. `sinceMs` is explained in `RetryRecord`. */
@@ -105,15 +131,20 @@ export class KeyCopy {
     return current?.isDeleteMarker ? undefined : current;
   }
 
-  async #copy(record: VersionRecord): Promise<Obstacle | undefined> {
+  async #copy(record: VersionRecord, turn: Turn): Promise<Hindrance | undefined> {
     const { target, destination } = this.#context;
     if (record.encryption?.kind === 'sse-c') return { problem: "it is encrypted with a client's key (SSE-C)" };
     const content = contentOf(target, record, this.#context);
     const found = await destination.find(this.#key, content);
     if (found?.obstacle !== undefined) return { problem: found.obstacle };
-    const version = `${record.stamp} ${record.site}`;
+    const version = versionOf(record);
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
     if (verdict === 'foreign' && !target.overwrites) return { problem: nameIsTaken, isNameTaken: true };
+    if (verdict !== 'equal') {
+      const hindrance = await turn.findHindrance(record);
+      if (hindrance !== undefined) return hindrance;
+      if (found !== undefined) await turn.beforeLoss();
+    }
     const written =
       found !== undefined && verdict === 'equal'
         ? found
@@ -137,7 +168,7 @@ export class KeyCopy {
     return looksEqual && found.isSigned === true ? 'equal' : 'outdated';
   }
 
-  async #remove(): Promise<void> {
+  async #remove(turn?: Turn): Promise<void> {
     const { target, destination } = this.#context;
     const { copy } = this.#records;
     if (copy === undefined || !target.deletes) return await this.#settle(copy);
@@ -146,7 +177,10 @@ export class KeyCopy {
     const found = (await find()) ?? (await destination.checkReachable().then(find));
     // The record of an object that another program has edited stays, because only it reveals the edit.
     if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
-    if (found !== undefined) await this.#announce(found.origin);
+    if (found !== undefined) {
+      await turn?.beforeLoss();
+      await this.#announce(found.origin);
+    }
     await destination.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);
     await this.#settle(undefined);
   }
@@ -179,7 +213,9 @@ export class KeyCopy {
       etag === before?.etag &&
       attempts === before?.attempts;
     const copy = origin === undefined && attempts === undefined ? undefined : { key, version, origin, etag, attempts };
-    await this.#store({ copy: isSame && copy !== undefined ? before : copy, retry });
+    // A withdrawal does not solve the problem of a key that was set aside.
+    const unsolved = this.#isWithdrawn && this.#records.retry?.problem !== undefined ? this.#records.retry : undefined;
+    await this.#store({ copy: isSame && copy !== undefined ? before : copy, retry: unsolved ?? retry });
   }
 
   /** The unfinished upload is in the catalog, so that any coordinator can resume it. */

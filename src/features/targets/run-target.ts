@@ -50,7 +50,9 @@ export async function runTarget(
   const wasDown = before?.trouble !== undefined && before.trouble !== 'paused';
   const outage = wasDown ? { trouble: before.trouble, problem: before.problem } : undefined;
   const onMissing = () => follower.forgetTarget();
-  const copier = new Copier({ ...parts, target, bucket, ledger, bandwidth, onMissing }, backlog, outage);
+  let latestBucket = bucket;
+  const currentBucket = () => latestBucket;
+  const copier = new Copier({ ...parts, target, currentBucket, ledger, bandwidth, onMissing }, backlog, outage);
   const save = progressSaver(parts, name, ledger, before);
   const copying = copier.run(run.signal).catch((error: unknown) => run.abort(error));
   try {
@@ -59,6 +61,7 @@ export async function runTarget(
       const source = await findSource(parts, target, run);
       if (now?.id !== target.id || now.scans !== target.scans || source.bucket === undefined) return;
       target = now;
+      latestBucket = source.bucket;
       await follower.step(source.bucket, run);
       copier.wake();
       const position = follower.position();
