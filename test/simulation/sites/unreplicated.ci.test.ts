@@ -257,3 +257,18 @@ test('the holder gets the default encryption of its bucket', () =>
     await failOver(sites, () => write(sites, 'a', 'lost'), encrypt);
     expect(await sites.store('a').headBucket(holder)).toMatchObject({ encryption });
   }));
+
+test('forced deletes of a checkpoint begin with its last file, and spare the shards if that stays', () =>
+  tellRoles(two, async (sites) => {
+    const keys = ['step-1/shard', 'step-1/.metadata', 'step-2/shard', 'step-2/.metadata'];
+    await write(sites, 'a', ...keys);
+    const lost = async () => {
+      for (const key of keys.toReversed()) await sites.client('a').delete(bucket, key);
+    };
+    await failOver(sites, lost);
+    await write(sites, 'b', 'step-2/.metadata');
+    expect(await handle(sites, 'restore', { force: true })).toEqual([
+      ...['restored -step-1/.metadata', 'restored -step-2/.metadata'],
+      ...['restored -step-1/shard', 'skipped -step-2/shard'],
+    ]);
+  }));

@@ -306,3 +306,13 @@ test('a repair does not set aside a version whose record is hidden by damage in 
     sites.site('a').disks.file.problems = [];
     await version.put();
   }));
+
+test('a repair brings the last file of a checkpoint only after its shards', () =>
+  tellRoles(twoSites, async (sites) => {
+    const keys = ['step-1/shard', 'step-1/.metadata', 'step-2/shard', 'step-2/.metadata'];
+    await putAll(sites, keys, 4_000);
+    for (const site of 'ab') await (await tamper(sites, site, 'step-2/shard')).loseBlock();
+    for (const key of keys) await (await tamper(sites, 'b', key)).erase();
+    const repaired = (await findDifferences(sites, true)).filter((line) => line.endsWith('(repaired)'));
+    expect(repaired).toEqual(keys.slice(0, 2).map((key) => `${key}: missing (repaired)`));
+  }));

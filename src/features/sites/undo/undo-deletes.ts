@@ -3,7 +3,8 @@
  *
  * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.
- * 3. It sends the versions that become current to the home, in batches. The last files of checkpoints follow the rest.
+ * 3. It sends the versions that become current to the home, in batches. The last files of checkpoints follow the rest,
+ *    in their original order, unless a file of their folder has failed or was skipped.
  * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
  *    appears as current.
  */
@@ -13,7 +14,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../clients/admin/undo-service.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import { matchRules } from '../../../store/catalog/checkpoints.ts';
+import { heldBackReason, IncompleteFolders, isLastFile, roleOf } from '../../../store/catalog/last-files.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionCodec } from '../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
@@ -28,6 +29,8 @@ import { type Batch, type Restorer, type Result, restoreAtHome } from './restore
 export type UndoParts = GuardParts & { readonly restorer: Restorer };
 
 export const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+/** This many last files are sorted at a time. */
+const perSort = { versions: 20_000, recordBytes: 64 * MiB, contentBytes: Number.POSITIVE_INFINITY };
 const versionsPerReport = 1_000;
 
 type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
@@ -60,6 +63,7 @@ async function* undoDeletes(
     finished.push({ key, bytes, isCurrent, ...result });
     counts[result.outcome] += 1;
     if (result.outcome === 'restored') counts.restoredBytes += bytes;
+    else if (isCurrent) incomplete.noteMissing(key);
   };
   const notes: string[] = [];
   await catchUpWithHome(parts, name, options).catch((error: unknown) => {
@@ -70,13 +74,13 @@ async function* undoDeletes(
   const kv = withRetriedReads(parts.context.kv, parts.context.clock);
   const scope = { kv, bucket, prefix, sinceMs, signal: options.signal };
 
-  const passOf = passChooser(bucket);
+  const incomplete = new IncompleteFolders(bucket);
   const passes = new Set<Pass>();
   let seen = 0;
   for await (const decision of planUndo(scope)) {
     if (decision.kind === 'restore') {
       counts.total += 1;
-      passes.add(passOf(decision));
+      passes.add(passOf(bucket, decision));
       if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
     } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
     else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
@@ -89,9 +93,10 @@ async function* undoDeletes(
 
   for (const pass of passOrder.filter((each) => !dryRun && passes.has(each))) {
     yield report();
-    for await (const batch of inBatches(planUndo(scope), (decision) => passOf(decision) === pass)) {
-      const results = await sendToHome(parts, bucket, { restorations: batch }, options);
-      for (const [at, decision] of batch.entries()) finish(decision, decision.becomesCurrent, outcomeOf(results[at]));
+    const isWanted = (decision: Planned) => passOf(bucket, decision) === pass;
+    const send = pass === 'last-files' ? sendLastFiles : sendAtOnce;
+    for await (const outcomes of send(planUndo(scope), { ...options, parts, bucket, isWanted, incomplete })) {
+      for (const [decision, outcome] of outcomes) finish(decision, decision.becomesCurrent, outcome);
       yield report();
     }
     await catchUpWithHome(parts, name, options);
@@ -102,23 +107,45 @@ async function* undoDeletes(
 const passOrder = ['current', 'last-files', 'older'] as const;
 type Pass = (typeof passOrder)[number];
 
-function passChooser(bucket: BucketRecord): (decision: Planned) => Pass {
-  const lastFilesOf = lastFileFinder(bucket);
-  return ({ becomesCurrent, version: { key } }) => {
-    if (!becomesCurrent) return 'older';
-    return lastFilesOf(key).includes(key) ? 'last-files' : 'current';
-  };
+function passOf(bucket: BucketRecord, { becomesCurrent, version }: Planned): Pass {
+  if (!becomesCurrent) return 'older';
+  return !version.isDeleteMarker && isLastFile(bucket, version.key) ? 'last-files' : 'current';
 }
 
-/**
- * Returns a function that names the last files of the checkpoint folders that contain a key. A job takes a last file
- * for a whole checkpoint, so an undo restores it only after the other files.
- */
-function lastFileFinder(bucket: BucketRecord): (key: string) => string[] {
-  return (key) =>
-    [...matchRules(bucket, key)].flatMap(({ rule: { lastFile }, match }) =>
-      lastFile === undefined ? [] : `${match.path}${lastFile}`,
-    );
+type Sending = CallOptions & {
+  readonly parts: UndoParts;
+  readonly bucket: BucketRecord;
+  readonly isWanted: (decision: Planned) => boolean;
+  readonly incomplete: IncompleteFolders;
+};
+type Outcomes = AsyncGenerator<[Planned, Outcome][]>;
+
+async function* sendAtOnce(plan: AsyncIterable<Decision>, { parts, bucket, isWanted, signal }: Sending): Outcomes {
+  for await (const restorations of inBatches(plan, isWanted, perBatch)) {
+    const results = await sendToHome(parts, bucket, { restorations }, { signal });
+    yield restorations.map((decision, at) => [decision, outcomeOf(results[at])]);
+  }
+}
+
+/** The original order brings no conflicts, and unlike the order of the steps it hides no rollback. */
+async function* sendLastFiles(plan: AsyncIterable<Decision>, sending: Sending): Outcomes {
+  const { parts, bucket, isWanted, incomplete, signal } = sending;
+  const stepOf = ({ version }: Planned) => roleOf(bucket, version.key).checkpoints.at(-1)?.step ?? 0;
+  for await (const files of inBatches(plan, isWanted, perSort)) {
+    files.sort((left, right) => left.version.modifiedAtMs - right.version.modifiedAtMs || stepOf(left) - stepOf(right));
+    for await (let batch of inBatches(files, isWanted, perBatch)) {
+      while (batch.length > 0) {
+        const { held = [], free = [] } = Object.groupBy(batch, ({ version }) =>
+          incomplete.holdsBack(version.key) ? 'held' : 'free',
+        );
+        yield held.map((decision) => [decision, { outcome: 'skipped', reason: heldBackReason }]);
+        const results = await sendToHome(parts, bucket, { restorations: free, isInOrder: true }, { signal });
+        // The home stops at the first failure, so the files after it are sent again.
+        batch = free.splice(results.filter(({ outcome }) => outcome === 'restored').length + 1);
+        yield free.map((decision, at) => [decision, outcomeOf(results[at])]);
+      }
+    }
+  }
 }
 
 type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;
@@ -178,8 +205,9 @@ function whereElse(bucket: BucketRecord): string | undefined {
 type Planned = Extract<Decision, { kind: 'restore' }>;
 
 async function* inBatches(
-  decisions: AsyncIterable<Decision>,
+  decisions: AsyncIterable<Decision> | Iterable<Decision>,
   isWanted: (decision: Planned) => boolean,
+  max: typeof perBatch,
 ): AsyncGenerator<Planned[]> {
   let batch: Planned[] = [];
   let recordBytes = 0;
@@ -189,8 +217,7 @@ async function* inBatches(
     batch.push(decision);
     recordBytes += versionCodec.encode(decision.version).byteLength;
     contentBytes += decision.version.bytes;
-    if (batch.length < perBatch.versions && recordBytes < perBatch.recordBytes && contentBytes < perBatch.contentBytes)
-      continue;
+    if (batch.length < max.versions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
     yield batch;
     batch = [];
     recordBytes = 0;

@@ -11,7 +11,13 @@ import { realIdOf } from '../../../store/catalog/stamps.ts';
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 
-type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'>;
+type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'> & { readonly isLastFile?: boolean };
+
+type Selection = CallOptions & {
+  readonly prefix: string;
+  readonly window?: number;
+  readonly isLastFile?: (key: string) => boolean;
+};
 
 export const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDeleteMarker', 'undoOf');
 
@@ -25,16 +31,20 @@ export function isLostRemoval(version: Sorted): boolean {
   return version.isDeleteMarker && version.undoOf === realIdOf(version);
 }
 
-/** Yields the names of the writes under the prefix, oldest first. Lost removals have no time, and come last. */
+/**
+ * Yields the names of the writes under the prefix, oldest first. Lost removals have no time, and come last. They begin
+ * with last files, so that an interruption leaves none without its shards.
+ */
 export async function* inOrder(
   kv: Kv,
   holder: BucketRecord,
-  { prefix, window = defaultWindow, ...options }: CallOptions & { readonly prefix: string; readonly window?: number },
+  { prefix, window = defaultWindow, isLastFile, ...options }: Selection,
 ): AsyncGenerator<VersionName> {
   for (let after: Sorted | undefined; ; ) {
     let oldest: Sorted[] = [];
     let sorted = 0;
-    for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
+    for await (const { record: found } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
+      const record = isLostRemoval(found) && isLastFile?.(found.key) ? { ...found, isLastFile: true } : found;
       if (after !== undefined && compare(record, after) <= 0) continue;
       if (sorted === window && compare(record, oldest[window - 1] as Sorted) > 0) continue;
       if (oldest.push(record) < sorted + Math.min(window, writesPerSort)) continue;
@@ -51,6 +61,7 @@ export async function* inOrder(
 /** Sorts writes oldest first. Of two versions with the same stamp, the version with the lower `site` is newer. */
 export function compare(left: Sorted, right: Sorted): number {
   const byKind = Number(isLostRemoval(left)) - Number(isLostRemoval(right));
+  const byRole = Number(right.isLastFile === true) - Number(left.isLastFile === true);
   const byTime = left.stamp - right.stamp || right.site - left.site;
-  return byKind || byTime || Number(left.key > right.key) - Number(left.key < right.key);
+  return byKind || byRole || byTime || Number(left.key > right.key) - Number(left.key < right.key);
 }

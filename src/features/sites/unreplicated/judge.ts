@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { findReplaceable, keepsVersions } from '../../../store/catalog/find-version.ts';
+import { roleOf } from '../../../store/catalog/last-files.ts';
 import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { siteNumberOf, type VersionRecord, versionKey, versionsIn } from '../../../store/catalog/records/version.ts';
@@ -42,6 +43,8 @@ export class Judge {
    * once that has been looked up.
    */
   readonly #incomplete = new Map<string, string | undefined>();
+  /** The folders whose last file stays, although a write that was set aside has deleted it. */
+  readonly #stillComplete = new Set<string>();
 
   constructor(scope: Scope) {
     this.#scope = scope;
@@ -55,7 +58,10 @@ export class Judge {
     if (current !== undefined && isCopyOf(current, write)) return { kind: 'done' };
     const restored = this.#restored.get(write.key);
     const removes = write.isDeleteMarker ? await this.#findRemoved(write, current) : undefined;
-    if (removes === 'nothing') return { kind: 'done' };
+    if (removes === 'nothing') {
+      if (current?.isDeleteMarker === false) this.#noteStaying(write.key);
+      return { kind: 'done' };
+    }
 
     const [, deltaFolder, folder = deltaFolder] = tableLog.exec(write.key) ?? [];
     if (folder !== undefined && !(force && prefix.startsWith(folder)))
@@ -70,6 +76,8 @@ export class Judge {
       return skip('the home may have deleted it, or lost it in a restore or a failover; --force brings it back');
     if (!force && write.isDeleteMarker && (removes !== undefined || original.versioning !== 'enabled'))
       return skip('it deletes data for good that may be in use again; --force does that');
+    if (this.#breaksCheckpoint(write, current, removes))
+      return skip('it deletes a file of a checkpoint whose last file has stayed');
     if (await this.#completesFolder(write))
       return skip('it is the last file of a folder in which an earlier write was not restored');
     return { kind: 'restore', restoration: { version: write, becomesCurrent: true, after: current, removes } };
@@ -84,7 +92,10 @@ export class Judge {
 
   noteLeftOut({ key, isDeleteMarker }: VersionRecord): void {
     this.#restored.delete(key);
-    if (isDeleteMarker) return;
+    if (isDeleteMarker) {
+      this.#noteStaying(key);
+      return;
+    }
     for (
       let folder = folderOf(key);
       folder !== '' && !this.#incomplete.has(folder);
@@ -92,6 +103,18 @@ export class Judge {
     )
       this.#incomplete.set(folder, undefined);
     this.#checkMemory();
+  }
+
+  #noteStaying(key: string): void {
+    const folder = roleOf(this.#scope.original, key).last?.of;
+    if (folder?.endsWith('/')) this.#stillComplete.add(folder);
+    this.#checkMemory();
+  }
+
+  #breaksCheckpoint(write: VersionRecord, current: VersionRecord | undefined, removes: VersionRecord | undefined) {
+    if (!write.isDeleteMarker || (removes !== undefined && removes.stamp !== current?.stamp)) return false;
+    const { last, checkpoints } = roleOf(this.#scope.original, write.key);
+    return checkpoints.some(({ path }) => path !== last?.of && this.#stillComplete.has(path));
   }
 
   /** Returns the version that a delete removes for good. Undefined means that the delete adds a marker. */
@@ -109,7 +132,10 @@ export class Judge {
   async #completesFolder(write: VersionRecord): Promise<boolean> {
     const { context, holder } = this.#scope;
     const folder = folderOf(write.key);
-    if (write.isDeleteMarker || !this.#incomplete.has(folder)) return false;
+    if (write.isDeleteMarker) return false;
+    const completed = roleOf(this.#scope.original, write.key).last?.of;
+    if (completed !== undefined && this.#incomplete.has(completed)) return true;
+    if (!this.#incomplete.has(folder)) return false;
     if (this.#incomplete.get(folder) === undefined) {
       let last: Parameters<typeof compare>[0] = write;
       for await (const { record } of scanRecords(context.kv, sortedDecoder, versionsIn(holder.id, folder), this.#scope))
@@ -120,7 +146,7 @@ export class Judge {
   }
 
   #checkMemory(): void {
-    if (this.#restored.size + this.#incomplete.size <= maxRemembered) return;
+    if (this.#restored.size + this.#incomplete.size + this.#stillComplete.size <= maxRemembered) return;
     throw new CopysetError('request.too_large', 'Too many writes depend on each other; name a prefix of the bucket');
   }
 }

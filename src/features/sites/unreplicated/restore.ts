@@ -11,6 +11,7 @@
 
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { UnreplicatedWrite } from '../../../clients/admin/unreplicated-service.ts';
+import { isLastFile } from '../../../store/catalog/last-files.ts';
 import { protectionOf, weakens } from '../../../store/catalog/object-lock.ts';
 import {
   type VersionName,
@@ -144,7 +145,10 @@ export class Restore {
 }
 
 function heldInOrder(scope: Scope): AsyncGenerator<VersionName> {
-  return inOrder(withRetriedReads(scope.context.kv, scope.context.clock), scope.holder, scope);
+  return inOrder(withRetriedReads(scope.context.kv, scope.context.clock), scope.holder, {
+    ...scope,
+    isLastFile: (key) => isLastFile(scope.original, key),
+  });
 }
 
 function readHeld(scope: Scope, name: VersionName): Promise<Held | undefined> {

@@ -9,7 +9,8 @@ import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { Difference, Verification } from '../../../clients/admin/verification.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import type { VersionRecord } from '../../../store/catalog/records/version.ts';
+import { IncompleteFolders, isLastFile } from '../../../store/catalog/last-files.ts';
+import type { VersionName, VersionRecord } from '../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../store/catalog/stamps.ts';
 import { Candidates } from '../bases/candidates.ts';
@@ -30,6 +31,7 @@ type VerifyOptions = ProgressOptions & { readonly repair: boolean; readonly isSc
 
 const suspectsAtOnce = 256;
 const copiesAtOnce = 8;
+const maxPostponed = 100_000;
 const maxListed = 1_000;
 const progressMs = 1_000;
 const nothing = { versions: 0, found: 0, repaired: 0, differences: [] };
@@ -134,11 +136,12 @@ async function compare(home: Partner, tally: Tally, options: VerifyOptions): Pro
     inBackground: isScheduled,
   });
   job?.advance(tally.versions);
+  const repairs = new Repairs(comparison);
   for await (const { suspects, versions, last } of comparison.search(position?.start?.after)) {
     for await (const names of inBatches(suspects, suspectsAtOnce)) {
       if (repair) await comparison.run.confirmSource();
       const pairs = await comparison.confirm(names);
-      const differences = repair ? await repairAll(comparison, pairs) : pairs.map((pair) => differenceOf(pair, bucket));
+      const differences = repair ? await repairs.begin(pairs) : pairs.map((pair) => differenceOf(pair, bucket));
       for (const difference of differences) tally.add(difference);
     }
     tally.versions += versions;
@@ -147,6 +150,7 @@ async function compare(home: Partner, tally: Tally, options: VerifyOptions): Pro
     const found = tally.outcome().found - foundInSettings;
     if (last !== undefined) await position?.save({ versions: tally.versions, found, after: last }).catch(throwIfBug);
   }
+  for await (const difference of repairs.finish()) tally.add(difference);
   // The link may have stopped meanwhile.
   await comparison.settle();
 }
@@ -159,8 +163,53 @@ async function verifySettings(comparison: Comparison, tally: Tally, repair: bool
   tally.add({ kinds: ['settings'], text, isRepaired: repair && (await comparison.confirmSettings()) === undefined });
 }
 
+/** Repairs in such an order that the replica gains no last file before the other files of its folder. */
+class Repairs {
+  readonly #comparison: Comparison;
+  readonly #incomplete: IncompleteFolders;
+  readonly #postponed: VersionName[] = [];
+
+  constructor(comparison: Comparison) {
+    this.#comparison = comparison;
+    this.#incomplete = new IncompleteFolders(comparison.run.bucket);
+  }
+
+  async begin(pairs: readonly Pair[]): Promise<Difference[]> {
+    const { bucket } = this.#comparison.run;
+    const {
+      first = [],
+      other = [],
+      last = [],
+    } = Object.groupBy(pairs, ({ name, own, home }) => {
+      if (!isLastFile(bucket, name.key)) return 'other';
+      const isGained = own.record === undefined && !own.isRemoved && home.record?.isDeleteMarker === false;
+      return isGained && this.#postponed.length < maxPostponed ? 'last' : 'first';
+    });
+    this.#postponed.push(...last.map(({ name }) => name));
+    const differences = [...(await repairAll(this.#comparison, first)), ...(await repairAll(this.#comparison, other))];
+    for (const { key = '', kinds, isRepaired } of differences)
+      if (!isRepaired && kinds.includes('missing')) this.#incomplete.noteMissing(key);
+    return differences;
+  }
+
+  async *finish(): AsyncGenerator<Difference> {
+    const { run } = this.#comparison;
+    while (this.#postponed.length > 0) {
+      await run.confirmSource();
+      const pairs = await this.#comparison.confirm(this.#postponed.splice(0, suspectsAtOnce));
+      const { held = [], free = [] } = Object.groupBy(pairs, ({ name }) =>
+        this.#incomplete.holdsBack(name.key) ? 'held' : 'free',
+      );
+      yield* await repairAll(this.#comparison, free);
+      for (const found of held.map((pair) => differenceOf(pair, run.bucket)))
+        yield { ...found, text: `${found.text} It marks its folder as complete, so repair the other files first.` };
+    }
+  }
+}
+
 /** Repairs the differences. Each counts as repaired only if another comparison no longer finds it. */
 async function repairAll(comparison: Comparison, pairs: readonly Pair[]): Promise<Difference[]> {
+  if (pairs.length === 0) return [];
   // Setting versions aside is not done in parallel, because those commits would conflict.
   const atOnce = pairs.every(({ own }) => own.record === undefined) ? copiesAtOnce : 1;
   const notes = await mapBounded(pairs, atOnce, (pair) => repairVersion(comparison, pair));

@@ -7,6 +7,7 @@ import { tallyCodec, tallyKey } from '../../../../src/store/catalog/records/kept
 import { readRecord } from '../../../../src/store/catalog/stored.ts';
 import { filesOf, putFiles } from '../../../features/checkpoints/support.ts';
 import { sized } from '../../../support/size.ts';
+import { tellRoles } from '../roles-story.ts';
 import { bucket } from '../world.ts';
 import { crashWhileDeleting, graceMs, train } from './training.ts';
 
@@ -74,4 +75,18 @@ test('an undo restores a last file after its shards, and its checkpoint counts o
     for (const site of 'abc') expect(await statesIn(site)).toEqual(['changed', 'complete', 'complete']);
     await putFiles(sites.client('a'), filesOf(1).slice(-1));
     expect(await statesIn('a')).toEqual(['complete', 'complete', 'complete']);
+  }));
+
+test('an undo restores the last files of checkpoints in order, and none whose shard was skipped', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
+    const keys = [700, 800, 900, 1000, 1100].flatMap((step) => [`r/step-${step}/shard`, `r/step-${step}/.metadata`]);
+    for (const key of keys) await sites.write('a', key, 'first');
+    await sites.settled('a', 'b');
+    for (const key of keys) await sites.client('a').delete(bucket, key);
+    await sites.settled('a', 'b');
+    await sites.write('a', 'r/step-700/shard', 'second');
+    await Array.fromAsync(sites.replication('b').undo.undoDeletes({ bucket, prefix: '', sinceMs: 0 }));
+    const { versions } = sites.history.stateOf(sites.site('a'));
+    const written = versions.toSorted((left, right) => left.stamp - right.stamp).map(({ key }) => key);
+    expect(written.slice(5)).toEqual([800, 900, 1000, 1100].map((step) => `r/step-${step}/.metadata`));
   }));
