@@ -1,8 +1,8 @@
 /** The checkpoint rules of a bucket, and the checkpoints as the server judges them. */
 import type { UseQueryResult } from '@tanstack/react-query';
-import type { CheckpointPage, CheckpointRule } from '../../src/base/checkpoints/contract.ts';
+import type { CheckpointLayout, CheckpointPage, CheckpointRule } from '../../src/base/checkpoints/contract.ts';
 import { isDenied } from './request.ts';
-import { s3, useS3 } from './s3.ts';
+import { requirePermission, s3, useS3 } from './s3.ts';
 
 const rulesQuery = { 'copyset-checkpoint-rules': '' };
 /** The server reads every file of a run to judge it, so the console asks seldom and for few pages. */
@@ -19,6 +19,22 @@ export function useCheckpointRules(bucket: string): UseQueryResult<readonly Chec
 
 export async function removeCheckpointRule(bucket: string, pattern: string): Promise<void> {
   await s3('DELETE', { bucket, query: { ...rulesQuery, pattern } });
+}
+
+/** Returns the rules that may match below a prefix. A user who may not list it learns of none. */
+export async function readLayouts(
+  bucket: string,
+  prefix: string,
+  signal?: AbortSignal,
+): Promise<readonly CheckpointLayout[]> {
+  try {
+    await requirePermission({ action: 's3:ListBucket', bucket, prefix });
+    const query = { 'copyset-checkpoints': '', prefix, view: 'layouts' };
+    return ((await (await s3('GET', { bucket, query, signal })).json()) as CheckpointPage).layouts ?? [];
+  } catch (error) {
+    if (isDenied(error)) return [];
+    throw error;
+  }
 }
 
 /** `next` is set if there may be more runs. */

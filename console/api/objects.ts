@@ -1,4 +1,7 @@
 /** The S3 operations on objects. */
+
+import { fileRoles } from '../../src/base/checkpoints/file-roles.ts';
+import { readLayouts } from './checkpoints.ts';
 import { errorIn, pathOf, s3, s3Xml } from './s3.ts';
 import { childrenOf, textOf, toXml } from './xml.ts';
 
@@ -118,31 +121,48 @@ export async function readServerTime({ bucket, prefix }: Prefix): Promise<number
 
 /**
  * Deletes the current objects under a prefix that were written before a time, and stops at the first one that is
- * refused. Resolves with the number of later objects.
+ * refused. Resolves with the number of later objects. Last files go first, and a checkpoint that was finished later
+ * stays whole, so that none looks complete without its shards.
  */
 export async function deletePrefix(
   { bucket, prefix, beforeMs }: Prefix & { readonly beforeMs: number },
   { signal, onDeleted }: { readonly signal: AbortSignal; readonly onDeleted: (count: number) => void },
 ): Promise<number> {
-  let kept = 0;
-  for (let after: Cursor | undefined = {}; after !== undefined; ) {
-    const page: Listing = await listObjects({ bucket, prefix, after }, signal);
-    const objects = page.objects.filter(({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-    kept += page.objects.length - objects.length;
-    // XML cannot name a key with control characters, so such a key needs a request of its own.
-    const { plain = [], odd = [] } = Object.groupBy(objects, ({ key }) =>
-      /[\p{Cc}\ufffe\uffff]/u.test(key) ? 'odd' : 'plain',
-    );
-    for (const { key } of odd) await s3('DELETE', { bucket, key, signal });
-    if (plain.length > 0) {
-      const body = toXml('Delete', { Quiet: true, Object: plain.map(({ key }) => ({ Key: key })) });
-      const [failure] = childrenOf(await s3Xml('POST', { bucket, query: { delete: '' }, body, signal }), 'Error');
-      if (failure !== undefined) throw errorIn(failure, 400);
+  const roleOf = fileRoles(await readLayouts(bucket, prefix, signal));
+  const deleteWhere = async (isDue: (object: ListedObject) => boolean) => {
+    for (let after: Cursor | undefined = {}; after !== undefined; ) {
+      const page: Listing = await listObjects({ bucket, prefix, after }, signal);
+      const objects = page.objects.filter(isDue);
+      await deleteObjects(bucket, objects, signal);
+      onDeleted(objects.length);
+      after = page.next;
     }
-    onDeleted(objects.length);
-    after = page.next;
-  }
+  };
+  const finishedLater = new Set<string>();
+  await deleteWhere(({ key, modifiedAtMs }) => {
+    const { last } = roleOf(key);
+    if (last !== undefined && modifiedAtMs >= beforeMs) finishedLater.add(last.of);
+    return last !== undefined && modifiedAtMs < beforeMs;
+  });
+  let kept = 0;
+  await deleteWhere(({ key, modifiedAtMs }) => {
+    kept += Number(modifiedAtMs >= beforeMs);
+    const { last, checkpoints } = roleOf(key);
+    return modifiedAtMs < beforeMs && last === undefined && !checkpoints.some(({ path }) => finishedLater.has(path));
+  });
   return kept;
+}
+
+async function deleteObjects(bucket: string, objects: readonly ListedObject[], signal: AbortSignal): Promise<void> {
+  // XML cannot name a key with control characters, so such a key needs a request of its own.
+  const { plain = [], odd = [] } = Object.groupBy(objects, ({ key }) =>
+    /[\p{Cc}\ufffe\uffff]/u.test(key) ? 'odd' : 'plain',
+  );
+  for (const { key } of odd) await s3('DELETE', { bucket, key, signal });
+  if (plain.length === 0) return;
+  const body = toXml('Delete', { Quiet: true, Object: plain.map(({ key }) => ({ Key: key })) });
+  const [failure] = childrenOf(await s3Xml('POST', { bucket, query: { delete: '' }, body, signal }), 'Error');
+  if (failure !== undefined) throw errorIn(failure, 400);
 }
 
 export type Tag = { readonly Key: string; readonly Value: string };

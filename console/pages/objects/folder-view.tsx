@@ -27,7 +27,7 @@ import { DeleteEffect } from './object-actions.tsx';
 import { ObjectList } from './object-list.tsx';
 import { useSaving } from './saving.ts';
 import { DropZone } from './upload/drop-zone.tsx';
-import { addUpload } from './upload/queue.ts';
+import { addUploads, type ChosenFile } from './upload/queue.ts';
 import { Uploads } from './upload/uploads.tsx';
 
 type Folder = { readonly bucket: string; readonly folder: string };
@@ -46,9 +46,9 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` }),
   ].includes(true);
   const mayDelete = useCan('s3:DeleteObject', { bucket, key: `${folder}*` });
-  const upload = (path: string, file: File) => addUpload({ user, bucket, key: folder + path }, file);
+  const upload = (files: readonly ChosenFile[]) => void addUploads({ user, bucket, key: folder }, files);
   const uploadChosen = (files: readonly File[]) => {
-    for (const file of files) upload(file.name, file);
+    upload(files.map((file) => ({ path: file.name, file })));
     resetChooser.current?.();
   };
   const about = folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined);
@@ -94,7 +94,7 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
         </>
       }
     >
-      {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFile={upload} />}
+      {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFiles={upload} />}
       <Uploads bucket={bucket} />
       <Checkpoints {...{ bucket, folder }} />
       <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload }} />

@@ -20,7 +20,7 @@ import { Findings } from '../import/findings.ts';
 import { openHdfsDirectory } from '../import/hdfs-source.ts';
 import { openS3Source } from '../import/s3-objects.ts';
 import { createListingFile } from '../import/sorted-listing.ts';
-import { parseS3Location } from '../s3-location.ts';
+import { parseS3Location, prefixBelow } from '../s3-location.ts';
 import { refuseMountedOverlap } from '../transfer/bucket-mounts.ts';
 import { contextOf } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
@@ -82,7 +82,11 @@ async function exportTo(
   const { parallel, dryRun, overwrite } = options;
   using exported = new ExportedFiles(options.stateDir);
   await using listing = await createListingFile();
-  await exportFiles({ source, from, target, exported, progress, findings, parallel, dryRun, overwrite }, listing);
+  const layouts = await client.checkpointLayouts(from.bucket, prefixBelow(from.key));
+  await exportFiles(
+    { source, from, target, layouts, exported, progress, findings, parallel, dryRun, overwrite },
+    listing,
+  );
   progress.clear();
   report(context, { from: source.urlOf(''), to: target.urlOf(''), dryRun }, { progress, findings, settings: [] });
   return progress.failed + findings.count('conflict') === 0 ? exitCodes.ok : exitCodes.notMet;

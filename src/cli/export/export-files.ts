@@ -3,7 +3,8 @@
  * time of its object is complete, so a repeated run resumes the export and copies only what has changed. A file is not
  * replaced if no export wrote it, or if it has been modified since.
  */
-import { eachBounded } from '../../base/async/promises.ts';
+import type { CheckpointLayout } from '../../base/checkpoints/contract.ts';
+import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import {
   type ImportSource,
@@ -18,13 +19,15 @@ import { toCommandError } from '../report-error.ts';
 import { prefixBelow, type S3Location } from '../s3-location.ts';
 import { endsAll } from '../transfer/run-transfers.ts';
 import type { TransferProgress } from '../transfer/transfer-progress.ts';
-import type { ExportedFiles } from './exported-files.ts';
+import type { ExportedFiles, FileState } from './exported-files.ts';
 import { type FileTarget, type Named, withFileNames } from './file-target.ts';
 
 export type ExportJob = {
   readonly source: ImportSource;
   readonly from: S3Location;
   readonly target: FileTarget;
+  /** The checkpoint rules of the source. */
+  readonly layouts: readonly CheckpointLayout[];
   readonly exported: ExportedFiles;
   readonly progress: TransferProgress;
   readonly findings: Findings;
@@ -36,6 +39,12 @@ export type ExportJob = {
 
 type CurrentObject = { readonly name: string; readonly version: SourceVersion; readonly isDirectory: boolean };
 
+/** `found` is remembered, because the target may be asked only once for each file. */
+type Entry = Named<CurrentObject> & { found?: Promise<FileState | undefined> };
+
+/** Files have the dates of their objects, so an unchanged one is never written again. */
+const unchanged = { keptAtMs: 0 };
+
 export async function exportFiles(job: ExportJob, listing: ListingFile): Promise<void> {
   const { source, target, progress, parallel } = job;
   const expect = (object: SourceObject) => {
@@ -43,9 +52,13 @@ export async function exportFiles(job: ExportJob, listing: ListingFile): Promise
     if (version !== undefined) progress.expect(version);
   };
   await listing.write(source.objects(), expect);
-  const bounds = { atOnce: parallel, maxBytes: parallel, bytesOf: () => 1 };
-  const files = withFileNames(currentObjects(listing), target.forbidden);
-  await eachBounded(files, bounds, (named) => exportObject(job, named));
+  await copyInOrder<Entry>(withFileNames(currentObjects(listing), target.forbidden), {
+    layouts: job.layouts,
+    atOnce: parallel,
+    describe: ({ item }) => ({ key: prefixBelow(job.from.key) + item.name }),
+    copy: (entry, turn) => exportObject(job, entry, turn),
+    remove: (entry) => removeLastFile(job, entry),
+  });
   if (!job.dryRun) await findChanges(job, listing);
 }
 
@@ -62,7 +75,25 @@ async function* currentObjects(listing: ListingFile): AsyncGenerator<CurrentObje
   }
 }
 
-async function exportObject(job: ExportJob, { item, file, isRenamed }: Named<CurrentObject>): Promise<void> {
+function find(target: FileTarget, entry: Entry): Promise<FileState | undefined> {
+  entry.found ??= target.find(entry.file);
+  return entry.found;
+}
+
+async function removeLastFile({ target, exported, findings, overwrite }: ExportJob, entry: Entry): Promise<void> {
+  const found = await find(target, entry);
+  if (found === undefined) return;
+  const url = target.urlOf(entry.file);
+  if (!exported.has(url, found)) {
+    if (!overwrite) return;
+    findings.add('overwritten', url);
+  }
+  await target.remove(entry.file, found);
+  entry.found = Promise.resolve(undefined);
+}
+
+async function exportObject(job: ExportJob, entry: Entry, turn: CopyTurn): Promise<CopyResult> {
+  const { item, file, isRenamed } = entry;
   const { source, from, target, exported, progress, findings, dryRun, overwrite } = job;
   const { name, version, isDirectory } = item;
   const object = { from: source.urlOf(name), to: target.urlOf(file) };
@@ -70,32 +101,41 @@ async function exportObject(job: ExportJob, { item, file, isRenamed }: Named<Cur
     if (isRenamed) findings.add('renamed', object.from);
     if (isDirectory && !isRenamed) {
       if (!dryRun) await target.makeDirectory(file);
-      return progress.skip(0, true);
+      progress.skip(0, true);
+      return unchanged;
     }
-    const found = await target.find(file);
+    const found = await find(target, entry);
     if (found?.bytes === version.bytes && found.modifiedAtMs === version.modifiedAtMs) {
       if (!dryRun) exported.add(object.to, found);
-      return progress.skip(version.bytes, true);
+      progress.skip(version.bytes, true);
+      return unchanged;
     }
     if (found !== undefined && !exported.has(object.to, found)) {
       findings.add(overwrite ? 'overwritten' : 'conflict', object.to);
-      if (!overwrite) return progress.skip(version.bytes, true);
+      if (!overwrite) {
+        progress.skip(version.bytes, true);
+        return 'failed';
+      }
     }
     const path = { bucket: from.bucket, key: prefixBelow(from.key) + name };
     const outcome = { bytes: version.bytes, resumedBytes: 0, etag: version.etag };
     if (dryRun) {
       progress.advance(version.bytes);
-      return progress.finish(object, outcome, 'to copy');
+      progress.finish(object, outcome, 'to copy');
+      return 'written';
     }
+    await turn.beforeWrite();
     const { state, resumedBytes } = await target.write(file, { source, path, name, version, replaces: found });
     exported.add(object.to, state);
     progress.finish(object, { ...outcome, resumedBytes });
+    return 'written';
   } catch (thrown) {
     const error = toCommandError(thrown);
     if (endsAll(error)) throw error;
-    if (isCopysetError(error, 'already_exists')) return findings.add('conflict', object.to);
     // `findChanges` reports objects that changed at the source during the export.
-    if (isSourceChanged(error) || isCopysetError(error, 'precondition_failed')) return;
-    progress.fail({ ...object, bytes: version.bytes }, error);
+    const hasChanged = isSourceChanged(error) || isCopysetError(error, 'precondition_failed');
+    if (error.code === 'already_exists') findings.add('conflict', object.to);
+    else if (!hasChanged) progress.fail({ ...object, bytes: version.bytes }, error);
+    return 'failed';
   }
 }

@@ -83,3 +83,20 @@ test('--delete is refused for files', async () => {
   expect(code).not.toBe(0);
   expect(err).toContain('--delete works only between buckets');
 });
+
+test('a checkpoint has no last file while one of its shards is outdated', async () => {
+  const directory = join(folder, 'checkpoints');
+  const step = join(directory, 'run/step-1');
+  await client.changeCheckpointRules(bucket, { put: { pattern: '*/step-{step}/', lastFile: 'done' } });
+  const save = async (text: string) => {
+    for (const name of ['x', 'y', 'done']) await client.put(at(`run/step-1/${name}`), utf8(text));
+  };
+  await save('first');
+  expect(await exportTo(directory)).toMatchObject({ code: 0 });
+  await save('second');
+  await writeFile(join(step, 'y'), 'edited');
+  expect(await exportTo(directory)).toMatchObject({ code: 3 });
+  expect(await readdir(step)).toEqual(['x', 'y']);
+  expect(await exportTo(directory, '--overwrite')).toMatchObject({ code: 0 });
+  expect(await readFile(join(step, 'done'), 'utf8')).toBe('second');
+});

@@ -1,7 +1,7 @@
 /** Where an export writes files: a local directory, or HDFS. */
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { lstat, mkdir, stat, utimes } from 'node:fs/promises';
+import { lstat, mkdir, rm, stat, utimes } from 'node:fs/promises';
 import { join, posix } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3Path } from '../../clients/s3/client.ts';
@@ -42,6 +42,8 @@ export type FileTarget = {
    * an earlier run had already written.
    */
   write(file: string, object: ExportedObject): Promise<{ readonly state: FileState; readonly resumedBytes: number }>;
+  /** Deletes a file. Fails with `already_exists` if it is no longer as it was found. */
+  remove(file: string, found: FileState): Promise<void>;
   makeDirectory(file: string): Promise<unknown>;
 };
 
@@ -72,6 +74,10 @@ export function localTarget(directory: string, context: TransferContext): FileTa
       };
       const { resumedBytes } = await downloadObject(object.path, path, { ...context, check, cleansUp: true });
       return { state, resumedBytes };
+    },
+    remove: async (file, found) => {
+      expectUnchanged(pathOf(file), found, await find(pathOf(file)));
+      await rm(pathOf(file));
     },
     makeDirectory: async (file) => mkdir(await files.allocate(file.slice(0, -1)), { recursive: true }),
   };
@@ -121,6 +127,10 @@ export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: Tr
       }
       context.onBytes(bytes);
       return { state: { bytes, modifiedAtMs }, resumedBytes: 0 };
+    },
+    remove: async (file, found) => {
+      expectUnchanged(urlOf(file), found, await client.stat(pathOf(file)));
+      await client.delete(pathOf(file));
     },
     makeDirectory: (file) => client.makeDirectory(pathOf(file.slice(0, -1))),
   };

@@ -3,11 +3,12 @@ import { useWindowEvent } from '@mantine/hooks';
 import { Upload } from 'lucide-react';
 import { useState } from 'react';
 import { ErrorNotice } from '../../../ui/notice.tsx';
+import type { ChosenFile } from './queue.ts';
 
-type Props = { readonly label: string; readonly onFile: (path: string, file: File) => void };
+type Props = { readonly label: string; readonly onFiles: (files: readonly ChosenFile[]) => void };
 
 /** Accepts files and directories that are dropped anywhere on the page. */
-export function DropZone({ label, onFile }: Props) {
+export function DropZone({ label, onFiles }: Props) {
   // Entering a child fires before leaving its parent, so the number is 0 only outside of the window.
   const [entered, setEntered] = useState(0);
   const [error, setError] = useState<unknown>();
@@ -20,11 +21,13 @@ export function DropZone({ label, onFile }: Props) {
     event.preventDefault();
     setEntered(0);
     setError(undefined);
-    for (const item of event.dataTransfer?.items ?? []) {
+    const found = [...(event.dataTransfer?.items ?? [])].map(async (item) => {
       const [entry, file] = [item.webkitGetAsEntry(), item.getAsFile()];
-      if (entry?.isDirectory) walk(entry, onFile).catch(setError);
-      else if (file !== null) onFile(file.name, file);
-    }
+      if (entry?.isDirectory) return await Array.fromAsync(walk(entry));
+      return file === null ? [] : [{ path: file.name, file }];
+    });
+    // The order of the uploads depends on all their names.
+    Promise.all(found).then((files) => onFiles(files.flat()), setError);
   });
   if (entered === 0) return <ErrorNotice error={error} />;
   return (
@@ -37,13 +40,14 @@ export function DropZone({ label, onFile }: Props) {
   );
 }
 
-async function walk(entry: FileSystemEntry, onFile: Props['onFile']): Promise<void> {
+async function* walk(entry: FileSystemEntry): AsyncGenerator<ChosenFile> {
   if (entry.isFile) {
     const file = await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject));
-    return onFile(entry.fullPath.slice(1), file);
+    yield { path: entry.fullPath.slice(1), file };
+    return;
   }
   const reader = (entry as FileSystemDirectoryEntry).createReader();
   const next = () => new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
   for (let children = await next(); children.length > 0; children = await next())
-    for (const child of children) await walk(child, onFile);
+    for (const child of children) yield* walk(child);
 }

@@ -3,6 +3,8 @@
  * access to the files, so the ids of multipart uploads are kept in the browser's storage. An id is not a secret.
  */
 import { useSyncExternalStore } from 'react';
+import { type CopyResult, type CopyTurn, copyInOrder } from '../../../../src/base/checkpoints/copy-order.ts';
+import { readLayouts } from '../../../api/checkpoints.ts';
 import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
 import { isDenied } from '../../../api/request.ts';
@@ -21,7 +23,13 @@ export type Upload = Destination & {
   mayReplace?: boolean;
   error?: unknown;
   stop?: AbortController;
+  /** The next two fields are set when it is the upload's turn among the files that were chosen with it. */
+  turn?: CopyTurn;
+  onEnd?: (result: CopyResult) => void;
 };
+
+/** `path` is the name of the file below the folder to which it is uploaded. */
+export type ChosenFile = { readonly path: string; readonly file: File };
 
 class ObjectExists extends Error {}
 
@@ -72,15 +80,54 @@ window.addEventListener('beforeunload', (event) => {
   if (sending.size > 0) event.preventDefault();
 });
 
-/** Continues an earlier upload to the same key, if there is one. */
-export function addUpload(destination: Destination, file: File): void {
+/**
+ * Uploads files to the folder whose key is given. The last file of a checkpoint waits for the others, also while one
+ * of them needs the user.
+ */
+export async function addUploads(folder: Destination, files: readonly ChosenFile[]): Promise<void> {
+  const added = files.map(({ path, file }) => register({ ...folder, key: folder.key + path }, file));
+  added.sort((left, right) => Number(left.key > right.key) - Number(left.key < right.key));
+  changed();
+  await copyInOrder(added, {
+    // Without the rules, well-known names still count.
+    layouts: await readLayouts(folder.bucket, folder.key).catch(() => []),
+    atOnce: Math.max(1, added.length),
+    describe: ({ key }) => ({ key }),
+    copy: (upload, turn) =>
+      new Promise((onEnd) => {
+        if (isListed(upload)) startUpload(Object.assign(upload, { turn, onEnd }));
+        else onEnd('failed');
+      }),
+    remove: async (last) => {
+      const { bucket, key } = last;
+      const parent = key.slice(0, key.lastIndexOf('/') + 1);
+      if (!isListed(last) || !added.some((each) => each.mayReplace && each.key.startsWith(parent))) return;
+      // If the old last file stays, the newer shards make its checkpoint count as changed.
+      await requirePermission({ action: 's3:DeleteObject', bucket, key })
+        .then(() => s3('DELETE', { bucket, key }))
+        .catch(() => undefined);
+    },
+  });
+}
+
+function isListed(upload: Upload): boolean {
+  return uploads.get(idOf(upload)) === upload;
+}
+
+export function resumeUpload(upload: Upload, file: File): void {
+  startUpload(register(upload, file));
+}
+
+/** The new upload continues an earlier one to the same key, if there is one. */
+function register(destination: Destination, file: File): Upload {
   const { user, bucket, key } = destination;
   const earlier = uploads.get(idOf(destination));
   earlier?.stop?.abort();
+  earlier?.onEnd?.('failed');
   const uploadId = earlier?.uploadId;
   const upload: Upload = { user, bucket, key, file, bytes: file.size, sentBytes: 0, state: 'waiting', uploadId };
   uploads.set(idOf(upload), upload);
-  startUpload(upload);
+  return upload;
 }
 
 /** Also repeats a failed upload, or replaces the object that exists. */
@@ -114,6 +161,7 @@ async function send(upload: Upload): Promise<void> {
     if (!upload.mayReplace && (await exists(upload, stop.signal))) throw new ObjectExists();
   };
   await refuseToReplace();
+  if (upload.mayReplace || upload.turn?.isLastFile) await upload.turn?.beforeWrite();
   await uploadFile({
     bucket,
     key,
@@ -133,6 +181,7 @@ async function send(upload: Upload): Promise<void> {
   });
   localStorage.removeItem(idOf(upload));
   Object.assign(upload, { state: 'done', uploadId: undefined });
+  upload.onEnd?.('written');
   refreshSoon();
   // The earlier multipart upload is still open if this file was too small to use it.
   await abortParts({ bucket, key, uploadId });
@@ -152,6 +201,7 @@ async function exists({ bucket, key }: Destination, signal: AbortSignal): Promis
 /** Stops the upload, deletes its parts, and removes it from the list. */
 export function dismissUpload(upload: Upload): void {
   upload.stop?.abort();
+  upload.onEnd?.('failed');
   uploads.delete(idOf(upload));
   localStorage.removeItem(idOf(upload));
   void abortParts(upload);

@@ -8,7 +8,7 @@ import { Section } from '../../../ui/page.tsx';
 import { sentence } from '../../../ui/prose.tsx';
 import { Badge, Meter } from '../../../ui/state.tsx';
 import { nameOf, s3Url } from '../address.ts';
-import { addUpload, dismissUpload, startUpload, type Upload, useUploads } from './queue.ts';
+import { dismissUpload, resumeUpload, startUpload, type Upload, useUploads } from './queue.ts';
 
 const maxShown = 5;
 /** The uploads that need the user come first. */
@@ -58,7 +58,7 @@ function UploadRow({ upload }: { readonly upload: Upload }) {
   const [wrongName, setWrongName] = useState<string>();
   const resume = (file: File | null) => {
     if (file === null) return;
-    if (file.name === upload.key.split('/').at(-1)) addUpload(upload, file);
+    if (file.name === upload.key.split('/').at(-1)) resumeUpload(upload, file);
     else setWrongName(file.name);
   };
   const advice =

@@ -97,6 +97,32 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(await contents()).toEqual(['new', 'dropped', 'new']);
   });
 
+  test('uploads the last file of a checkpoint last, and deletes it first', async () => {
+    const prefix = 'run/step-1/';
+    await using visit = await open(pathOf(Bucket, { prefix }));
+    await put(`${prefix}b`, 'old');
+    const requests = recordRequests(visit);
+    await choose(
+      visit,
+      'Upload',
+      ['.metadata', 'a', 'b'].map((name) => ({ name, mimeType: 'text/plain', buffer: Buffer.from('new') })),
+    );
+    await linkTo(visit, 'a').waitFor();
+    await click(visit, 'Replace');
+    await visit.page.getByText('3 of 3 files uploaded').waitFor();
+    const written = requests.filter((line) => line.startsWith('PUT')).map((line) => line.split('/').at(-1));
+    expect(written).toEqual(['a', 'b', '.metadata']);
+
+    await click(visit, 'Delete folder');
+    await visit.confirm('Delete', 'step-1');
+    const { DeleteMarkers = [] } = await s3.listObjectVersions({ Bucket, Prefix: prefix });
+    const [last, ...shards] = DeleteMarkers.filter(({ IsLatest }) => IsLatest).map(({ LastModified }) =>
+      Number(LastModified),
+    );
+    expect(shards).toHaveLength(2);
+    expect(last).toBeLessThan(Math.min(...shards));
+  });
+
   test('keeps a rule that another client has added in the meantime', async () => {
     const shared = { Bucket: 'shared' };
     await s3.createBucket(shared);
