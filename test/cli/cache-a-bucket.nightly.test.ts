@@ -66,7 +66,7 @@ async function storeSourceKey(endpoint: string): Promise<void> {
     '-u',
     `${serviceKey.accessKeyId}:${serviceKey.secretAccessKey}`,
   ];
-  const reply = await output('curl', ['-sSf', '--noproxy', '*', ...signing, '-d', String(form), `${endpoint}/`]);
+  const reply = await output('curl', ['-sSf', '--noproxy', '*', ...signing, '-d', String(form), `${endpoint}/`], {});
   const field = (name: string) => elementTexts(reply, name).join();
   const secrets = `${field('SecretAccessKey')}\naws_session_token = ${field('SessionToken')}`;
   await run(storeKey.replace('SOURCE_KEY', field('AccessKeyId')).replace('SOURCE_SECRET', secrets));
@@ -99,7 +99,9 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
     const relay = await fromMinio.expose('near', Number(new URL(endpoint).port));
     proxy = stack.adopt(await UnrulyProxy.start(Number(relay.split(':')[1])), (started) => started.close());
     const { ready } = stack.use(await startDev(join(folder, 'copyset-data'), ...(await behind(fromSite))));
-    [minio, site, siteKey] = [clientOf(endpoint, serviceKey), clientOf(ready.endpoint, ready), ready];
+    minio = clientOf(endpoint, serviceKey);
+    site = clientOf(ready.endpoint, ready);
+    siteKey = ready;
     await minio.createBucket('prod');
     await mkdir(join(folder, 'bin'));
     const program = `#!/bin/sh\nexec "${process.execPath}" "${root}/bin/copyset.mjs" "$@"\n`;

@@ -18,7 +18,7 @@ export const targetOptions = {
   asCache: option(
     switchValue,
     false,
-    'make the target equal to the current objects of the source, which keeps the master copy; this deletes outdated copies',
+    'make the target equal to the current objects of the source, and delete outdated copies',
   ),
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),

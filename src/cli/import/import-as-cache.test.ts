@@ -164,7 +164,8 @@ test("a key has its own profile's token and region", async () => {
 test('unfit sources and buckets are refused, but rules for other prefixes are not', async () => {
   const refusal = (text: string) => ({ code: 2, err: expect.stringContaining(text) });
   const expire = (prefix: string) => {
-    const rule = `<Filter><Prefix>${prefix}</Prefix></Filter><Status>Enabled</Status><Expiration><Days>9</Days></Expiration>`;
+    const expiration = '<Expiration><Days>9</Days></Expiration>';
+    const rule = `<Filter><Prefix>${prefix}</Prefix></Filter><Status>Enabled</Status>${expiration}`;
     return target.client.putBucketSetting(
       'bucket',
       'lifecycle',
