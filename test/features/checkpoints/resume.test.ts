@@ -204,7 +204,7 @@ test.each([
   ],
   ['step-200/a step-300/a', /^step-100\/: .*back 200 steps.*lacks its last file/],
   ['step-200/a', /^step-100\/$/],
-  ['step-50/a', /^step-100\/: .*rolled back/],
+  ['step-50/a', /^step-100\/: .*After a rollback/],
   [`${dcp('step-50')} step-50/eval.json`, /^unclear: .*rollback/],
 ])('what speaks against step 100 is reported: %s', async (written, answer) => {
   expect(await answerTo(folders, `${dcp('step-100')} ${written}`)).toMatch(answer);

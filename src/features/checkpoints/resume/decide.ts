@@ -63,7 +63,7 @@ function* aboutOrder(chosen: Checkpoint, { checkpoints, folder, urlOf }: Evidenc
   );
   if (begun !== undefined)
     yield {
-      text: `${urlOf(begun.path)} is incomplete, but newer than ${url}. If the run was rolled back, delete its higher steps`,
+      text: `${urlOf(begun.path)} is incomplete, but newer than ${url}. After a rollback, delete the higher steps`,
     };
 }
 

@@ -45,7 +45,8 @@ function aboutLastFiles(chosen: Checkpoint | undefined, { survey, rules, urlOf }
   const text =
     `${urlOf(path + (lastFile ?? weights ?? file))} looks like a part of a finished checkpoint, ` +
     `but its folder lacks the last file ${expected.join(' or ')}. ` +
-    `If the save has ended, set the rule again with the --last-file that the job writes last${lastFile ? `, such as ${lastFile}` : ''}. ` +
+    'If the save has ended, set the rule again with the --last-file that the job writes last' +
+    `${lastFile ? `, such as ${lastFile}` : ''}. ` +
     'If the run is being copied, finish that. Otherwise, delete the incomplete folders';
   return { text, forbids: true };
 }

@@ -15,8 +15,8 @@ const setting = /^(tokenizer|vocab|spiece|config|hparams|args|training_args)/i;
 const log = /tfevents|\.trace\.|\.(log|out|err|txt|csv|tsv|jsonl|wandb|md|html|py|sh|png|jpe?g|gif|svg|pdf|wav|mp4)$/i;
 const text = /\.(json|ya?ml|toml|cfg|ini)$/i;
 const temporary = /[._-](tmp|temp|partial|incomplete)([./_-]|$)|\.part$|^te?mp[_-]|(^|\/)\.(lr_find|scale_batch)/i;
-const output =
-  /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z])|^(data|datasets?|cache|code)\//i;
+const output = /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z])/i;
+const input = /^(data|datasets?|cache|code)\//i;
 /** The name of a checkpoint may have a metric such as `eval_loss=0.3`, which does not make it an output. */
 const scored = /\.ckpt(\/|$)|(eval|samples)[\w/]*[-_=]\d+\.\d/i;
 const copy = /(?<![a-z])(best|final|exports?|exported|merged|converted|consolidated|ema|hf)(?![a-z])/i;
@@ -59,7 +59,7 @@ export function isWeights(name: string): boolean {
 /** `prefixes` are the texts with which the run's rules expect a name to begin. */
 export function guessState(name: string, isLastFile: boolean, prefixes: readonly string[]): Guess | undefined {
   if ((!isLastFile && log.test(name)) || isTemporary(name)) return undefined;
-  if (output.test(name) && (text.test(name) || !scored.test(name))) return undefined;
+  if ((input.test(name) || output.test(name)) && (text.test(name) || !scored.test(name))) return undefined;
   const number = numberIn(name, prefixes);
   const guess = { number, isLastFile, isCopy: copy.test(name) };
   if (isLastFile || isWeights(name) || numberedContainer.test(name)) return guess;
