@@ -87,7 +87,8 @@ export async function rewriteInOrder(acceptance: Acceptance): Promise<number> {
     for (const each of now.filter(({ lastFile }) => lastFile !== undefined)) {
       if (isSame(each, known.get(each.url))) continue;
       if (each.step <= highestStep || finishedAtMs(each) < addedAtMs) throw changedMeanwhile(each);
-      [highestStep, addedAtMs] = [each.step, finishedAtMs(each)];
+      highestStep = each.step;
+      addedAtMs = finishedAtMs(each);
       known.set(each.url, each);
     }
     const plan = planRewrites(acceptance, now);

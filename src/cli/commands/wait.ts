@@ -159,7 +159,7 @@ async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOption
   if (state === 'incomplete') return 'lacks its last file';
   if (state !== 'complete') {
     const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
-    return `has changed since its last file (if no job is saving it, and its files belong together, run \`${command}\`)`;
+    return `has changed since its last file (if no save is running and its files belong together, run \`${command}\`)`;
   }
   return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount };
 }

@@ -101,6 +101,11 @@ async function* undoDeletes(
     }
     await catchUpWithHome(parts, name, options);
   }
+  if (passes.has('last-files') && bucket.checkpointRules !== undefined)
+    notes.push(
+      'Restored checkpoints count as changed, or as newer than higher steps. Before a job resumes, run ' +
+        '`copyset checkpoint latest` with the URL of its run, which says what to accept.',
+    );
   yield { ...report(), isDone: true, notes };
 }
 
