@@ -20,6 +20,9 @@ export type Read = CallOptions &
   Pick<ObjectReader, 'info' | 'range'> &
   Pick<ObjectContext, 'memory'> & { readonly path: ObjectPath };
 
+/** A reader of some blocks counts its range from the first of them, so only its body may reach a client. */
+type Body = Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>;
+
 type Parts = {
   readonly context: ObjectContext;
   readonly fetcher: Fetcher;
@@ -43,7 +46,7 @@ export class Download {
   }
 
   /** `choose` selects the form in which cached blocks are sent. */
-  async *stream<T>(choose: (reader: ObjectReader) => AsyncIterable<T>): AsyncGenerator<T | PooledBuffer> {
+  async *stream<T>(choose: (reader: Body) => AsyncIterable<T>): AsyncGenerator<T | PooledBuffer> {
     const { fetcher, cold, aheadBytes, countCached } = this.#parts;
     const read = this.#read;
     const missing = await this.#findMissing();
@@ -74,7 +77,7 @@ export class Download {
   }
 
   /** Reads the part of the range that lies in these consecutive blocks. An evicted block is fetched again. */
-  readerOf(wanted: readonly DataBlock[]): ObjectReader {
+  readerOf(wanted: readonly DataBlock[]): Body {
     const { context, fetcher } = this.#parts;
     const { cache } = fetcher;
     const { memory, path, version, info, signal } = this.#read;

@@ -148,7 +148,18 @@ class Reads {
     this.#prefetchAfter(read);
     if (page?.isLast && page.blocks.every(({ name }) => fetcher.cache.touch(name))) {
       countCached(page.blocks);
-      return download.readerOf(page.blocks);
+      const cached = download.readerOf(page.blocks);
+      return {
+        info,
+        range,
+        get buffers() {
+          return cached.buffers;
+        },
+        get pieces() {
+          return cached.pieces;
+        },
+        whole: () => cached.whole(),
+      };
     }
     const buffers = download.stream((reader) => reader.buffers);
     return { info, range, buffers, pieces: download.stream((reader) => reader.pieces), whole: () => undefined };
