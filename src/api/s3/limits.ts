@@ -37,6 +37,8 @@ export type S3Limits = {
   readonly lingerMs: number;
   /** During a slow operation, the server sends white space at this interval so that the client does not time out. */
   readonly lateReplyMs: number;
+  /** While a read waits, a client that drops silent connections gets something at this interval. */
+  readonly signOfLifeMs: number;
   /** Maximum size of an object or part in one request. */
   readonly maxBodyBytes: number;
   /** Maximum size of an XML document. */
@@ -71,6 +73,7 @@ export const defaultS3Limits: S3Limits = {
   keepAliveTimeoutMs: 30_000,
   lingerMs: 3_000,
   lateReplyMs: 5_000,
+  signOfLifeMs: 1_000,
   maxBodyBytes: 5 * 1024 * MiB,
   maxDocumentBytes: 4 * MiB,
   maxChunkBytes: 16 * MiB,

@@ -65,6 +65,7 @@ export class Admission {
   waitedMs = 0;
   readonly #context: AdmissionContext;
   readonly #transport: Transport;
+  readonly #sink: BodySink;
   #team = '';
   #cancelTimer: (() => void) | undefined;
   #pacer: Pacer | undefined;
@@ -73,7 +74,8 @@ export class Admission {
   /** The sender of an urgent request that is not authorized yet. */
   #urgentSender: Requester | undefined;
 
-  constructor(context: AdmissionContext, transport: Transport) {
+  constructor(context: AdmissionContext, transport: Transport, sink: BodySink = transport) {
+    this.#sink = sink;
     this.#context = context;
     this.#transport = transport;
   }
@@ -112,7 +114,7 @@ export class Admission {
 
   /** Sends the body of the response at the pace of the team. */
   get sink(): BodySink {
-    return this.#pacer?.sink ?? this.#transport;
+    return this.#pacer?.pace(this.#sink) ?? this.#sink;
   }
 
   /** The connection, for the memory of transfers. It may be read before `enter`. */

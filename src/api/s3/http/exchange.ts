@@ -37,6 +37,7 @@ import type { HttpServerOptions } from './http-server.ts';
 import { RequestAudit } from './request-audit.ts';
 import type { Outcome, RequestRecord } from './request-record.ts';
 import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
+import { type SignsOfLife, startSignsOfLife } from './signs-of-life.ts';
 import type { ReplyHead, Transport } from './transport.ts';
 
 /** The settings and services that all requests of a server use. */
@@ -58,6 +59,7 @@ export class Exchange {
   readonly #admission: Admission;
   readonly #context: ExchangeContext;
   readonly #transport: Transport;
+  readonly #signsOfLife: SignsOfLife | undefined;
   readonly #requestId: RequestId;
   readonly #head: RequestHead;
   readonly #client: Client;
@@ -72,7 +74,8 @@ export class Exchange {
     const { head, tlsVersion } = transport;
     this.#context = context;
     this.#transport = transport;
-    this.#admission = new Admission(context, transport);
+    this.#signsOfLife = startSignsOfLife(transport, context);
+    this.#admission = new Admission(context, transport, this.#signsOfLife);
     this.#requestId = context.newRequestId();
     this.#head = head.target.startsWith('/') ? head : { ...head, target: originForm(head.target) };
     const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined, tlsVersion };
@@ -107,6 +110,7 @@ export class Exchange {
       if (!this.#admission.hasEntered) await this.#admitFailure();
       await this.#fail(outcome.error, outcome);
     }
+    this.#signsOfLife?.stop();
     this.#admission.end();
     this.#audit?.end();
     this.#context.log(this.#recordOf(outcome));
@@ -165,7 +169,12 @@ export class Exchange {
   async #serveAtEdge({ headers, destination }: EdgeRoute, outcome: Outcome): Promise<Reply> {
     this.#edgeHeaders = headers;
     try {
-      if (headers !== undefined) return await this.#serve(outcome);
+      if (headers !== undefined) {
+        const reply = await this.#serve(outcome);
+        // A download may wait minutes for its blocks. Other requests would be refused if it kept its turn.
+        if (reply.body.kind === 'buffers') this.#admission.stopCountingAsLoad();
+        return reply;
+      }
     } catch (error) {
       if (!isCopysetError(error, 'site.not_home')) throw error;
     }
@@ -379,6 +388,7 @@ export class Exchange {
   }
 
   #end(): Promise<void> | undefined {
+    this.#signsOfLife?.stop();
     // The client decides how long it takes to discard the rest of its body.
     if (this.#transport.isArriving) this.#admission.end();
     return this.#transport.end();
@@ -405,7 +415,9 @@ export class Exchange {
   #begin(reply: Reply, plan?: ReplyHead['plan']): void {
     // A request that was never authorized must not make the forwarding site hold back the key that it names.
     const changedKeys = this.requester === undefined ? [] : reply.changedKeys;
-    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys, plan });
+    const headers = this.#headersOf(reply);
+    this.#transport.begin({ status: reply.status, headers, changedKeys, plan });
+    this.#signsOfLife?.expect(headers);
     this.#firstByteMs ??= this.#context.clock.monotonicMs() - this.#startedAtMs;
   }
 

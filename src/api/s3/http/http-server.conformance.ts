@@ -9,6 +9,7 @@ import { overloadConformance } from './conformance/overload.conformance.ts';
 import type { HttpServerCapabilities } from './conformance/pipelining.conformance.ts';
 import { pipeliningConformance } from './conformance/pipelining.conformance.ts';
 import { requestConformance } from './conformance/requests.conformance.ts';
+import { signsOfLifeConformance } from './conformance/signs-of-life.conformance.ts';
 import type { Certificate, HttpServerKind } from './http-server.ts';
 
 export function httpServerConformance(
@@ -22,6 +23,7 @@ export function httpServerConformance(
     pipeliningConformance(start, capabilities);
     clientConformance(start);
     lateReplyConformance(start);
+    signsOfLifeConformance(start);
     overloadConformance(start);
   });
 }

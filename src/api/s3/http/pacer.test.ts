@@ -89,7 +89,8 @@ test('bytes that left the page cache before they were sent are paid for only onc
   };
   const member = { team: key.accessKeyId, limits: { readBytes: MiB } };
   const timing = { clock: systemClock, maxWaitMs: 0 };
-  const { sink } = new Pacer(api.storage.store, member, transport as unknown as Transport, timing);
+  const connection = transport as unknown as Transport;
+  const sink = new Pacer(api.storage.store, member, connection, timing).pace(connection);
   time.flow();
   for (let round = 0; round < 160; round++) {
     expect(await sink.sendFile?.({ fd: -1, position: 0, bytes: MiB / 16 })).toBe(0);

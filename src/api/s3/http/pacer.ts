@@ -170,24 +170,23 @@ export class Pacer {
     return next;
   }
 
-  /** The destination for the body of the response. */
-  get sink(): BodySink {
-    const transport = this.#transport;
-    if (this.#member.limits?.readBytes === undefined) return transport;
-    const { sendFile } = transport;
+  /** Returns a sink that passes the body of the response on at the pace of the team. */
+  pace(sink: BodySink): BodySink {
+    if (this.#member.limits?.readBytes === undefined) return sink;
+    const { sendFile } = sink;
     return {
       get hasBegun() {
-        return transport.hasBegun;
+        return sink.hasBegun;
       },
-      send: (bytes) => this.#send(bytes),
+      send: (bytes) => this.#send(bytes, sink),
       sendFile: sendFile && ((span) => this.#sendFile(span, sendFile)),
     };
   }
 
-  async #send(bytes: Uint8Array): Promise<void> {
+  async #send(bytes: Uint8Array, sink: BodySink): Promise<void> {
     for (let sent = 0; sent < bytes.byteLength; ) {
       const paid = await this.#payToSend(bytes.byteLength - sent);
-      await this.#transport.send(bytes.subarray(sent, sent + paid));
+      await sink.send(bytes.subarray(sent, sent + paid));
       sent += paid;
     }
   }

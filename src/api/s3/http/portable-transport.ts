@@ -10,7 +10,7 @@ import type { PooledBuffer } from '../../../store/object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
-import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
+import { ClientWait, type ReplyHead, type SideWriter, type Transport } from './transport.ts';
 import { writeAndWait } from './write-and-wait.ts';
 
 type PortableOptions = {
@@ -140,6 +140,16 @@ export class PortableTransport implements Transport {
     using tooLate = deadline(this.#options.clock, timeoutMs, 'the client that takes the reply');
     const written = writeAndWait(this.#response, bytes);
     await this.clientWait.during(raceAbort(raceAbort(written, this.signal), tooLate.signal));
+  }
+
+  sideWriter(): SideWriter | undefined {
+    // A response that waits behind an earlier one has no socket yet.
+    if (!this.allowsInterim || this.#response.socket === null) return undefined;
+    const send = (bytes: Uint8Array) => {
+      this.sentBytes += bytes.byteLength;
+      writeAndWait(this.#response, bytes).catch(() => undefined);
+    };
+    return { send, sendContinue: () => this.#response.writeContinue() };
   }
 
   async end(): Promise<void> {

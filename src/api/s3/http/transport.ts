@@ -59,6 +59,8 @@ export type Transport = {
    * the result is available. This property is undefined if the transport does not support `sendfile`.
    */
   readonly sendFile?: ((span: FileSpan) => Awaitable<number>) | undefined;
+  /** Only a connection with HTTP/1.1 has such a writer. */
+  sideWriter?(): SideWriter | undefined;
   /**
    * Ends the response. If the request is still arriving, the server keeps reading for a short time, so that the client
    * can receive the response.
@@ -74,6 +76,14 @@ export type Transport = {
    * counts this as a failure of the node, so a client must not be able to cause it then.
    */
   cut(): void;
+};
+
+/** Writes a few bytes while the request waits for something else. It neither waits for the client nor throws. */
+export type SideWriter = {
+  /** Sends `100 Continue`. This is possible until the first byte of the body is sent, even after `begin`. */
+  sendContinue(): void;
+  /** Sends part of a body that has a Content-Length. The memory must not be reused. */
+  send(bytes: Uint8Array): void;
 };
 
 /** The part of a transport that sends the body of a response. */

@@ -9,7 +9,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { type FileSpan, pageBytes } from '../../../../base/libc.ts';
 import type { BodySource, PooledBuffer } from '../../../../store/object/store.ts';
 import type { S3Limits } from '../../limits.ts';
-import { ClientWait, type ReplyHead, type Transport } from '../transport.ts';
+import { ClientWait, type ReplyHead, type SideWriter, type Transport } from '../transport.ts';
 import { BodyQueue, type NextPiece } from './body-queue.ts';
 import type { ParsedHead } from './request-parser.ts';
 import { type FileSender, formatReplyHead, type ReplyWriter } from './writer.ts';
@@ -202,6 +202,14 @@ export class FastTransport implements Transport {
     return pending && this.#awaitWrite(pending, bytes.byteLength);
   }
 
+  sideWriter(): SideWriter | undefined {
+    const send = (bytes: Uint8Array) => {
+      this.sentBytes += bytes.byteLength;
+      this.#write('', bytes)?.catch(() => undefined);
+    };
+    return this.allowsInterim ? { send, sendContinue: () => this.#sendContinue() } : undefined;
+  }
+
   #sendFile(files: FileSender, span: FileSpan): Awaitable<number> {
     throwIfAborted(this.signal);
     assert(!this.#isChunked, 'a file is sent only with a Content-Length');
@@ -250,10 +258,12 @@ export class FastTransport implements Transport {
   }
 
   #proceed(): void {
-    if (this.awaitsContinue) {
-      this.#connection.writer.write('HTTP/1.1 100 Continue\r\n\r\n', nothing)?.catch(() => undefined);
-    }
+    if (this.awaitsContinue) this.#sendContinue();
     this.#proceeded = true;
+  }
+
+  #sendContinue(): void {
+    this.#connection.writer.write('HTTP/1.1 100 Continue\r\n\r\n', nothing)?.catch(() => undefined);
   }
 
   #write(prefix: string, bytes: Uint8Array): Promise<void> | undefined {

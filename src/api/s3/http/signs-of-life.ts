@@ -1,0 +1,155 @@
+/**
+ * Some clients drop a connection after three silent seconds, but a read can wait much longer, above all for a block
+ * that an edge is still fetching. Such a client gets something every second (docs/decisions/signs-of-life.md):
+ *
+ * 1. Before the response, it gets `100 Continue`. The status is still open, so an error is reported as usual.
+ * 2. Within the body, it gets a few bytes that were held back from the previous piece, which has been verified.
+ */
+import { readSync } from 'node:fs';
+import type { Clock } from '../../../base/clock.ts';
+import { type FileSpan, libc } from '../../../base/libc.ts';
+import type { S3Limits } from '../limits.ts';
+import type { RequestHead } from '../request.ts';
+import type { BodySink, ReplyHead, SideWriter, Transport } from './transport.ts';
+
+type Timing = { readonly clock: Clock; readonly limits: Pick<S3Limits, 'signOfLifeMs'> };
+
+type Needs = {
+  /** The first sign follows this many silent intervals. */
+  readonly silentIntervals: number;
+  readonly acceptsInterim: boolean;
+};
+
+/** The clients want one byte per second, and round their measurement down. */
+const bytesPerSign = 4;
+/** One wait gets no more signs than this, so that the client of a request that hangs can still give up. */
+const maxSigns = 1024;
+const reserveBytes = maxSigns * bytesPerSign;
+const proxyHeaders = ['via', 'forwarded', 'x-forwarded-for', 'x-forwarded-proto', 'x-forwarded-host', 'x-real-ip'];
+const nothing = new Uint8Array(0);
+
+/** Returns undefined unless the request is a read from a client that is known to be impatient. */
+export function startSignsOfLife(transport: Transport, timing: Timing): SignsOfLife | undefined {
+  const needs = transport.awaitsContinue ? undefined : needsOf(transport.head);
+  const writer = needs && transport.sideWriter?.();
+  return needs && writer && new SignsOfLife(transport, writer, needs, timing);
+}
+
+/** Many clients fail on repeated interim responses, and nginx mistakes one for the final response. */
+function needsOf({ method, target, headers }: RequestHead): Needs | undefined {
+  if (method !== 'GET' && method !== 'HEAD') return undefined;
+  const [agent = ''] = headers.all('user-agent');
+  // Without the AWS Common Runtime (CRT), the SDK for C++ uses curl, which counts only the bytes of the body.
+  if (!agent.includes('CRTS3NativeClient'))
+    return agent.includes('aws-sdk-cpp') ? { silentIntervals: 2, acceptsInterim: false } : undefined;
+  // This header reveals the SDK for C++. Its target is an absolute URL, which HAProxy keeps and nginx rewrites.
+  if (headers.has('x-amz-api-version')) return { silentIntervals: 2, acceptsInterim: !target.startsWith('/') };
+  // Other users of the CRT wait for 30 seconds.
+  return { silentIntervals: 25, acceptsInterim: !headers.hasAny(proxyHeaders) };
+}
+
+/** The body of the response must be sent through this object. */
+export class SignsOfLife implements BodySink {
+  readonly sendFile: BodySink['sendFile'];
+  readonly #transport: Transport;
+  readonly #writer: SideWriter;
+  readonly #needs: Needs;
+  readonly #timing: Timing;
+  /** These bytes follow those that were sent. The reserve is empty while a piece is being sent. */
+  #reserve = nothing;
+  /** The bytes of the body that have not been passed to this object yet. */
+  #missingBytes = 0;
+  /** A transport keeps the head until the first bytes of the body are sent. */
+  #hasSentHead = false;
+  #silentIntervals = 0;
+  #cancelTimer: () => void;
+
+  constructor(transport: Transport, writer: SideWriter, needs: Needs, timing: Timing) {
+    const { sendFile } = transport;
+    this.sendFile = sendFile && ((span) => this.#sendFile(span, sendFile));
+    this.#transport = transport;
+    this.#writer = writer;
+    this.#needs = needs;
+    this.#timing = timing;
+    this.#cancelTimer = this.#tickLater();
+  }
+
+  get hasBegun(): boolean {
+    return this.#transport.hasBegun;
+  }
+
+  /** Call this when the response begins. Nothing is held back from a body of unknown length. */
+  expect(headers: ReplyHead['headers']): void {
+    this.#missingBytes = Number(headers['content-length']) || 0;
+    if (this.#missingBytes === 0) this.stop();
+  }
+
+  /** Call this before the response is ended, and when it has failed. */
+  stop(): void {
+    this.#cancelTimer();
+  }
+
+  async send(piece: Uint8Array): Promise<void> {
+    this.#missingBytes -= piece.byteLength;
+    const bytes = piece.byteLength < reserveBytes ? Buffer.concat([this.#take(reserveBytes), piece]) : piece;
+    const dueBytes = Math.max(0, bytes.byteLength - (this.#missingBytes > 0 ? reserveBytes : 0));
+    await this.#pass(this.#take(reserveBytes));
+    await this.#pass(bytes.subarray(0, dueBytes));
+    // This is a copy, because the caller reuses its memory.
+    this.#reserve = new Uint8Array(bytes.subarray(dueBytes));
+  }
+
+  async #sendFile(span: FileSpan, sendFile: NonNullable<BodySink['sendFile']>): Promise<number> {
+    const dueBytes = Math.max(0, span.bytes - (this.#missingBytes > span.bytes ? reserveBytes : 0));
+    if (dueBytes > 0) {
+      await this.#pass(this.#take(reserveBytes));
+      this.#hasSentHead = true;
+      const sentBytes = await sendFile({ ...span, bytes: dueBytes });
+      this.#silentIntervals = 0;
+      this.#missingBytes -= sentBytes;
+      if (sentBytes < dueBytes || sentBytes === span.bytes) return sentBytes;
+    }
+    const rest = readResident({ ...span, position: span.position + dueBytes, bytes: span.bytes - dueBytes });
+    await this.send(rest);
+    return dueBytes + rest.byteLength;
+  }
+
+  async #pass(bytes: Uint8Array): Promise<void> {
+    if (bytes.byteLength === 0) return;
+    this.#hasSentHead = true;
+    await this.#transport.send(bytes);
+    this.#silentIntervals = 0;
+  }
+
+  #take(maxBytes: number): Uint8Array {
+    const taken = this.#reserve.subarray(0, maxBytes);
+    this.#reserve = this.#reserve.subarray(maxBytes);
+    return taken;
+  }
+
+  #tickLater(): () => void {
+    return this.#timing.clock.timer(this.#timing.limits.signOfLifeMs, () => {
+      if (this.#transport.signal.aborted) return;
+      this.#cancelTimer = this.#tickLater();
+      this.#silentIntervals += 1;
+      if (this.#silentIntervals >= this.#needs.silentIntervals && this.#silentIntervals <= maxSigns) this.#sendSign();
+    });
+  }
+
+  /** Interim responses come first, because a range that begins at the very end of a block has a small reserve. */
+  #sendSign(): void {
+    if (this.#needs.acceptsInterim && !this.#hasSentHead) {
+      this.#writer.sendContinue();
+    } else if (this.#reserve.byteLength > 0) {
+      this.#hasSentHead = true;
+      this.#writer.send(this.#take(bytesPerSign));
+    }
+  }
+}
+
+/** Returns no bytes if the span has left the page cache, because reading it would then block the thread. */
+function readResident(span: FileSpan): Uint8Array {
+  if (libc?.isResident(span) !== true) return nothing;
+  const bytes = new Uint8Array(span.bytes);
+  return bytes.subarray(0, readSync(span.fd, bytes, 0, span.bytes, span.position));
+}
