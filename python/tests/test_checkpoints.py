@@ -62,9 +62,9 @@ def test_wait_fails_at_once_if_it_could_never_end(run, write):
     with pytest.raises(copyset.Refused, match="NoSuchBucket"):
         copyset.wait("s3://no-such-bucket/model.pt")
     with pytest.raises(ValueError, match="final slash"):
-        copyset.wait(f"{run}/step-2")
+        copyset.wait(f"{run}/step-2", timeout=30)
     with pytest.raises(copyset.ConfigurationError, match="1 of 2 sites"):
-        copyset.wait(f"{run}/missing")
+        copyset.wait(f"{run}/missing", timeout=30)
     with pytest.raises(ValueError, match="`latest` returns None"):
         copyset.wait(None)
 

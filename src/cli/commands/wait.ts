@@ -122,10 +122,10 @@ async function refuseBareFolder(client: S3Client, path: S3Location, options: Cal
   throw new CopysetError('request.invalid', `a checkpoint rule says that this is a folder, so ${advice}`);
 }
 
-/** A rule matters for a single object only if it has to supply the number of sites. */
-async function followsRule(client: S3Client, { path, siteCount }: Goal, options: CallOptions): Promise<boolean> {
+/** A single object follows its rule if the access key may list it. The Python package decides in the same way. */
+async function followsRule(client: S3Client, { path }: Goal, options: CallOptions): Promise<boolean> {
   if (isFolder(path)) return true;
-  if (siteCount !== undefined || !/\d[^/]*$/.test(path.key)) return false;
+  if (!/\d[^/]*$/.test(path.key)) return false;
   try {
     await client.checkpointProgress(path.bucket, path.key, options);
     return true;

@@ -1,6 +1,6 @@
 /**
  * Two ranks run the training loop of docs/ml-teams.md under a rule, in a bucket with two sites. Then the replica is
- * frozen, the job is killed, and the home is killed in the middle of a deletion.
+ * frozen, the job is killed, and the home is killed in the middle of a deletion. The job has a key for its run alone.
  */
 import { spawn } from 'node:child_process';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -16,6 +16,7 @@ import { installTorch } from '../../features/sites/checkpoints/job.ts';
 import { S3Client } from '../../support/client.ts';
 import { command, type LinkedSite, startLinkedSites } from '../../support/linked-sites.ts';
 import { SlowLink } from '../../support/slow-link.ts';
+import { createTrainerKey } from './trainer-key.ts';
 import { buildWheel, pythonProject } from './wheel.ts';
 
 const run = 's3://runs/large/';
@@ -123,13 +124,14 @@ await describePython('PyTorch', installTorch, ({ python }) => {
     using link = new SlowLink({ bytesPerSecond: 10 * MiB, delayMs: 2 });
     await using sites = await startLinkedSites(folder, link, []);
     using clients = new DisposableStack();
+    const key = await createTrainerKey(sites.home.dir, 'large');
     const connect = (site: LinkedSite): Site => {
       const target = { ...sites.home.dev.ready, endpoint: site.dev.ready.endpoint };
       return {
         ...site,
         python,
         s3: clients.use(new S3Client(target)),
-        env: { ...awsEnvironment(target), ...variables },
+        env: { ...awsEnvironment({ ...target, ...key }), ...variables },
       };
     };
     const [home, replica] = [connect(sites.home), connect(sites.replica)];
