@@ -31,8 +31,15 @@ export type CopyTurn = {
   /** The path of the checkpoint to which the file belongs, if any. */
   readonly checkpoint: string | undefined;
   readonly isLastFile: boolean;
+  /** Whether the source has a last file for that checkpoint. */
+  readonly hasLastFile: boolean;
   /** An unchanged target must be written again if it is older than this. It is infinite after `remove`. */
   readonly notBeforeMs: number;
+  /**
+   * Compares the date of an unchanged target with `notBeforeMs`. But the answer is no if the source has saved a lower
+   * step since that date. That is a rollback, which must stay visible.
+   */
+  readonly mustRewrite: (targetAtMs: number) => boolean;
   /** Must be awaited before the target is changed. If it rejects, report the file as failed with that error. */
   readonly beforeWrite: () => Promise<void>;
 };
@@ -71,6 +78,8 @@ export async function copyInOrder<T>(items: AsyncIterable<T> | Iterable<T>, how:
 type Job = () => Promise<void>;
 
 type File<T> = CopiedFile & { readonly item: T; readonly role: FileRole; readonly folders: readonly Folder<T>[] };
+
+type LastTurn<T> = Pick<CopyTurn, 'notBeforeMs' | 'mustRewrite'> & { readonly folder: Folder<T> };
 
 /** What is known about everything below a folder. A checkpoint that is one object counts as a folder, too. */
 class Folder<T> {
@@ -188,7 +197,10 @@ class Schedule<T> {
     for (const folder of run) {
       for (const file of folder.lastFiles) {
         const notBeforeMs = folder.step === undefined ? 0 : Math.max(belowMs, folder.targetMs);
-        await this.#copy(file, { folder, notBeforeMs });
+        const lowerMs = newest === undefined ? 0 : finishedMs(newest);
+        const mustRewrite = (atMs: number) =>
+          atMs < notBeforeMs && (atMs < folder.targetMs || lowerMs <= Math.max(atMs, finishedMs(folder)));
+        await this.#copy(file, { folder, notBeforeMs, mustRewrite });
       }
       belowMs = Math.max(belowMs, folder.targetMs);
       this.#reportDoubt(folder, newest);
@@ -196,7 +208,7 @@ class Schedule<T> {
     }
   }
 
-  async #copy(file: File<T>, last?: { readonly folder: Folder<T>; readonly notBeforeMs: number }): Promise<void> {
+  async #copy(file: File<T>, last?: LastTurn<T>): Promise<void> {
     if (this.#hasEnded) return;
     throwIfAborted(this.#how.signal);
     // A folder marker is no part of a checkpoint.
@@ -209,9 +221,16 @@ class Schedule<T> {
         await folder.removal;
       }
     };
-    const checkpoint = folders.findLast(({ step }) => step !== undefined)?.path;
-    const turn = { checkpoint, isLastFile: last !== undefined, notBeforeMs: last?.notBeforeMs ?? 0, beforeWrite };
-    const result = await this.#how.copy(file.item, turn);
+    const numbered = folders.filter(({ step }) => step !== undefined);
+    const finished = numbered.findLast(({ lastFiles }) => lastFiles.length > 0);
+    const result = await this.#how.copy(file.item, {
+      checkpoint: (finished ?? numbered.at(-1))?.path,
+      isLastFile: last !== undefined,
+      hasLastFile: finished !== undefined,
+      notBeforeMs: last?.notBeforeMs ?? 0,
+      mustRewrite: last?.mustRewrite ?? (() => false),
+      beforeWrite,
+    });
     for (const folder of folders) {
       if (result === 'failed') folder.missing ??= file.key;
       else folder.targetMs = Math.max(folder.targetMs, result === 'written' ? Infinity : result.keptAtMs);

@@ -32,12 +32,17 @@ export function fileRoles(layouts: readonly CheckpointLayout[]): (key: string) =
   };
 }
 
+/** Returns the folder that contains a file or another folder. For a checkpoint, that is its run. */
+export function parentFolder(path: string): string {
+  return path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
+}
+
 function guessRole(key: string, segments: readonly string[]): FileRole {
   const [name = '', parent = '', grandparent = ''] = segments.toReversed();
   const folders = segments.slice(0, -1);
   const pathOf = (depth: number) => (depth === 0 ? '' : `${folders.slice(0, depth).join('/')}/`);
   const checkpoints = folders.flatMap((folder, at) => {
-    const step = /^\d{1,15}$/.test(folder) ? Number(folder) : namedStep(folder);
+    const step = isBareStep(folder, folders.slice(0, at)) ? Number(folder) : namedStep(folder);
     return step === undefined ? [] : { path: pathOf(at + 1), step };
   });
   const isInStep = namedStep(parent) !== undefined;
@@ -54,6 +59,12 @@ function guessRole(key: string, segments: readonly string[]): FileRole {
 function namedStep(name: string): number | undefined {
   const match = /step[-_=]?(\d+)/i.exec(name) ?? /(?:checkpoint|ckpt|iter|epoch)[-_=]?(\d+)/i.exec(name);
   return match === null ? undefined : Number(match[1]);
+}
+
+/** Orbax names a checkpoint by its step alone. Dates such as `20260131` and `2026/01/31` are partitions of a table. */
+function isBareStep(name: string, parents: readonly string[]): boolean {
+  if (!/^0*\d{1,7}$/.test(name)) return false;
+  return name.length > 2 || !parents.some((parent) => /^(19|20)\d\d$/.test(parent));
 }
 
 /** Deeper files come first. */

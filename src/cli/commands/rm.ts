@@ -1,5 +1,6 @@
 /** `rm` deletes objects, or their versions. */
 
+import { DeleteOrder, lastFileStays } from '../../base/checkpoints/delete-order.ts';
 import type { Values } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -138,14 +139,20 @@ async function removeAll(
   const { bucket, confirmed, versions, oldVersions } = selection;
   const namesEtags = triesEtags && confirmed !== undefined && !versions && !oldVersions;
   let [failed, kept] = [0, 0];
-  for await (const listed of batchesOf(client, selection)) {
-    const batch = confirmed?.among(listed) ?? listed;
-    kept += listed.length - batch.length;
+  const order = new DeleteOrder(selection.recursive ? await client.checkpointLayouts(bucket, selection.key) : []);
+  for await (const listed of order.batches(batchesOf(client, selection))) {
+    const agreed = new Set(confirmed?.among(listed) ?? listed);
+    kept += listed.length - agreed.size;
+    for (const each of listed) if (!agreed.has(each)) order.stays(each.key);
+    const isNeeded = ({ key }: ListedTarget) => !oldVersions && order.isNeeded(key);
+    const { needed = [], batch = [] } = Object.groupBy(agreed, (each) => (isNeeded(each) ? 'needed' : 'batch'));
+    for (const { key } of needed) output.note(`${printS3Location({ bucket, key })}: ${lastFileStays}`);
     const left = await (namesEtags ? removeUnchanged(client, bucket, batch) : client.deleteObjects(bucket, batch));
     if (left === undefined) return await removeAll(client, selection, context, { deleted, triesEtags: false });
     for (const { key, error } of left) output.note(`${printS3Location({ ...selection, key })}: ${error.message}`);
     deleted += batch.length - left.length;
-    failed += left.length;
+    failed += left.length + needed.length;
+    for (const { key } of left) order.stays(key);
     output.progress(`deleted ${describe(deleted, selection)}`);
   }
   output.progress('');

@@ -173,7 +173,7 @@ const mv = defineCommand({
   name: 'mv',
   text: 'copy like `cp`, and delete each source when its copy is complete',
   arguments: fromAndTo,
-  options: [...transferOptionNames, 'dryRun', 'exclude', 'include'],
+  options: [...transferOptionNames, 'force', 'dryRun', 'exclude', 'include'],
   run: (call, context) => runTransfers(call, context, { ...call.options, move: true }),
 });
 

@@ -65,7 +65,7 @@ export const warmup = defineCommand({
       return '';
     };
     const loads = loadsOf(client, location, { progress, load, endState });
-    await eachBounded(loads, bounds, (each) => runOne(each, progress));
+    await eachBounded(loads, bounds, async (each) => void (await runOne(each, progress)));
     progress.end();
     if (tiers.size > 0) context.output.rows([...tiers.values()], columns);
     if (typeof server === 'string' && context.terminal.errIsTerminal)

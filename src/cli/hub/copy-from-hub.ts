@@ -5,6 +5,7 @@
  * bucket is downloaded into the state directory, verified, and then uploaded. Both steps resume, and a wrong file never
  * becomes an object. The first failure ends such a copy, because a file that has failed keeps its space.
  */
+
 import { hash } from 'node:crypto';
 import { lstat, mkdir, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -19,16 +20,17 @@ import { type HubFile, hashOf } from '../../clients/hub/format/documents.ts';
 import { hashMetadata } from '../../clients/hub/format/layout.ts';
 import { tokenPrefix } from '../../clients/hub/format/tokens.ts';
 import { HubClient } from '../../clients/hub/hub-client.ts';
-import type { Call, CommandContext, ExitCode } from '../../clients/terminal/command.ts';
+import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { Verifier } from '../../clients/transfer/checksums.ts';
-import type { Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
+import type { Connection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
 import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { toCommandError, withHint } from '../report-error.ts';
 import { parseLocation, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { runInOrder } from '../transfer/checkpoints/run-in-order.ts';
 import { downloadFile, type RemoteFile } from '../transfer/download.ts';
 import { infoOf, isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
-import { contextOf, filterOf, runAll, type transferOptionNames } from '../transfer/run-transfers.ts';
+import { contextOf, filterOf, runAll, runOne, type transferOptionNames } from '../transfer/run-transfers.ts';
 import { openSource } from '../transfer/source-file.ts';
 import { pathBelow, TargetDirectory } from '../transfer/target-directory.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
@@ -62,18 +64,30 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
   const filter = filterOf({ recursive, ...onlyIncluded(options) });
   await using cleanup = new AsyncDisposableStack();
   const hub = cleanup.adopt(clientOf(context), (client) => client.close());
-  const sources = (await sourcesAt(hub, from, recursive).catch(withAdvice)).filter(({ name }) => filter.includes(name));
+  const all = await sourcesAt(hub, from, recursive).catch(withAdvice);
+  const sources = all
+    .toSorted((left, right) => (left.name < right.name ? -1 : 1))
+    .filter(({ name }) => filter.includes(name));
   const progress = new TransferProgress(context, systemClock);
+  let client: Connection | undefined;
   let transfers: readonly Transfer[];
   if (to.kind === 'local') {
     const isBelow = recursive || (await isDirectory(to.path));
     transfers = downloads(sources, { path: to.path, isBelow }, (bytes) => progress.advance(bytes));
   } else {
-    const client = cleanup.use(await connectS3(call, context, options.parallel + 2));
+    client = cleanup.use(await connectS3(call, context, options.parallel + 2));
     transfers = await uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
   }
   const chosen = force ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined })) : transfers;
-  return await runAll(chosen, progress, { ...options, isOnly: !recursive || to.kind !== 'local' });
+  if (!recursive) return await runAll(chosen, progress, { ...options, isOnly: true });
+  const list = (folder: string) =>
+    all.filter(({ name }) => name.startsWith(folder)).map(({ name, file }) => ({ name, bytes: file.size }));
+  const source = { prefix: prefixBelow(from.path), layouts: [], list };
+  const run = (transfer: Transfer) => runOne(transfer, progress, { ...options, isOnly: to.kind !== 'local' });
+  for (const transfer of chosen) progress.expect(transfer);
+  await runInOrder(chosen, { ...options, source, to, client, filter, progress, run }).finally(() => progress.clear());
+  progress.end(options.dryRun);
+  return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
 }
 
 function clientOf({ terminal: { environment } }: CommandContext): HubClient {
@@ -128,6 +142,7 @@ function downloads(
     return {
       from: source.url,
       to: path,
+      name: source.name,
       bytes: source.file.size,
       ...(to.isBelow && { check: () => directory.allocate(source.name) }),
       isUnchanged: () => hasContent(path, source.file),
@@ -169,7 +184,7 @@ async function uploads(sources: readonly Source[], to: S3Location, context: Tran
       return { ...outcome, resumedBytes };
     };
     const run = () => space.use(Math.min(capacity, Math.max(1, file.size)), () => copy().catch(fail));
-    return { from: source.url, to: printS3Location(target), bytes: file.size, isUnchanged, run };
+    return { from: source.url, to: printS3Location(target), name, bytes: file.size, isUnchanged, run };
   });
 }
 

@@ -2,12 +2,16 @@
  * Implements `sync --delete`, which deletes files or objects that exist only in the target. It runs only if every copy
  * has succeeded.
  */
+
 import { access, lstat, unlink } from 'node:fs/promises';
+import { relative } from 'node:path';
+import { DeleteOrder, lastFileStays } from '../../base/checkpoints/delete-order.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import type { CopySource } from './checkpoints/source-checks.ts';
 import { localFiles } from './local-files.ts';
 import { removeEmptyTree } from './obstacles.ts';
 import type { TransferPlan } from './plan-transfers.ts';
@@ -52,7 +56,7 @@ export const nothingDeleted = 'Nothing was deleted, because there were errors. F
 export type PostponedDownload = {
   readonly path: string;
   readonly obstacles: readonly string[];
-  readonly run: () => Promise<void>;
+  readonly run: () => Promise<unknown>;
 };
 
 /** The time of the last status change is left out, because deleting another hard link changes it. */
@@ -75,6 +79,7 @@ function notConfirmed(): CopysetError {
 type Deletion = Pick<CommandContext, 'isConfirmed'> & {
   readonly postponed: readonly PostponedDownload[];
   readonly client: S3Client;
+  readonly source: CopySource | undefined;
   readonly names: SourceNames;
   readonly dryRun: boolean;
   readonly progress: TransferProgress;
@@ -111,12 +116,17 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
       );
   }
   if (progress.failed > 0) return progress.note(nothingDeleted);
-  for (const path of extra) {
+  const { prefix = '', layouts = [] } = deletion.source ?? {};
+  const order = new DeleteOrder(layouts);
+  const files = [...extra].map((path) => ({ path, key: prefix + relative(root, path) }));
+  for (const { path, key } of (await Array.fromAsync(order.batches([files]))).flat()) {
     try {
+      if (order.isNeeded(key)) throw new CopysetError('conflict', lastFileStays);
       if (deletion.isConfirmed?.(await fileAtStake(path)) === false) throw notConfirmed();
       if (!dryRun) await unlink(path);
       progress.deleted(path, dryRun);
     } catch (error) {
+      order.stays(key);
       fail(path, error);
     }
   }
@@ -130,21 +140,34 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
 async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, deletion: Deletion): Promise<void> {
   const { client, dryRun, progress } = deletion;
   const prefix = prefixBelow(key);
-  for await (const { objects } of client.list(bucket, { prefix })) {
-    const extra: { readonly key: string }[] = [];
-    for (const object of objects) {
-      const name = object.key.slice(prefix.length);
-      if (!plan.filter.includes(name) || (await isInSource(name, plan, deletion))) continue;
-      const url = printS3Location({ bucket, key: object.key });
-      if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
-      else progress.fail({ from: url, to: url, bytes: 0 }, notConfirmed());
+  const order = new DeleteOrder(await client.checkpointLayouts(bucket, prefix));
+  const fail = (object: { readonly key: string }, error: CopysetError) => {
+    const url = printS3Location({ bucket, key: object.key });
+    order.stays(object.key);
+    progress.fail({ from: url, to: url, bytes: 0 }, error);
+  };
+  async function* extraPages() {
+    for await (const { objects } of client.list(bucket, { prefix })) {
+      const extra: { readonly key: string }[] = [];
+      for (const object of objects) {
+        const name = object.key.slice(prefix.length);
+        if (!plan.filter.includes(name) || (await isInSource(name, plan, deletion))) continue;
+        if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
+        else fail(object, notConfirmed());
+      }
+      yield extra;
     }
+  }
+  for await (const batch of order.batches(extraPages())) {
+    const { needed = [], extra = [] } = Object.groupBy(batch, (each) =>
+      order.isNeeded(each.key) ? 'needed' : 'extra',
+    );
+    for (const object of needed) fail(object, new CopysetError('conflict', lastFileStays));
     const failures = dryRun ? [] : await client.deleteObjects(bucket, extra);
     for (const object of extra) {
-      const url = printS3Location({ bucket, key: object.key });
       const failure = failures.find((each) => each.key === object.key);
-      if (failure === undefined) progress.deleted(url, dryRun);
-      else progress.fail({ from: url, to: url, bytes: 0 }, failure.error);
+      if (failure === undefined) progress.deleted(printS3Location({ bucket, key: object.key }), dryRun);
+      else fail(object, failure.error);
     }
   }
 }

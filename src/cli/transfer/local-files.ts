@@ -15,7 +15,12 @@ import { holdsStore, isStoreDirectory } from './store-files.ts';
 /** An entry's path and name. `name` is relative to the listed directory, uses slashes, and becomes the end of a key. */
 type NamedPath = { readonly path: string; readonly name: string };
 
-type LocalFile = NamedPath & { readonly kind: 'file'; readonly bytes: number; readonly isLink: boolean };
+type LocalFile = NamedPath & {
+  readonly kind: 'file';
+  readonly bytes: number;
+  readonly modifiedAtMs: number;
+  readonly isLink: boolean;
+};
 
 export type LocalEntry =
   | LocalFile
@@ -65,7 +70,7 @@ async function describeFile(named: NamedPath, isLink: boolean): Promise<LocalEnt
   if (partialFile.test(named.name)) return { ...named, kind: 'skipped', reason: 'an unfinished download' };
   try {
     const stats = await stat(named.path);
-    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size, isLink };
+    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size, modifiedAtMs: stats.mtimeMs, isLink };
     return { ...named, kind: 'skipped', reason: stats.isDirectory() ? 'a link to a directory' : 'not a regular file' };
   } catch (error) {
     const advice = isLink ? '; repair or remove the link, or use --exclude' : '';

@@ -1,7 +1,9 @@
 /** Deletes the sources of `mv` after they were copied. A source that has changed since then is not deleted. */
+
 import { realpath, unlink } from 'node:fs/promises';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
+import { checksumOf, isSameChecksum } from '../../clients/transfer/checksums.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { localFiles } from './local-files.ts';
 import { nameFilter } from './name-filter.ts';
@@ -19,6 +21,20 @@ export async function deleteMovedObject(client: S3Client, path: S3Path, etag: st
     const now = await client.head(path).catch(unlessMissingOrDenied);
     // If the object is gone, an earlier attempt deleted it and only the response was lost.
     if (now !== undefined) throw changedMeanwhile();
+  }
+}
+
+/**
+ * Whether reading the object yields this content. A stored checksum would not show that its data has been lost. `mv`
+ * asks this about the shards that an interrupted move has left, because writing them again would change the checkpoint.
+ */
+export async function readsAs(client: S3Client, path: S3Path, content: AsyncIterable<Uint8Array>): Promise<boolean> {
+  const expected = await checksumOf('sha256', content);
+  try {
+    return isSameChecksum(expected, await checksumOf('sha256', (await client.get(path)).chunks));
+  } catch (error) {
+    throwIfBug(error);
+    return false;
   }
 }
 
@@ -47,10 +63,11 @@ export class MovedFiles {
     this.#root = root;
   }
 
-  async delete(file: MovedFile): Promise<void> {
+  /** If there are links, all files of checkpoints wait, so that they are deleted in the order of these calls. */
+  async delete(file: MovedFile & { readonly isOrdered: boolean }): Promise<void> {
     this.#linked ??= this.#findLinked();
     const linked = await this.#linked;
-    if (linked.size > 0 && linked.has(await realpath(file.path))) this.#postponed.push(file);
+    if (linked.size > 0 && (file.isOrdered || linked.has(await realpath(file.path)))) this.#postponed.push(file);
     else await deleteMovedFile(file.path, file.version);
   }
 

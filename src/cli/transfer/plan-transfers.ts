@@ -1,4 +1,5 @@
 /** Determines which objects are copied where, and which need no copy. */
+
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
@@ -16,10 +17,11 @@ import {
   type S3Location,
 } from '../s3-location.ts';
 import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mounts.ts';
+import type { MovedCheckpoints, RemoveSource } from './checkpoints/moved-checkpoints.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
 import { localFiles } from './local-files.ts';
-import { deleteMovedFile, deleteMovedObject, type MovedFiles } from './move-sources.ts';
+import { deleteMovedFile, deleteMovedObject, type MovedFiles, readsAs } from './move-sources.ts';
 import type { NameFilter } from './name-filter.ts';
 import { openSource } from './source-file.ts';
 import { pathBelow, type TargetDirectory } from './target-directory.ts';
@@ -39,6 +41,8 @@ export type TransferPlan = {
   readonly filter: NameFilter;
   /** Deletes the files of a recursive move from a directory. */
   readonly movedFiles: MovedFiles;
+  /** Postpones the deletion of the checkpoints of a recursive move. */
+  readonly moved?: MovedCheckpoints | undefined;
   /** Chooses the local path for each object of a recursive download. */
   readonly directory: TargetDirectory;
   /** Called for entries that have no content to copy, such as sockets and unfinished downloads. */
@@ -64,16 +68,27 @@ async function* uploads(
   const { recursive, move, mustWrite, filter, movedFiles } = plan;
   const upload = (path: string, key: string, bytes: number): Transfer => {
     const target = { bucket: to.bucket, key };
+    const remove = (version: string) =>
+      deleteSource(plan, nameIn(to, key), ({ isOrdered }) =>
+        recursive ? movedFiles.delete({ path, version, isOrdered }) : deleteMovedFile(path, version),
+      );
+    const isMoved = async () => {
+      if ((await infoOf(target, context))?.bytes !== bytes) return false;
+      await checkMove(plan, { file: path, object: target, isUpload: true }, context);
+      await using source = await openSource(path);
+      if (!(await readsAs(context.client, target, source.body(0, source.bytes).open()))) return false;
+      await remove(source.version);
+      return true;
+    };
     const run = async () => {
       if (move) await checkMove(plan, { file: path, object: target, isUpload: true }, context);
       await using source = await openSource(path);
       const outcome = await uploadFile(source, target, { ...context, mustWrite });
-      const { version } = source;
-      if (move) await (recursive ? movedFiles.delete({ path, version }) : deleteMovedFile(path, version));
+      if (move) await remove(source.version);
       return outcome;
     };
     const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context) : undefined;
-    return { from: path, to: printS3Location(target), bytes, isUnchanged, run };
+    return { from: path, to: printS3Location(target), bytes, isUnchanged, isMoved, run };
   };
   if (!recursive) {
     await using source = await openSource(from.path);
@@ -84,7 +99,8 @@ async function* uploads(
     const { path, name } = entry;
     const transfer = { ...upload(path, prefixBelow(to.key) + name, entry.kind === 'file' ? entry.bytes : 0), name };
     if (entry.kind === 'skipped') plan.onSkipped(entry);
-    else yield entry.kind === 'file' ? transfer : { ...transfer, check: () => Promise.reject(entry.error) };
+    else if (entry.kind === 'file') yield { ...transfer, modifiedAtMs: entry.modifiedAtMs };
+    else yield { ...transfer, check: () => Promise.reject(entry.error) };
   }
 }
 
@@ -106,7 +122,8 @@ async function* downloads(
       if (move) await checkMove(plan, { file: path, object: source, isUpload: false }, context);
       await directory.makeParents(path);
       const outcome = await downloadObject(source, path, { ...context, client, check });
-      if (move) await deleteMovedObject(context.client, source, outcome.etag);
+      const remove = () => deleteMovedObject(context.client, source, outcome.etag);
+      if (move) await deleteSource(plan, nameIn(from, source.key), remove);
       return outcome;
     };
     const isUnchanged =
@@ -123,8 +140,17 @@ async function* downloads(
     // Some tools create empty objects as markers for directories.
     const isMarker = object.key.endsWith('/') && object.bytes === 0;
     if (isMarker || !filter.includes(name)) continue;
-    yield { ...download(object, join(to.path, name)), name, check: () => directory.allocate(name) };
+    const { modifiedAtMs } = object;
+    yield { ...download(object, join(to.path, name)), name, modifiedAtMs, check: () => directory.allocate(name) };
   }
+}
+
+function deleteSource({ moved }: TransferPlan, name: string, remove: RemoveSource): Promise<void> {
+  return moved === undefined ? remove({ isOrdered: false }) : moved.delete(name, remove);
+}
+
+function nameIn(folder: S3Location, key: string): string {
+  return key.slice(prefixBelow(folder.key).length);
 }
 
 /** Returns a client that reads and copies this version instead of the current one. */
@@ -155,14 +181,23 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     const target = { bucket: to.bucket, key: toKey };
     if (source.bucket === target.bucket && fromKey === toKey && version.versionId === undefined)
       throw new CopysetError('request.invalid', `${printS3Location(source)} cannot be copied onto itself`);
+    const remove = (etag: string) =>
+      deleteSource(plan, nameIn(from, fromKey), () => deleteMovedObject(context.client, source, etag));
+    const isMoved = async () => {
+      if ((await infoOf(target, context))?.bytes !== bytes) return false;
+      const { info, chunks } = await client.get(source);
+      if (!(await readsAs(client, target, chunks))) return false;
+      await remove(info.etag);
+      return true;
+    };
     const run = async () => {
       const info = await client.head(source);
       const outcome = await copyWithinEndpoint({ path: source, info }, target, { ...context, client });
-      if (move) await deleteMovedObject(context.client, source, info.etag);
+      if (move) await remove(info.etag);
       return outcome;
     };
     const isUnchanged = recursive && !mustWrite ? () => isCopied(source, target, context) : undefined;
-    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, run };
+    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, isMoved, run };
   };
   if (!recursive) {
     const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
@@ -170,12 +205,12 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     return;
   }
   refuseOverlap(from, to);
-  for await (const { key, bytes, name } of objectsBelow(from, context)) {
+  for await (const { key, bytes, name, modifiedAtMs } of objectsBelow(from, context)) {
     const toKey = prefixBelow(to.key) + name;
     // The directory marker of the source itself has no counterpart if the target is a whole bucket.
     if (toKey === '')
       plan.onSkipped({ path: printS3Location({ ...from, key }), name, reason: 'its key would be empty' });
-    else if (filter.includes(name)) yield { ...copy(key, toKey, bytes), name };
+    else if (filter.includes(name)) yield { ...copy(key, toKey, bytes), name, modifiedAtMs };
   }
 }
 

@@ -2,9 +2,11 @@
  * Copies several objects in parallel. A failed object is reported and skipped; an unavailable endpoint ends the
  * command.
  */
+
 import { dirname } from 'node:path';
-import { eachBounded, mapBounded } from '../../base/async/promises.ts';
+import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import type { CopyTurn } from '../../base/checkpoints/copy-order.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName, Values } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
@@ -19,6 +21,9 @@ import { currentObjects } from '../import/s3-objects.ts';
 import { toCommandError } from '../report-error.ts';
 import { parseLocation, prefixBelow } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
+import { MovedCheckpoints } from './checkpoints/moved-checkpoints.ts';
+import { runInOrder, type TransferResult } from './checkpoints/run-in-order.ts';
+import { openCopySource } from './checkpoints/source-checks.ts';
 import {
   deleteExtra,
   fileAtStake,
@@ -65,7 +70,7 @@ export async function runTransfers(
 ): Promise<ExitCode> {
   const { options } = call;
   const { parallel } = options;
-  const { dryRun = false } = task;
+  const { dryRun = false, force = false } = task;
   const progress = new TransferProgress(context, systemClock);
   const names = new SourceNames();
   const plan = planOf(call.args, task, ({ path, name, reason }) => {
@@ -76,31 +81,37 @@ export async function runTransfers(
   using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
+  const source = plan.recursive ? await openCopySource(plan.from, client) : undefined;
+  const moved = source && plan.move && !dryRun ? new MovedCheckpoints(source) : undefined;
+  const transfers = planTransfers({ ...plan, moved }, transferContext);
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);
-  const bounds = { atOnce: parallel, maxBytes: parallel, bytesOf: () => 1 };
-  const run = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !plan.recursive, dryRun, move: plan.move });
+  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !source, dryRun, move: plan.move });
   const postponed: PostponedDownload[] = [];
+  const run = (transfer: Transfer, turn: CopyTurn) => {
+    if (task.delete && transfer.name !== undefined) names.add(transfer.name);
+    const mayPostpone = task.delete && plan.to.kind === 'local';
+    return mayPostpone ? runOrPostpone(transfer, turn, { postponed, progress, runNow }) : runNow(transfer);
+  };
   try {
-    await eachBounded(planTransfers(plan, transferContext), bounds, async (transfer) => {
-      if (task.delete && transfer.name !== undefined) names.add(transfer.name);
-      const obstacles = task.delete && plan.to.kind === 'local' ? await filesInTheWay(transfer.to) : undefined;
-      if (obstacles === undefined) return run(transfer);
-      // The name is checked now, so that an invalid name fails before anything is deleted.
-      const checked = Promise.resolve(transfer.check?.());
-      const runChecked = () => run({ ...transfer, check: () => checked });
-      await checked.then(() => postponed.push({ path: transfer.to, obstacles, run: runChecked }), runChecked);
-    });
+    if (source === undefined) for await (const transfer of transfers) await runNow(transfer);
+    else await runInOrder(transfers, { ...plan, source, client, parallel, force, progress, moved, run });
   } finally {
     await counting.stop();
     progress.clear();
   }
+  const staying = await moved?.finish(parallel, (from, thrown) => {
+    const error = toCommandError(thrown);
+    if (endsAll(error)) throw error;
+    progress.fail({ from, to: from, bytes: 0 }, error);
+  });
+  if (staying) progress.note(`The source keeps ${counted(staying, 'checkpoint')}, because there were errors.`);
   const { movedFiles } = plan;
   if (progress.failed === 0) {
     await movedFiles.deletePostponed((from, error) =>
       progress.fail({ from, to: from, bytes: 0 }, toCommandError(error)),
     );
     if (task.delete)
-      await deleteExtra(plan, { client, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
+      await deleteExtra(plan, { client, source, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
   } else if (task.delete) {
     // Each postponed download now fails with an error that names what is in its way.
     for (const download of postponed) await download.run();
@@ -111,6 +122,31 @@ export async function runTransfers(
   }
   progress.end(dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+type Postponing = {
+  readonly postponed: PostponedDownload[];
+  readonly progress: TransferProgress;
+  readonly runNow: (transfer: Transfer) => Promise<TransferResult>;
+};
+
+/** Postpones a download if extra files are in its way. Last files then wait too, because it may be their shard. */
+async function runOrPostpone(transfer: Transfer, { isLastFile }: CopyTurn, how: Postponing): Promise<TransferResult> {
+  const { postponed, progress, runNow } = how;
+  const obstacles = (await filesInTheWay(transfer.to)) ?? (isLastFile && postponed.length > 0 ? [] : undefined);
+  if (obstacles === undefined) return await runNow(transfer);
+  try {
+    await transfer.check?.();
+  } catch {
+    // This reports an invalid name before anything is deleted.
+    return await runNow(transfer);
+  }
+  const run = async () => {
+    if (!isLastFile || progress.failed === 0) return await transfer.run();
+    throw new CopysetError('conflict', 'not copied, because it marks its folder as complete, and there were errors');
+  };
+  postponed.push({ path: transfer.to, obstacles, run: () => runNow({ ...transfer, run }) });
+  return 'written';
 }
 
 /** Yields the files that only the target has, which `sync --delete` deletes. The source may go on growing. */
@@ -226,18 +262,21 @@ export async function runOne(
   transfer: Transfer,
   progress: TransferProgress,
   { isOnly = false, dryRun = false, move = false } = {},
-): Promise<void> {
+): Promise<TransferResult> {
   progress.begin(transfer);
   try {
     await transfer.check?.();
-    if (await transfer.isUnchanged?.()) progress.skip(transfer.bytes, true);
+    const isUnchanged = await transfer.isUnchanged?.();
+    if (isUnchanged) progress.skip(transfer.bytes, true);
     else if (dryRun) progress.plan(transfer);
     else progress.finish(transfer, await transfer.run(), transfer.endState);
     if (dryRun && move) progress.deleted(transfer.from, true);
+    return isUnchanged ? 'unchanged' : 'written';
   } catch (thrown) {
     const error = toCommandError(thrown);
     if (isOnly || endsAll(error)) throw error;
     progress.fail(transfer, error);
+    return 'failed';
   } finally {
     progress.ended(transfer);
   }

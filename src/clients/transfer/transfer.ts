@@ -31,10 +31,14 @@ export type Transfer = {
   readonly bytes: number;
   /** In a recursive transfer, the name relative to the source directory or prefix. */
   readonly name?: string;
+  /** When the source was written. */
+  readonly modifiedAtMs?: number | undefined;
   /** A check that runs before the copy, even in a dry run. It rejects if this object cannot be copied. */
   readonly check?: () => Promise<unknown>;
   /** Checks whether the target already has the same content. Without this function, the object is always copied. */
   readonly isUnchanged?: (() => Promise<boolean>) | undefined;
+  /** Ends a move without a write if the target turns out to have the same bytes when it is read. */
+  readonly isMoved?: (() => Promise<boolean>) | undefined;
   readonly run: () => Promise<Outcome>;
   /** The state that JSON output reports for the finished transfer. The default is `copied`. */
   readonly endState?: string | undefined;

@@ -1,0 +1,130 @@
+/** Keeps a copy from making a complete checkpoint out of a source that is not one. */
+import { createReadStream } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
+import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
+import type { FileRole } from '../../../base/checkpoints/file-roles.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { shellWord } from '../../../base/shell-word.ts';
+import type { S3Client } from '../../../clients/s3/client.ts';
+import { checksumOf } from '../../../clients/transfer/checksums.ts';
+import { type Location, prefixBelow } from '../../s3-location.ts';
+import { localFiles } from '../local-files.ts';
+import { type NameFilter, nameFilter } from '../name-filter.ts';
+
+/** Names are relative to the source. A file that cannot be copied has no size. */
+type ListedFile = { readonly name: string; readonly bytes?: number; readonly modifiedAtMs?: number | undefined };
+
+export type CopySource = {
+  readonly prefix: string;
+  readonly layouts: readonly CheckpointLayout[];
+  /** Lists all that a folder contains now, without any filter. */
+  readonly list: (folder: string) => AsyncIterable<ListedFile> | Iterable<ListedFile>;
+  /** Rejects if the file is unreadable. */
+  readonly read?: (name: string) => Promise<unknown>;
+  /** Returns, by name, why the store would not resume from some checkpoints. */
+  readonly doubts?: () => Promise<ReadonlyMap<string, string>>;
+};
+
+export async function openCopySource(from: Location, client: S3Client): Promise<CopySource> {
+  if (from.kind === 'local') {
+    const walk = { filter: nameFilter({ exclude: [], include: [] }), deletes: false };
+    return {
+      prefix: `${basename(resolve(from.path))}/`,
+      layouts: [],
+      async *list(folder) {
+        for await (const file of localFiles(join(from.path, folder), walk)) yield { ...file, name: folder + file.name };
+      },
+      read: (name) => checksumOf('sha256', createReadStream(join(from.path, name))),
+    };
+  }
+  const { bucket } = from;
+  const prefix = prefixBelow(from.key);
+  const layouts = await client.checkpointLayouts(bucket, prefix);
+  return {
+    prefix,
+    layouts,
+    async *list(folder) {
+      for await (const { objects } of client.list(bucket, { prefix: prefix + folder }))
+        yield* objects.map((object) => ({ ...object, name: object.key.slice(prefix.length) }));
+    },
+    read: async (name) => checksumOf('sha256', (await client.get({ bucket, key: prefix + name })).chunks),
+    ...(layouts.length > 0 && { doubts: () => findDoubts(client, bucket, prefix) }),
+  };
+}
+
+async function findDoubts(client: S3Client, bucket: string, prefix: string): Promise<Map<string, string>> {
+  const doubts = new Map<string, string>();
+  const accept = (url: string) => `run \`copyset checkpoint accept ${shellWord(url)}\``;
+  let newest = { run: '', url: '', step: 0, modifiedAtMs: 0 };
+  let after: string | undefined;
+  do {
+    const page = await client.listCheckpoints(bucket, { prefix, after });
+    for (const checkpoint of page.checkpoints) {
+      const { url, run, step, state, modifiedAtMs } = checkpoint;
+      const name = url.slice(`s3://${bucket}/${prefix}`.length);
+      if (state === 'changed')
+        doubts.set(name, `${url} was changed after its last file. If its files belong together, ${accept(url)}`);
+      if (state !== 'complete') continue;
+      if (run !== newest.run || modifiedAtMs >= newest.modifiedAtMs) newest = checkpoint;
+      else if (step > newest.step)
+        doubts.set(name, `${url} is older than ${newest.url}. If the run was not rolled back, ${accept(run)}`);
+    }
+    after = page.next;
+  } while (after !== undefined);
+  return doubts;
+}
+
+type Checking = {
+  readonly source: CopySource;
+  readonly filter: NameFilter;
+  readonly force: boolean;
+  /** What precedes a name in the keys of `roleOf`. */
+  readonly prefix: string;
+  readonly roleOf: (key: string) => FileRole;
+  readonly doubts: ReadonlyMap<string, string> | undefined;
+};
+
+export class SourceChecks {
+  readonly #how: Checking;
+  /** A sum over the files that each checkpoint folder had when it was listed. */
+  readonly #listed = new Map<string, bigint>();
+
+  constructor(how: Checking) {
+    this.#how = how;
+  }
+
+  noteListed(file: ListedFile): void {
+    const { prefix, roleOf } = this.#how;
+    for (const path of new Set(roleOf(prefix + file.name).checkpoints.map((each) => each.path)))
+      if (path.endsWith('/')) this.#listed.set(path, (this.#listed.get(path) ?? 0n) + summandOf(file));
+  }
+
+  async beforeWrite(name: string, { checkpoint, isLastFile }: CopyTurn): Promise<void> {
+    if (checkpoint === undefined) return;
+    const { source, filter, force, prefix, roleOf, doubts } = this.#how;
+    const folder = checkpoint.slice(prefix.length);
+    const doubt = doubts?.get(folder);
+    if (doubt !== undefined && !force)
+      throw refusal(`the copy would hide that ${doubt}. Otherwise exclude it, or add --force`);
+    if (!isLastFile || !checkpoint.endsWith('/') || roleOf(prefix + name).last?.of !== checkpoint) return;
+    let sum = 0n;
+    for await (const file of source.list(folder)) {
+      if (file.bytes !== undefined && filter.includes(file.name)) sum += summandOf(file);
+      else if (!force && !file.name.endsWith('/') && roleOf(prefix + file.name).last === undefined)
+        throw refusal(
+          `it marks a checkpoint as complete, and ${file.name} was left out; add --force if no job needs that`,
+        );
+    }
+    if (sum !== this.#listed.get(checkpoint))
+      throw refusal('its checkpoint has changed during the copy; run the command again');
+  }
+}
+
+function summandOf({ name, bytes = 0, modifiedAtMs = 0 }: ListedFile): bigint {
+  return name === '' || name.endsWith('/') ? 0n : (BigInt(bytes + 1) << 80n) + BigInt(Math.round(modifiedAtMs * 1000));
+}
+
+function refusal(reason: string): CopysetError {
+  return new CopysetError('conflict', `not copied, because ${reason}`);
+}
