@@ -91,9 +91,9 @@ test('with such a key, import says how to copy a bucket that has versions', asyn
 test('the example policy of the documentation can upload a directory', async () => {
   const page = await readFile(new URL('../../docs/operating/access-keys.md', import.meta.url), 'utf8');
   const policy = JSON.parse(/<<'END'\n(.*?)^END/ms.exec(page)?.[1] ?? '') as { readonly Statement: object[] };
-  await box.client.createBucket('checkpoints');
+  await box.client.createBucket('runs');
   await box.usePolicy(policy.Statement);
-  const upload = () => box.run('cp', '-r', box.path('from'), 's3://checkpoints/trainer/run1');
+  const upload = () => box.run('cp', '-r', box.path('from'), 's3://runs/trainer/run1');
   expect(await upload()).toMatchObject({ code: 0, last: { objects: 2 } });
   expect(await upload()).toMatchObject({ code: 0, last: { unchanged: 2 } });
 });

@@ -81,7 +81,7 @@ export async function runTransfers(
   using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
-  const source = plan.recursive ? await openCopySource(plan.from, client) : undefined;
+  const source = plan.recursive ? await openCopySource(plan, client) : undefined;
   const moved = source && plan.move && !dryRun ? new MovedCheckpoints(source) : undefined;
   const transfers = planTransfers({ ...plan, moved }, transferContext);
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);

@@ -169,6 +169,15 @@ async function startSource(target: CommandSandbox, files = contents) {
   return Object.assign(source, { commit, cp, downloads });
 }
 
+test('cp writes the last files of checkpoints from a hub last, by step', async () => {
+  await using target = await CommandSandbox.start();
+  const order = ['step-10/a', 'step-9/a', 'step-9/.metadata', 'step-10/.metadata'];
+  await using source = await startSource(target, Object.fromEntries(order.map((name) => [name, name])));
+  await source.cp('-r', 'hf://team/model', target.url('m'), '--parallel', '1');
+  const written = target.proxy.asked.filter(({ method }) => method === 'PUT');
+  expect(written.map((asked) => asked.target.split('/m/')[1])).toEqual(order);
+});
+
 test('cp copies from a hub to a bucket, continues after a failure, and skips what is there', async () => {
   await using target = await CommandSandbox.start();
   const twoParts = weights.repeat(5);

@@ -8,9 +8,8 @@ import { isCopysetError } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import { shellWord } from '../../../base/shell-word.ts';
 import type { S3Client, S3ListQuery, S3Path } from '../../../clients/s3/client.ts';
-import { unlessDenied } from '../../../clients/transfer/denied.ts';
+import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
 import type { Outcome, Transfer } from '../../../clients/transfer/transfer.ts';
-import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
 import { prefixBelow } from '../../s3-location.ts';
 import { syncDirectory } from '../target-directory.ts';
 
@@ -66,7 +65,8 @@ export class BucketTarget implements CopyTarget {
 
   /** A tag may protect the checkpoint. If its last file stays, the store calls it `changed` until that is renewed. */
   async canRemove(lastFile: Transfer): Promise<boolean> {
-    return (await this.#client.head(this.#pathOf(lastFile)).catch(unlessMissingOrDenied))?.tagCount === 0;
+    const tags = await this.#client.getTags(this.#pathOf(lastFile)).catch(unlessRefused);
+    return tags !== undefined && Object.keys(tags).length === 0;
   }
 
   async remove(lastFile: Transfer): Promise<void> {
@@ -80,8 +80,9 @@ export class BucketTarget implements CopyTarget {
       const { bytes, etag, headers } = await this.#client.head(path);
       return { bytes, resumedBytes: bytes, etag: await this.#client.copy({ ...path, etag }, path, { headers }) };
     } catch (error) {
-      if (isCopysetError(error) && error.kind === 'request') return undefined;
-      throw error;
+      // A key is denied the copy if it may not keep the tags, which an upload would remove.
+      if (isDenied(error)) throw error;
+      return unlessRefused(error);
     }
   }
 
@@ -125,4 +126,9 @@ export class BucketTarget implements CopyTarget {
     }
     return dates;
   }
+}
+
+function unlessRefused(error: unknown): undefined {
+  if (isCopysetError(error) && error.kind === 'request') return undefined;
+  throw error;
 }

@@ -114,6 +114,7 @@ test('the shards that an interrupted move has left do not change the target', as
 });
 
 test('a replaced shard is followed by the last files, also after an interruption, and they keep their tags', async () => {
+  await box.allowOnly('ListBucket', '*');
   await addRule();
   await box.writeFiles(filesOf('from'));
   await succeed('sync ./from s3:run');
@@ -123,14 +124,24 @@ test('a replaced shard is followed by the last files, also after an interruption
   deny('PUT', 'step-900/.metadata');
   await run('sync ./from s3:run');
   expect(await box.objects()).not.toHaveProperty(['run/step-900/.metadata']);
-  box.proxy.next(2, 'deny', ({ method, target }) => method === 'PUT' && target.includes('step-1100'));
+  box.proxy.next(1, 'deny', ({ method, target }) => method === 'PUT' && target.includes('step-1100'));
   await run('sync ./from s3:run');
   expect((await succeed('sync ./from s3:run')).last).toMatchObject({ objects: 1 });
   await expectInOrder();
   expect(await box.client.getTags(tagged)).toEqual({ 'copyset-keep': 'yes' });
 });
 
+test('a key that cannot see tags does not remove them', async () => {
+  await box.putObjects(filesOf('run', '.metadata', [800]));
+  await box.writeFiles({ ...filesOf('from', '.metadata', [800]), 'from/step-800/a': 'new' });
+  const tagged = box.object('run/step-800/.metadata');
+  await box.client.putTags(tagged, { 'copyset-keep': 'yes' });
+  expect((await run('sync ./from s3:run')).last).toMatchObject({ failed: 1 });
+  expect(await box.client.getTags(tagged)).toEqual({ 'copyset-keep': 'yes' });
+});
+
 test('a last file stays if the source cannot replace it', async () => {
+  await box.allowOnly('ListBucket', '*');
   await box.putObjects({ ...filesOf('run'), 'from/step-800/a': 'new', 'from/step-900/a': 'new' });
   await box.putObjects({ 'from/step-900/.metadata': 'new' });
   box.proxy.decide = ({ target }) => (target.endsWith('from/step-900/.metadata') ? 'deny' : undefined);
@@ -185,6 +196,17 @@ test.each(['rm -r --yes s3:run', 'sync --delete ./from s3:run'])('%s keeps the s
   ]);
   expect((await run(line)).code).toBe(3);
   expect(await box.objects()).toEqual(filesOf('run', 'done', [900]));
+});
+
+test('a download removes the old last file before a shard, and needs no answer about rules', async () => {
+  await box.putObjects({ ...filesOf('run', 'meta.pt', [800]), 'run/step-800/a': 'new', 'run/step-800/z': 'new' });
+  await box.writeFiles(filesOf('to', 'meta.pt', [800]));
+  deny('GET', 'step-800/z');
+  await run('sync s3:run ./to');
+  expect(await box.files()).not.toHaveProperty(['to/step-800/meta.pt']);
+  box.proxy.decide = ({ target }) => (target.includes('view=layouts') ? 'full' : undefined);
+  await succeed('sync s3:run ./to');
+  expect(await box.files()).toMatchObject({ 'to/step-800/z': 'new', 'to/step-800/meta.pt': 'data' });
 });
 
 test('the layouts of a prefix reveal no other rules', async () => {

@@ -1,10 +1,12 @@
 /** Keeps a copy from making a complete checkpoint out of a source that is not one. */
+
 import { createReadStream } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
 import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
 import type { FileRole } from '../../../base/checkpoints/file-roles.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { deadline, systemClock } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { shellWord } from '../../../base/shell-word.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { checksumOf } from '../../../clients/transfer/checksums.ts';
@@ -26,7 +28,9 @@ export type CopySource = {
   readonly doubts?: () => Promise<ReadonlyMap<string, string>>;
 };
 
-export async function openCopySource(from: Location, client: S3Client): Promise<CopySource> {
+type Ends = { readonly from: Location; readonly to: Location; readonly move: boolean };
+
+export async function openCopySource({ from, to, move }: Ends, client: S3Client): Promise<CopySource> {
   if (from.kind === 'local') {
     const walk = { filter: nameFilter({ exclude: [], include: [] }), deletes: false };
     return {
@@ -40,7 +44,9 @@ export async function openCopySource(from: Location, client: S3Client): Promise<
   }
   const { bucket } = from;
   const prefix = prefixBelow(from.key);
-  const layouts = await client.checkpointLayouts(bucket, prefix);
+  const layouts = await (to.kind === 'local' && !move
+    ? tryLayouts(client, bucket, prefix)
+    : client.checkpointLayouts(bucket, prefix));
   return {
     prefix,
     layouts,
@@ -51,6 +57,17 @@ export async function openCopySource(from: Location, client: S3Client): Promise<
     read: async (name) => checksumOf('sha256', (await client.get({ bucket, key: prefix + name })).chunks),
     ...(layouts.length > 0 && { doubts: () => findDoubts(client, bucket, prefix) }),
   };
+}
+
+/** An edge serves downloads while its upstream is away, but only the upstream knows the rules. */
+async function tryLayouts(client: S3Client, bucket: string, prefix: string): Promise<readonly CheckpointLayout[]> {
+  using limit = deadline(systemClock, 3000, 'the request for checkpoint rules');
+  try {
+    return await client.checkpointLayouts(bucket, prefix, { signal: limit.signal });
+  } catch (error) {
+    throwIfBug(error);
+    return [];
+  }
 }
 
 async function findDoubts(client: S3Client, bucket: string, prefix: string): Promise<Map<string, string>> {
