@@ -165,7 +165,8 @@ class Schedule<T> {
     let alone = [folder];
     if (folder.step !== undefined && parent?.run !== undefined) {
       if (parent.run.push(folder) <= maxCheckpoints) return;
-      [alone, parent.run] = [parent.run, undefined];
+      alone = parent.run;
+      parent.run = undefined;
     }
     for (const each of alone) if (each.lastFiles.length > 0) this.#queue([...each.pending], () => this.#finish([each]));
   }

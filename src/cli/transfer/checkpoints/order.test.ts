@@ -113,7 +113,7 @@ test('the shards that an interrupted move has left do not change the target', as
   await expectInOrder();
 });
 
-test('a replaced shard is followed by the last files, also after an interruption, and they keep their tags', async () => {
+test('last files follow a replaced shard, also after an interruption, and keep their tags', async () => {
   await box.allowOnly('ListBucket', '*');
   await addRule();
   await box.writeFiles(filesOf('from'));
