@@ -201,7 +201,7 @@ test.each(['rm -r --yes s3:run', 'sync --delete ./from s3:run'])('%s keeps the s
 test('a download removes the old last file before a shard, and needs no answer about rules', async () => {
   await box.putObjects({ ...filesOf('run', 'meta.pt', [800]), 'run/step-800/a': 'new', 'run/step-800/z': 'new' });
   await box.writeFiles(filesOf('to', 'meta.pt', [800]));
-  deny('GET', 'step-800/z');
+  box.proxy.decide = ({ target }) => (target.endsWith('step-800/z') ? 'deny' : undefined);
   await run('sync s3:run ./to');
   expect(await box.files()).not.toHaveProperty(['to/step-800/meta.pt']);
   box.proxy.decide = ({ target }) => (target.includes('view=layouts') ? 'full' : undefined);
