@@ -23,8 +23,6 @@ export type CopiedFile = {
   readonly modifiedAtMs?: number | undefined;
   /** Whether the copy gets the date of its source, so that the order of the steps does not depend on the writes. */
   readonly keepsDate?: boolean;
-  /** Whether a filter excludes the file. It is then not passed to `copy`. */
-  readonly isLeftOut?: boolean | undefined;
 };
 
 export type CopyTurn = {
@@ -131,7 +129,7 @@ class Schedule<T> {
   }
 
   #add(item: T, described: CopiedFile, role: FileRole): void {
-    const { key, modifiedAtMs = 0, isLeftOut } = described;
+    const { key, modifiedAtMs = 0 } = described;
     for (let at = key.indexOf('/', this.#open.at(-1)?.path.length); at >= 0; at = key.indexOf('/', at + 1))
       this.#open.push(new Folder(key.slice(0, at + 1)));
     if (role.last?.of === key) this.#open.push(new Folder(key));
@@ -140,13 +138,10 @@ class Schedule<T> {
     for (const folder of folders) {
       folder.step ??= role.checkpoints.find(({ path }) => path === folder.path)?.step;
       folder.sourceMs = Math.max(folder.sourceMs, key.endsWith('/') ? 0 : modifiedAtMs);
-      if (isLeftOut && folder.step !== undefined && !key.endsWith('/')) folder.missing ??= key;
     }
     const owner = folders.find(({ path }) => path === role.last?.of);
-    if (!isLeftOut) {
-      if (owner === undefined || owner.lastFiles.length >= maxReadAhead) this.#queue([], () => this.#copy(file));
-      else owner.lastFiles.push(file);
-    }
+    if (owner === undefined || owner.lastFiles.length >= maxReadAhead) this.#queue([], () => this.#copy(file));
+    else owner.lastFiles.push(file);
     if (role.last?.of === key) this.#close();
   }
 

@@ -81,7 +81,7 @@ test.each(['cp -r ./from s3:run', 'mv -r ./from s3:run', 'mv -r s3:from s3:run',
 );
 
 test('single objects are written by step, and a late one renews the higher ones without sending them', async () => {
-  const content = (step: number) => (step === 1000 ? 'x'.repeat(5 * 2 ** 20 + 1) : 'data');
+  const content = (step: number) => (step === 1100 ? 'x'.repeat(5 * 2 ** 20 + 1) : 'data');
   await box.writeFiles(Object.fromEntries(steps.map((step) => [`from/epoch=0-step=${step}.ckpt`, content(step)])));
   const line = 'sync ./from s3:run --part-bytes 5MiB';
   deny('PUT', '900.ckpt');
