@@ -159,7 +159,7 @@ test.for([
 ] as const)('parses %s', ([text, expected]) => expect(parseHubLocation(text)).toMatchObject(expected));
 
 /** The source is a second store, so that its requests can be told from those to the target. */
-async function startSource(target: CommandSandbox, files = contents) {
+async function startSource(target: CommandSandbox, files: Record<string, string> = contents) {
   const source = await CommandSandbox.start();
   const commit = await storeRepository(source.api.storage.store, model, files);
   const variables = { HF_ENDPOINT: `${source.proxy.endpoint}/_hf/bucket`, HF_TOKEN: Uploader.of(source.api).token };
