@@ -3,7 +3,7 @@
  * frozen, the job is killed, and the home is killed in the middle of a deletion. The job has a key for its run alone.
  */
 import { spawn } from 'node:child_process';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,8 +16,9 @@ import { installTorch } from '../../features/sites/checkpoints/job.ts';
 import { S3Client } from '../../support/client.ts';
 import { command, type LinkedSite, startLinkedSites } from '../../support/linked-sites.ts';
 import { SlowLink } from '../../support/slow-link.ts';
+import { exampleWith } from './guide.ts';
 import { createTrainerKey } from './trainer-key.ts';
-import { buildWheel, pythonProject } from './wheel.ts';
+import { buildWheel } from './wheel.ts';
 
 const run = 's3://runs/large/';
 const graceMs = 5_000;
@@ -45,8 +46,7 @@ function startPython({ python, env }: Site, args: readonly string[], variables: 
 }
 
 async function startRanks(site: Site, lastStep: number) {
-  const guide = await readFile(join(pythonProject, '../docs/ml-teams.md'), 'utf8');
-  const args = ['-c', /^# train\.py\n(.*?)^```$/ms.exec(guide)?.[1] ?? '', run, `${lastStep}`];
+  const args = ['-c', exampleWith('# train.py'), run, `${lastStep}`];
   const [port] = await freePorts(1);
   const group = { MASTER_ADDR: '127.0.0.1', MASTER_PORT: `${port}`, WORLD_SIZE: '2', GLOO_SOCKET_IFNAME: 'lo' };
   return ['0', '1'].map((rank) => startPython(site, args, { ...group, RANK: rank }));

@@ -38,6 +38,11 @@ export async function trainersClient(): Promise<PythonTool | Missing> {
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'trainers', packages);
 }
 
+/** The newest Orbax, with JAX for CPUs. */
+export function orbaxClient(): Promise<PythonTool | Missing> {
+  return pythonTool('orbax', ['orbax-checkpoint', 'jax', 's3fs']);
+}
+
 /** The newest libraries `kernels` and `gguf`, with PyTorch. */
 export async function kernelsClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();

@@ -10,38 +10,55 @@ import { expect, onTestFinished, test } from 'vitest';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import { awsEnvironment, type PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, type Missing, output } from '../../api/s3/stock-clients/support/presence.ts';
+import { edited, examples, exampleWith } from '../../clients/python/guide.ts';
 import { buildWheel } from '../../clients/python/wheel.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
-import { datasetsClient, hubClient, hubEnvironment, trainersClient } from './clients.ts';
+import { datasetsClient, hubClient, hubEnvironment, orbaxClient, trainersClient } from './clients.ts';
 import { storeRepository } from './stored-repository.ts';
 import { Uploader } from './uploader.ts';
 
 const root = join(import.meta.dirname, '../../..');
-const guide = await readFile(join(root, 'docs/ml-teams.md'), 'utf8');
-const examples = [...guide.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, code = '']) => ({ language, code }));
 
-type Tools = { readonly hf: PythonTool; readonly transformers: PythonTool; readonly datasets: PythonTool };
+type Tools = Readonly<Record<'hf' | 'transformers' | 'datasets' | 'orbax', PythonTool>>;
 
 async function installTools(): Promise<Tools | Missing> {
-  const tools = { hf: await hubClient(), transformers: await trainersClient(), datasets: await datasetsClient() };
+  const tools = {
+    hf: await hubClient(),
+    transformers: await trainersClient(),
+    datasets: await datasetsClient(),
+    orbax: await orbaxClient(),
+  };
   return Object.values(tools).find((tool) => 'missing' in tool) ?? (tools as Tools);
 }
 
-function scriptOf({ transformers, datasets }: Tools): string {
-  const steps = examples.map(({ language, code }) => {
-    if (language === 'sh') return code;
-    if (code.startsWith('# train.py')) return `printf %s ${shellWord(code)} > train.py`;
-    const tool = code.includes('from datasets') ? datasets : transformers;
-    return `${tool.python} -c ${shellWord(code)}`;
-  });
-  const torchrun = `${transformers.python} -m torch.distributed.run`;
-  return [
-    `torchrun() { ${torchrun} "$@"; }`,
+/** Runs a command with a new key that has the guide's policy and the name of a run. */
+const withKeyOf = `with_key_of() {
+  local key=$(copyset key create "$1" --policy trainer.json)
+  field() { node -p "JSON.parse(process.argv[1]).$1" "$key"; }
+  AWS_ACCESS_KEY_ID=$(field accessKeyId) AWS_SECRET_ACCESS_KEY=$(field secretAccessKey) "\${@:2}"
+}`;
+
+function pythonCommand(code: string, tools: Tools): string {
+  if (code.startsWith('# train.py')) return `printf %s ${shellWord(code)} > train.py`;
+  const library = (['datasets', 'orbax'] as const).find((name) => new RegExp(`^(from|import) ${name}`, 'm').test(code));
+  const { python } = tools[library ?? 'transformers'];
+  const twoRanks = `${python} -m torch.distributed.run --standalone --nproc-per-node 2 --no-python`;
+  const command = `${code.includes('TrainingArguments') ? twoRanks : ''} ${python} -c ${shellWord(code)}`;
+  const run = /s3:\/\/runs\/(\w+)/.exec(code)?.[1];
+  return run === undefined ? command : `with_key_of ${run} ${command}`;
+}
+
+function runSteps(steps: readonly string[], { transformers }: Tools, env: NodeJS.ProcessEnv): Promise<string> {
+  const script = [
+    'cd',
+    withKeyOf,
+    `torchrun() { with_key_of large ${transformers.python} -m torch.distributed.run "$@"; }`,
     `copyset() { node ${shellWord(join(root, 'src/cli/main.ts'))} "$@"; }`,
     ...steps,
-  ].join('\n');
+  ];
+  return output('bash', ['-euxc', script.join('\n')], env);
 }
 
 const saveSmallModel = `
@@ -52,7 +69,10 @@ transformers.GPT2LMHeadModel(config).save_pretrained(sys.argv[1])`;
 /** Writes the files that the guide expects, and returns those of the model. */
 async function prepareFiles(folder: string, { transformers }: Tools): Promise<Record<string, Buffer>> {
   const model = ['config.json', 'model.safetensors'];
-  for (const name of [...model.map((each) => `classifier/${each}`), 'reviews/train.jsonl']) {
+  const oldRun = [900, 1000].flatMap((step) =>
+    ['.metadata', '__0_0.distcp'].map((each) => `old-run/step-${step}/${each}`),
+  );
+  for (const name of [...oldRun, ...model.map((each) => `classifier/${each}`), 'reviews/train.jsonl']) {
     await mkdir(dirname(join(folder, name)), { recursive: true });
     await writeFile(join(folder, name), '{"text": "a good film"}\n');
   }
@@ -70,23 +90,26 @@ function environmentOf({ server, directory }: TestSite, home: string, { hf }: To
     COPYSET_DIR: directory,
     // Python would import the cache's folder `datasets` if it were in the working directory.
     HF_HOME: join(home, 'cache'),
+    ACCELERATE_USE_CPU: '1',
     GLOO_SOCKET_IFNAME: 'lo',
     HF_UPDATE_DOWNLOAD_COUNTS: '0',
   };
 }
 
-/** Runs the examples of Lightning and the Trainer for more steps. They must not write their first steps again. */
-async function resumeTrainers({ python }: PythonTool, site: TestSite, env: NodeJS.ProcessEnv): Promise<void> {
+/** Runs the examples that upload folders for more steps. They must not write their first steps again. */
+async function resumeTrainers(tools: Tools, site: TestSite, env: NodeJS.ProcessEnv): Promise<void> {
   const list = async () => (await site.client().listObjectsV2({ Bucket: 'runs' })).Contents ?? [];
   const before = await list();
-  for (const { code } of examples.filter((example) => example.code.includes('max_steps='))) {
-    const longer = code.replace(/max_steps=(\d+)/, 'max_steps=2 * $1');
-    await output('sh', ['-c', 'cd && exec "$0" -c "$1"', python, longer], { ...env, HF_HUB_OFFLINE: '1' });
-  }
+  const longer = [
+    edited(exampleWith('TrainingArguments'), 'max_steps=4', 'max_steps=8'),
+    `${edited(exampleWith('orbax'), '200', '300')}assert state["weights"][0] == 300`,
+  ].map((code) => pythonCommand(code, tools));
+  await runSteps(longer, tools, { ...env, HF_HUB_OFFLINE: '1' });
   const after = await list();
   expect(after).toEqual(expect.arrayContaining(before));
-  expect(after.filter(({ Key }) => Key?.startsWith('lightning/'))).toHaveLength(4);
+  expect(after.map(({ Key }) => Key)).toContain('jax/checkpoint-300/_SUCCESS');
   expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/_SUCCESS');
+  expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/rng_state_1.pth');
 }
 
 describeClient('huggingface_hub', await installTools(), (tools) => {
@@ -102,15 +125,18 @@ describeClient('huggingface_hub', await installTools(), (tools) => {
     await using sites = await startJoinedSites(['a', 'b'], { hubUpstream, hubTokenFile });
     await sites.a.admin.createBucket({ bucket: 'models' }); // `npm start -- --sites 2` creates it
 
-    const script = `cd ${shellWord(folder)}\nexport SITE_B=${sites.b.server.endpoint}\n${scriptOf(tools)}`;
+    const steps = examples.map(({ language, code }) => (language === 'sh' ? code : pythonCommand(code, tools)));
     const env = {
       ...environmentOf(sites.a, folder, tools),
+      SITE_B: sites.b.server.endpoint,
       PYTHONPATH: await buildWheel(folder),
     };
-    const printed = await output('bash', ['-euxc', script], env);
+    const printed = await runSteps(steps, tools, env);
     expect(printed).toContain('repository.json","etag"');
     expect(printed).toContain("The result is durable in ['a', 'b']");
-    await resumeTrainers(tools.transformers, sites.a, env);
+    expect(printed).toContain('Falling back to s3://runs/large/step-1100/');
+    expect(printed).toContain('\ns3://runs/old/step-1000/\n');
+    await resumeTrainers(tools, sites.a, env);
     expect(printed).toContain("{'text': 'a good film'}");
     expect(printed).toMatch(/Loaded policy\/step-10\d\/model.safetensors/);
 
