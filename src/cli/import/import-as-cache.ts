@@ -42,7 +42,7 @@ export async function importAsCache(call: CopyCall, context: CommandContext, end
   using locks = connectLocks(await endpointOf(call, context));
   let hasWaited = false;
   const onWait = ({ message, details }: CopysetError) => {
-    if (!hasWaited) context.output.note(`waiting: ${details.explanation ?? message}`);
+    if (!hasWaited) context.output.note(`waiting: ${String(details.explanation ?? message)}`);
     hasWaited = true;
   };
   await using lock = dryRun ? undefined : await locks.acquire(to.bucket, prefixBelow(to.key) + lockName, { onWait });

@@ -24,7 +24,7 @@ function safetensorsOf(tensors: readonly Buffer[]): Buffer {
     shape: [tensorBytes],
     data_offsets: [at * tensorBytes, (at + 1) * tensorBytes],
   }));
-  const header = Buffer.from(JSON.stringify({ ...entries }));
+  const header = Buffer.from(JSON.stringify(Object.fromEntries(entries.entries())));
   const length = Buffer.alloc(8);
   length.writeUInt32LE(header.byteLength);
   return Buffer.concat([length, header, ...tensors]);
@@ -42,7 +42,9 @@ describeClient('runai-model-streamer', await installStreamer(), ({ python }) => 
     for (const key of [site.server.credentials, edge.grant]) {
       const env = awsEnvironment({ ...key, endpoint: edge.status.endpoint });
       const printed = await output(python, [join(import.meta.dirname, 'streamer.py'), 's3://models/llama/'], env);
-      expect(JSON.parse(printed)).toEqual({ ...tensors.map((tensor) => hash('sha256', tensor)) });
+      expect(JSON.parse(printed)).toEqual(
+        Object.fromEntries(tensors.map((tensor, at) => [at, hash('sha256', tensor)])),
+      );
     }
     expect(edge.link.arrived.far).toBeLessThan(1.05 * tensors.length * tensorBytes);
   });
