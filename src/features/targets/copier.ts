@@ -16,7 +16,7 @@ import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { lastFilesAbove } from '../../store/catalog/last-files.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
-import { findHindrance } from './checkpoint-order.ts';
+import { findHindrance, RunListings } from './checkpoint-order.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
@@ -49,6 +49,7 @@ const idleCheckMs = 30_000;
 export class Copier {
   readonly #context: Context;
   readonly #backlog: Backlog;
+  readonly #runs = new RunListings();
   readonly #systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
   #outage: Trouble | undefined;
   #outages = 0;
@@ -162,7 +163,8 @@ export class Copier {
       const isLogged = Number.isFinite(due.revision);
       const hindrance = await copy.run({
         isLoggedDelete: isLogged && due.bytes === 0,
-        findHindrance: (file) => findHindrance({ ...context, backlog: this.#backlog, asksTarget: !isLogged }, file),
+        findHindrance: (file) =>
+          findHindrance({ ...context, backlog: this.#backlog, runs: this.#runs, asksTarget: !isLogged }, file),
         beforeLoss: () => this.#withdrawLastFiles(context, key),
       });
       if (hindrance !== undefined && 'waitsFor' in hindrance) {

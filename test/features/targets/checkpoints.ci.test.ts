@@ -60,3 +60,12 @@ test.concurrent('a shard that cannot be copied holds back its last file, but no 
   await source.caughtUp();
   expect(Object.keys(await place.read())).toHaveLength(6);
 }, 120_000);
+
+test.concurrent('a target does not list a run again for each of its checkpoints', async () => {
+  await using source = await MemorySource.start();
+  const folders = 200;
+  for (let at = 1; at <= folders; at++) await source.put(`table/${at}/_SUCCESS`, '');
+  await source.add({ url: elsewhere.directory().url });
+  await source.caughtUp();
+  expect(source.recordsRead / folders).toBeLessThan(40);
+}, 120_000);

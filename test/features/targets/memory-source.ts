@@ -19,6 +19,8 @@ const name = 'copy';
 export class MemorySource implements AsyncDisposable {
   readonly storage: MemoryStorage;
   isCatalogOld = false;
+  /** The number of records that the nodes have read in ranges. */
+  recordsRead = 0;
   /** The current coordinator waits for this after each commit. If it rejects, the commit's outcome is unknown. */
   afterCommit: ((commit: Commit) => Promise<void> | undefined) | undefined;
   readonly #all: Targets[] = [];
@@ -98,9 +100,14 @@ export class MemorySource implements AsyncDisposable {
       if (isCoordinator) await this.afterCommit?.(change);
       return result;
     };
+    const range: typeof kv.range = async (query, options) => {
+      const page = await kv.range(query, options);
+      this.recordsRead += page.entries.length;
+      return page;
+    };
     const facts = { isCoordinator: () => isCoordinator, isCatalogOld: () => this.isCatalogOld };
     const node: Targets = new Targets({
-      kv: withCommit(kv, commit),
+      kv: { ...withCommit(kv, commit), range },
       store,
       clock: systemClock,
       random: systemRandom,
