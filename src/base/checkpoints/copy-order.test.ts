@@ -2,13 +2,13 @@ import { expect, test } from 'vitest';
 import { copyInOrder } from './copy-order.ts';
 import { DeleteOrder } from './delete-order.ts';
 
-async function copy(keys: readonly string[]) {
+async function copy(keys: readonly string[], { keepsDate = false } = {}) {
   const events: string[] = [];
   let [running, mostAtOnce] = [0, 0];
   await copyInOrder(keys.toSorted(), {
     layouts: [],
     atOnce: 4,
-    describe: (key) => ({ key }),
+    describe: (key) => ({ key, keepsDate }),
     remove: async (key) => void events.push(`remove ${key}`),
     copy: async (key, turn) => {
       mostAtOnce = Math.max(mostAtOnce, ++running);
@@ -36,6 +36,12 @@ test.each([
 ])('%s is copied in parallel if there are %i', async (name, length) => {
   const { events, mostAtOnce } = await copy(Array.from({ length }, (_, at) => name.replace('N', String(at))));
   expect([events.length, mostAtOnce]).toEqual([length, 4]);
+});
+
+test('steps that keep their dates are copied in parallel, after the highest', async () => {
+  const keys = Array.from({ length: 20 }, (_, at) => `step-${at}.pt`);
+  const { events, mostAtOnce } = await copy(keys, { keepsDate: true });
+  expect([events[0], events.length, mostAtOnce]).toEqual(['step-19.pt', 20, 4]);
 });
 
 test('a last file is deleted before the shards on earlier pages', async () => {

@@ -35,7 +35,7 @@ export type CopyTurn = {
   readonly notBeforeMs: number;
   /**
    * Compares the date of an unchanged target with `notBeforeMs`. But the answer is no if the source has saved a lower
-   * step since that date. That is a rollback, which must stay visible.
+   * step or a shard since that date. That is a rollback or an overwrite, which must stay visible.
    */
   readonly mustRewrite: (targetAtMs: number) => boolean;
   /** Must be awaited before the target is changed. If it rejects, report the file as failed with that error. */
@@ -154,7 +154,7 @@ class Schedule<T> {
     const { run = [] } = folder;
     folder.run = undefined;
     folder.lastFiles.sort(byRank);
-    if (run.some(({ lastFiles }) => lastFiles.length > 0)) this.#queue([...folder.pending], () => this.#finish(run));
+    this.#queueRun(folder, run);
     this.#open.pop();
     const parent = this.#open.at(-1);
     let alone = [folder];
@@ -164,6 +164,17 @@ class Schedule<T> {
       parent.run = undefined;
     }
     for (const each of alone) if (each.lastFiles.length > 0) this.#queue([...each.pending], () => this.#finish([each]));
+  }
+
+  #queueRun({ pending }: Folder<T>, run: Folder<T>[]): void {
+    run.sort((left, right) => (left.step ?? 0) - (right.step ?? 0) || finishedMs(left) - finishedMs(right));
+    const [highest, ...lower] = run.filter(({ lastFiles }) => lastFiles.length > 0).reverse();
+    if (highest === undefined) return;
+    const keepsDates = run.every(({ lastFiles }) => lastFiles.every(({ keepsDate }) => keepsDate));
+    // Steps that keep their dates need no order. The highest comes first, for a job that starts during the copy.
+    this.#queue([...pending], () => this.#finish(keepsDates ? [highest] : run));
+    const afterHighest = [...pending].slice(-1);
+    if (keepsDates) for (const each of lower) this.#queue(afterHighest, () => this.#finish([each]));
   }
 
   #queue(after: readonly Promise<void>[], work: Job): void {
@@ -185,17 +196,14 @@ class Schedule<T> {
   }
 
   async #finish(run: Folder<T>[]): Promise<void> {
-    run.sort((left, right) => (left.step ?? 0) - (right.step ?? 0) || finishedMs(left) - finishedMs(right));
-    // A job that starts during such a copy then finds the highest step at once.
-    if (run.every(({ lastFiles }) => lastFiles.every(({ keepsDate }) => keepsDate))) run.reverse();
     let belowMs = 0;
     let newest: Folder<T> | undefined;
     for (const folder of run) {
       for (const file of folder.lastFiles) {
         const notBeforeMs = folder.step === undefined ? 0 : Math.max(belowMs, folder.targetMs);
-        const lowerMs = newest === undefined ? 0 : finishedMs(newest);
+        const sourceMs = Math.max(folder.sourceMs, newest === undefined ? 0 : finishedMs(newest));
         const mustRewrite = (atMs: number) =>
-          atMs < notBeforeMs && (atMs < folder.targetMs || lowerMs <= Math.max(atMs, finishedMs(folder)));
+          atMs < notBeforeMs && (atMs < folder.targetMs || sourceMs <= Math.max(atMs, finishedMs(folder)));
         await this.#copy(file, { folder, notBeforeMs, mustRewrite });
       }
       belowMs = Math.max(belowMs, folder.targetMs);

@@ -55,7 +55,7 @@ export async function exportFiles(job: ExportJob, listing: ListingFile): Promise
   await copyInOrder<Entry>(withFileNames(currentObjects(listing), target.forbidden), {
     layouts: job.layouts,
     atOnce: parallel,
-    describe: ({ item }) => ({ key: prefixBelow(job.from.key) + item.name }),
+    describe: ({ item }) => ({ key: prefixBelow(job.from.key) + item.name, keepsDate: true }),
     copy: (entry, turn) => exportObject(job, entry, turn),
     remove: (entry) => removeLastFile(job, entry),
   });

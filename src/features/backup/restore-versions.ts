@@ -254,7 +254,7 @@ export class Restore {
 
   /** Whether an equal object must be written again, so that its checkpoint counts as complete and in order. */
   #needsOtherDate(bucket: BucketRecord, { key, modifiedAtMs }: VersionRecord, { version }: Saved, turn: Turn): boolean {
-    if (!keepsDate(bucket, key, this.#options)) return modifiedAtMs < turn.notBeforeMs;
+    if (!keepsDate(bucket, key, this.#options)) return turn.mustRewrite(modifiedAtMs);
     return this.#options.overwrites === true && modifiedAtMs !== version.modifiedAtMs;
   }
 

@@ -182,7 +182,8 @@ async function planNewVersion(
     ...request.version,
     stamp: stamp.stamp,
     modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
-    ...(isJudged && { replacedBytes: visibleObject(current)?.bytes }),
+    // A version that is written back is no new save, so it keeps what its original has replaced.
+    ...(isJudged && cause !== 'writeBack' && { replacedBytes: visibleObject(current)?.bytes }),
     ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: origin,

@@ -145,3 +145,28 @@ test('a new bucket gets no last file whose shard the backup has lost', async () 
   await restore(backups, snapshot, { into: 'other', prefix: 'run/step-800/.metadata' });
   expect((await etagsIn(backups, 'other')).has('run/step-800/.metadata')).toBe(true);
 });
+
+test.each([
+  ['a rollback', filesOf(1000)],
+  ['an overwrite', ['run/step-1100/a']],
+])('restoring a low step with new dates does not hide %s in the higher ones', async (_, keys) => {
+  const backups = await start();
+  await save(backups, keys);
+  const snapshot = await backups.backUp();
+  await remove(backups, filesOf(800));
+  await restore(backups, snapshot);
+  await addRule(backups);
+  expect((await judged(backups)).at(-1)).toBe('conflict');
+});
+
+test('a restore neither confirms the size of a checkpoint nor forgets that it was confirmed', async () => {
+  const backups = await Backups.start();
+  await putRule(backups.storage.store, { pattern: '*/step-{step}.pt', lastFile: undefined, keep: undefined });
+  for (const run of ['cut', 'shrunk']) await backups.put(`${run}/step-1.pt`, 9000);
+  await save(backups, ['cut/step-2.pt', 'shrunk/step-2.pt', 'shrunk/step-2.pt']);
+  const snapshot = await backups.backUp();
+  await save(backups, ['cut/step-2.pt']);
+  await remove(backups, ['shrunk/step-2.pt']);
+  await restore(backups, snapshot, { overwrites: true });
+  expect(await judged(backups)).toEqual(allComplete.with(1, 'undersized'));
+});

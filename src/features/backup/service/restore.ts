@@ -82,6 +82,7 @@ function failIfIncomplete(
   {
     damage,
     damagedVersions,
+    heldBack,
     keptVersions,
     spared,
     sparedVersions,
@@ -103,6 +104,7 @@ function failIfIncomplete(
       `${counted(sparedVersions, 'object was', 'objects were')} not overwritten, because the backup cannot be read ` +
         `without ${missingKeys}. Add that key, or restore the bucket with --force to put unreadable objects in ` +
         `place of ${examplesOf(spared, sparedVersions)}`,
+    heldBack.length > 0 && `the last files of incomplete folders were held back, such as ${heldBack[0]?.key}`,
     unfinished.length > 0 && `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended`,
     lostKeys > 0 && `${counted(lostKeys, 'access key')} must be created again`,
     unreadableSnapshots.length > 0 && `${unreadableSnapshots[0]} is damaged, and may have been a later snapshot`,
