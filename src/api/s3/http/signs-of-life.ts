@@ -6,6 +6,7 @@
  * 2. Within the body, it gets a few bytes that were held back from the previous piece, which has been verified.
  */
 import { readSync } from 'node:fs';
+import type { Awaitable } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type FileSpan, libc } from '../../../base/libc.ts';
 import type { S3Limits } from '../limits.ts';
@@ -13,6 +14,8 @@ import type { RequestHead } from '../request.ts';
 import type { BodySink, ReplyHead, SideWriter, Transport } from './transport.ts';
 
 type Timing = { readonly clock: Clock; readonly limits: Pick<S3Limits, 'signOfLifeMs'> };
+
+type Connection = BodySink & Pick<Transport, 'signal'>;
 
 type Needs = {
   /** The first sign follows this many silent intervals. */
@@ -51,7 +54,7 @@ function needsOf({ method, target, headers }: RequestHead): Needs | undefined {
 /** The body of the response must be sent through this object. */
 export class SignsOfLife implements BodySink {
   readonly sendFile: BodySink['sendFile'];
-  readonly #transport: Transport;
+  readonly #transport: Connection;
   readonly #writer: SideWriter;
   readonly #needs: Needs;
   readonly #timing: Timing;
@@ -64,7 +67,7 @@ export class SignsOfLife implements BodySink {
   #silentIntervals = 0;
   #cancelTimer: () => void;
 
-  constructor(transport: Transport, writer: SideWriter, needs: Needs, timing: Timing) {
+  constructor(transport: Connection, writer: SideWriter, needs: Needs, timing: Timing) {
     const { sendFile } = transport;
     this.sendFile = sendFile && ((span) => this.#sendFile(span, sendFile));
     this.#transport = transport;
@@ -89,36 +92,40 @@ export class SignsOfLife implements BodySink {
     this.#cancelTimer();
   }
 
-  async send(piece: Uint8Array): Promise<void> {
+  /** Returns a promise only if the transport does, because the caller takes that for a turn of the event loop. */
+  send(piece: Uint8Array): Promise<void> | undefined {
     this.#missingBytes -= piece.byteLength;
     const bytes = piece.byteLength < reserveBytes ? Buffer.concat([this.#take(reserveBytes), piece]) : piece;
     const dueBytes = Math.max(0, bytes.byteLength - (this.#missingBytes > 0 ? reserveBytes : 0));
-    await this.#pass(this.#take(reserveBytes));
-    await this.#pass(bytes.subarray(0, dueBytes));
-    // This is a copy, because the caller reuses its memory.
-    this.#reserve = new Uint8Array(bytes.subarray(dueBytes));
+    const passed = after(this.#pass(this.#take(reserveBytes)), () => this.#pass(bytes.subarray(0, dueBytes)));
+    return after(passed, (): undefined => {
+      // This is a copy, because the caller reuses its memory.
+      this.#reserve = new Uint8Array(bytes.subarray(dueBytes));
+    });
   }
 
-  async #sendFile(span: FileSpan, sendFile: NonNullable<BodySink['sendFile']>): Promise<number> {
+  #sendFile(span: FileSpan, sendFile: NonNullable<BodySink['sendFile']>): Awaitable<number> {
     const dueBytes = Math.max(0, span.bytes - (this.#missingBytes > span.bytes ? reserveBytes : 0));
-    if (dueBytes > 0) {
-      await this.#pass(this.#take(reserveBytes));
-      this.#hasSentHead = true;
-      const sentBytes = await sendFile({ ...span, bytes: dueBytes });
+    const sendRest = () => {
+      const rest = readResident({ ...span, position: span.position + dueBytes, bytes: span.bytes - dueBytes });
+      return after(this.send(rest), () => dueBytes + rest.byteLength);
+    };
+    if (dueBytes === 0) return sendRest();
+    this.#hasSentHead = true;
+    const sending = after(this.#pass(this.#take(reserveBytes)), () => sendFile({ ...span, bytes: dueBytes }));
+    return after(sending, (sentBytes) => {
       this.#silentIntervals = 0;
       this.#missingBytes -= sentBytes;
-      if (sentBytes < dueBytes || sentBytes === span.bytes) return sentBytes;
-    }
-    const rest = readResident({ ...span, position: span.position + dueBytes, bytes: span.bytes - dueBytes });
-    await this.send(rest);
-    return dueBytes + rest.byteLength;
+      return sentBytes < dueBytes || sentBytes === span.bytes ? sentBytes : sendRest();
+    });
   }
 
-  async #pass(bytes: Uint8Array): Promise<void> {
-    if (bytes.byteLength === 0) return;
+  #pass(bytes: Uint8Array): Awaitable<void> {
+    if (bytes.byteLength === 0) return undefined;
     this.#hasSentHead = true;
-    await this.#transport.send(bytes);
-    this.#silentIntervals = 0;
+    return after(this.#transport.send(bytes), () => {
+      this.#silentIntervals = 0;
+    });
   }
 
   #take(maxBytes: number): Uint8Array {
@@ -145,6 +152,10 @@ export class SignsOfLife implements BodySink {
       this.#writer.send(this.#take(bytesPerSign));
     }
   }
+}
+
+function after<T, R>(value: Awaitable<T>, next: (value: T) => Awaitable<R>): Awaitable<R> {
+  return value instanceof Promise ? value.then(next) : next(value);
 }
 
 /** Returns no bytes if the span has left the page cache, because reading it would then block the thread. */
