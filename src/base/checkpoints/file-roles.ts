@@ -14,6 +14,8 @@ export type FileRole = {
 
 export const lastNames = ['.metadata', 'meta.pt', 'commit_success.txt', '_SUCCESS'];
 const weights = /\.(ckpt|pt|pth|safetensors|bin)$/;
+/** Only this many folders above a file can be guessed to be its checkpoint, because a key may have 500. */
+const maxGuessedFolders = 16;
 
 export function fileRoles(layouts: readonly CheckpointLayout[]): (key: string) => FileRole {
   const rules = layouts.map(({ pattern, lastFile = '' }) => ({ pattern: parsePattern(pattern), lastFile }));
@@ -40,9 +42,11 @@ export function parentFolder(path: string): string {
 function guessRole(key: string, segments: readonly string[]): FileRole {
   const [name = '', parent = '', grandparent = ''] = segments.toReversed();
   const folders = segments.slice(0, -1);
-  const pathOf = (depth: number) => (depth === 0 ? '' : `${folders.slice(0, depth).join('/')}/`);
+  const pathOf = (depth: number) => key.slice(0, key.length - segments.slice(depth).join('/').length);
+  const yearAt = folders.findIndex((folder) => /^(19|20)\d\d$/.test(folder));
   const checkpoints = folders.flatMap((folder, at) => {
-    const step = isBareStep(folder, folders.slice(0, at)) ? Number(folder) : namedStep(folder);
+    if (at < folders.length - maxGuessedFolders) return [];
+    const step = isBareStep(folder, { followsYear: yearAt >= 0 && yearAt < at }) ? Number(folder) : namedStep(folder);
     return step === undefined ? [] : { path: pathOf(at + 1), step };
   });
   const isInStep = namedStep(parent) !== undefined;
@@ -62,9 +66,9 @@ function namedStep(name: string): number | undefined {
 }
 
 /** Orbax names a checkpoint by its step alone. Dates such as `20260131` and `2026/01/31` are partitions of a table. */
-function isBareStep(name: string, parents: readonly string[]): boolean {
+function isBareStep(name: string, { followsYear }: { readonly followsYear: boolean }): boolean {
   if (!/^0*\d{1,7}$/.test(name)) return false;
-  return name.length > 2 || !parents.some((parent) => /^(19|20)\d\d$/.test(parent));
+  return name.length > 2 || !followsYear;
 }
 
 /** Deeper files come first. */

@@ -44,7 +44,8 @@ function problemOf(folders: readonly string[], name: string): string | undefined
 
 /** Returns the step in the name of a checkpoint. A step that is too large to be compared exactly matches nothing. */
 export function stepOf(pattern: Pattern, name: string): number | undefined {
-  return exactStepOf(pattern, name) ?? exactStepOf(pattern, versionOf(name).name);
+  const plain = versionOf(name).name;
+  return exactStepOf(pattern, name) ?? (plain === name ? undefined : exactStepOf(pattern, plain));
 }
 
 /** Lightning overwrites no checkpoint. It saves `NAME.ckpt` again as `NAME-v1.ckpt`, which the same pattern matches. */

@@ -1,5 +1,6 @@
 /** Answers questions about checkpoints. judge.ts and resume/decide.ts make the decisions. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { Steps } from '../../base/async/steps.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type {
   CheckpointCalls,
@@ -11,8 +12,9 @@ import type {
   LatestCheckpoint,
   ListedCheckpoint,
 } from '../../base/checkpoints/contract.ts';
+import type { PatternMatch } from '../../base/checkpoints/pattern.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { memoize } from '../../base/memoize.ts';
+import { getOrCreate, memoize } from '../../base/memoize.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { changedRules, matchRules } from '../../store/catalog/checkpoints.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
@@ -39,6 +41,8 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
   const inTurn = <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) =>
     turns.use(1, answer, { team: requester?.team, signal });
   const find = async (name: string, options: CallOptions) => (await findBucket(context.kv, name, options)).record;
+  /** Those who wait with the same question share an answer. Nobody joins after its search has begun. */
+  const waiting = new Map<string, { answer?: LatestCheckpoint }>();
   return {
     listCheckpointRules: async (name, options = {}) => (await find(name, options)).checkpointRules ?? [],
     listCheckpoints: async (name, { rule, ...query }, options = {}) => {
@@ -46,10 +50,17 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
       const checkpointRules = rule === undefined ? bucket.checkpointRules : changedRules(bucket, { put: rule });
       return inTurn(options, async () => list(await openView(context, { ...bucket, checkpointRules }, options), query));
     },
-    latestCheckpoint: async (name, run, options = {}) =>
-      inTurn(options, async () =>
-        latest(await openView(context, withoutKeep(await find(name, options)), options), run),
-      ),
+    latestCheckpoint: async (name, run, options = {}) => {
+      const key = `${name}/${run}`;
+      const group = getOrCreate(waiting, key, (): { answer?: LatestCheckpoint } => ({}));
+      const close = () => waiting.get(key) === group && waiting.delete(key);
+      return inTurn(options, async () => {
+        close();
+        const bucket = withoutKeep(await find(name, options));
+        group.answer ??= await latest(await openView(context, bucket, options), run);
+        return group.answer;
+      }).finally(close);
+    },
     checkpointProgress: async (name, path, options = {}) =>
       inTurn(options, async () =>
         progress(await openView(context, withoutKeep(await find(name, options)), options), path),
@@ -86,7 +97,18 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
       const run = await readRun(kv, bucket, folder, { nowMs: stamps.passedMs(), only, clock, signal });
       return { rules: run.map(({ rule }) => rule), verdicts: await judgeRun(run, isSafe, { clock, signal }) };
     },
-    names: (prefix: string) => listKeys(kv, bucket, { prefix, delimiter: '/', after: '', limit: 5000 }, { signal }),
+    /** Returns the checkpoints of a run that are folders, or none if there are too many. */
+    folders: async (prefix: string) => {
+      const page = await listKeys(kv, bucket, { prefix, delimiter: '/', after: '', limit: 5000 }, { signal });
+      const steps = new Steps(clock);
+      const folders: PatternMatch[] = [];
+      for (const folder of page.next === undefined ? page.commonPrefixes : []) {
+        if (steps.isPauseDue()) await steps.pause({ signal });
+        const found = matchRules(bucket, folder).find(({ match }) => match.path === folder);
+        if (found !== undefined) folders.push(found.match);
+      }
+      return folders;
+    },
     survey: (run: SurveyedRun) => surveyRun(kv, bucket, run, { clock, signal }),
     describe: (checkpoint: Checkpoint): CheckpointInfo => ({
       url: urlOf(checkpoint.path),
@@ -206,13 +228,11 @@ async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | u
 /** Compares a folder with the few steps before it. That spares a waiting client's polls the shards of a long run. */
 async function hasUsualSize(view: View, { path, step, bytes, hasShards }: Checkpoint): Promise<boolean> {
   if (!hasShards || bytes < maxStubBytes) return false;
-  const { commonPrefixes, next } = await view.names(runOf(path));
-  const previous = commonPrefixes
-    .flatMap((folder) => matchRules(view.bucket, folder).find(({ match }) => match.path === folder)?.match ?? [])
+  const previous = (await view.folders(runOf(path)))
     .filter((other) => other.step < step)
     .sort((left, right) => right.step - left.step)
     .slice(0, 3);
-  if (next !== undefined || previous.length < 3) return false;
+  if (previous.length < 3) return false;
   const sizes = [bytes];
   for (const other of previous) {
     const checkpoint = (await view.judge(runOf(path), other.path)).verdicts[0]?.checkpoint;
