@@ -22,7 +22,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
 import type { Revision } from '../../store/kv/kv.ts';
-import { findUndersized, type Sized } from './sizes.ts';
+import { findUndersized, maxStubBytes, type Sized } from './sizes.ts';
 
 /** When an object, an upload or a part was written, and which commit last changed its record. */
 export type Write = { readonly atMs: number; readonly revision: Revision };
@@ -192,9 +192,10 @@ function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
   return conflicting;
 }
 
-/** A job does not resume from an undersized checkpoint, so it may save lower steps afterwards. */
-function finishedAtMs({ lastFile, state }: Checkpoint): number {
-  return lastFile === undefined || state === 'undersized' ? Number.POSITIVE_INFINITY : lastFile.record.modifiedAtMs;
+/** A job may save lower steps after a stub. A larger undersized checkpoint may be the good result of another job. */
+function finishedAtMs({ lastFile, state, bytes }: Checkpoint): number {
+  const isStub = state === 'undersized' && bytes < maxStubBytes;
+  return lastFile === undefined || isStub ? Number.POSITIVE_INFINITY : lastFile.record.modifiedAtMs;
 }
 
 function exemptionOf(checkpoint: Checkpoint, { keep, every }: CheckpointRule): KeepReason | undefined {
