@@ -373,7 +373,15 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/checkpoints': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'api/admin'],
+    imports: [
+      'clients/admin',
+      'clients/terminal',
+      'store/kv',
+      'store/catalog',
+      'store/object',
+      'store/maintenance',
+      'api/admin',
+    ],
     purpose: [
       'Tells a training job from which checkpoint it can resume.',
       'It deletes old checkpoints when newer ones are complete and durable.',

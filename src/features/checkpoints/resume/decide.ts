@@ -6,6 +6,7 @@
  */
 import { versionOf } from '../../../base/checkpoints/pattern.ts';
 import { shellWord } from '../../../base/shell-word.ts';
+import { printLine } from '../../../clients/terminal/print.ts';
 import type { Checkpoint } from '../judge.ts';
 import { type Doubt, doubtsAbout, type Evidence } from './doubts.ts';
 import { isKnownLastFile } from './names.ts';
@@ -20,12 +21,13 @@ const maxNamed = 3;
 export function decide(evidence: Evidence): Decision {
   const { checkpoints } = evidence;
   const chosen = checkpoints.findLast(({ state }) => state === 'complete');
+  // The texts contain keys, and jobs print them as they are.
   const doubts = [
     ...(chosen ? aboutOrder(chosen, evidence) : aboutStartingAnew(evidence)),
     ...doubtsAbout(chosen, evidence),
     ...aboutHigherSteps(chosen, evidence),
     ...(chosen ? aboutSize(chosen, evidence) : []),
-  ];
+  ].map((doubt) => ({ ...doubt, text: printLine(doubt.text) }));
   const problem = doubts.find(({ forbids }) => forbids)?.text;
   return problem === undefined ? { checkpoint: chosen, warnings: doubts.map(({ text }) => text) } : { problem };
 }

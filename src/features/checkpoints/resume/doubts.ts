@@ -1,4 +1,5 @@
 /** Weighs the files that no rule recognizes against an answer of `latest`. This file does no I/O. */
+import { shellWord } from '../../../base/shell-word.ts';
 import type { Checkpoint } from '../judge.ts';
 import { areAlike } from '../sizes.ts';
 import { baseNameOf } from './names.ts';
@@ -46,7 +47,7 @@ function aboutLastFiles(chosen: Checkpoint | undefined, { survey, rules, urlOf }
     `${urlOf(path + (lastFile ?? weights ?? file))} looks like a part of a finished checkpoint, ` +
     `but its folder lacks the last file ${expected.join(' or ')}. ` +
     'If the save has ended, set the rule again with the --last-file that the job writes last' +
-    `${lastFile ? `, such as ${lastFile}` : ''}. ` +
+    `${lastFile ? `, such as ${shellWord(lastFile)}` : ''}. ` +
     'If the run is being copied, finish that. Otherwise, delete the incomplete folders';
   return { text, forbids: true };
 }
@@ -102,5 +103,5 @@ function adviceFor({ name, number, isLastFile }: Stray, { folder, urlOf }: Evide
   const pattern = name.slice(start, end).replaceAll(/\d+/g, (_, at) => (start + at === number.at ? '{step}' : '{n}'));
   const lastFile = end === name.length ? '' : ` --last-file ${isLastFile ? `'${name.slice(end)}'` : 'NAME'}`;
   const command = `run \`copyset checkpoint rule '${run}${pattern}'${lastFile} --yes\``;
-  return start === 0 ? command : `${command} unless such a rule exists, and ask for the run ${run}`;
+  return start === 0 ? command : `${command} unless such a rule exists, and ask for the run ${shellWord(run)}`;
 }
