@@ -23,7 +23,8 @@ export const checkpointAccept = defineCommand({
   previews: () => true,
   run: async (call, context) => {
     const { output, confirm } = context;
-    using client = await connectS3(call, context, 1);
+    // With this user agent, an imported last file keeps the mark that lets the next import replace or delete it.
+    using client = await connectS3(call, context, { maxConnections: 1, userAgent: 'copyset-import' });
     const acceptance = await readAcceptance(client, parseS3Location(call.args[0] ?? ''), call.options);
     const plan = planRewrites(acceptance, acceptance.seen);
     if (plan.length === 0) output.note('No last file has to be written again.');

@@ -40,6 +40,14 @@ async function expectFailure(last = {}): Promise<void> {
   expect(result.last).not.toHaveProperty('asOf');
 }
 
+/** The ETags of the source are then no MD5s. */
+async function encryptSource(): Promise<void> {
+  const rule =
+    '<ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault>';
+  const document = `<ServerSideEncryptionConfiguration><Rule>${rule}</Rule></ServerSideEncryptionConfiguration>`;
+  await source.client.putBucketSetting('bucket', 'encryption', document);
+}
+
 const objectRequests = () => source.proxy.asked.filter((asked) => asked.target.startsWith('/bucket/home'));
 const reads = () => objectRequests().filter(({ method }) => method === 'GET');
 const unitBytes = 4096;
@@ -68,7 +76,7 @@ test.each(['a', 'new'])('a write of "%s" at the source during the run fails it',
 test('a response with another ETag is not stored, and fails the run although the listings agree', async () => {
   await source.putObjects({ a: 'a' });
   source.proxy.changeHeaders = ({ method }) => (method === 'GET' ? { etag: '"other"' } : {});
-  await expectFailure({ changedMeanwhile: 1 });
+  await expectFailure({ failed: 1 });
   expect(await target.objects()).toEqual({});
 });
 
@@ -106,6 +114,36 @@ test('the last file goes before a shard that the source no longer has', async ()
   await expectEqual();
 });
 
+test('a last file that the source has deleted goes, even if another deletion fails', async () => {
+  await source.putObjects({ a: 'old', b: 'b', _SUCCESS: '' });
+  await expectEqual();
+  for (const name of ['b', '_SUCCESS']) await source.client.delete(source.object(name));
+  await source.putObjects({ a: 'new' });
+  source.proxy.next(1, 'deny', (asked) => asked.target.endsWith('/b'));
+  await expectFailure();
+  expect(await target.objects()).toEqual({ a: 'new', b: 'b' });
+});
+
+test("two equal reads do not outweigh the source's checksum", async () => {
+  await encryptSource();
+  await putInParts(source.client, source.object('a'), {
+    content: contentOf(1),
+    unitBytes,
+    announced: { kind: 'crc32c', isComposite: false },
+  });
+  source.proxy.changeHeaders = () => ({ 'x-amz-checksum-crc32c': 'AAAAAA==' });
+  await expectFailure({ failed: 1, bytesReadTwice: 0 });
+});
+
+test('a key needs no access to tags while the mark fits into the metadata', async () => {
+  await target.allowOnly('ListBucket', 'GetObject', 'PutObject', 'DeleteObject');
+  const headers = { metadata: { notes: 'x'.repeat(1700) } };
+  for (const text of ['old', 'new']) {
+    await source.client.put(source.object('a'), Buffer.from(text), { headers });
+    await expectEqual();
+  }
+});
+
 test('an object with full metadata keeps it, and is refreshed and deleted', async () => {
   const headers = { metadata: { notes: 'x'.repeat(2040) } };
   for (const text of ['old', 'new']) {
@@ -126,10 +164,7 @@ test('imports of one prefix take turns, so the source sends each object once', a
 });
 
 test('an encrypted object is read twice only if the source has no checksum', async () => {
-  const rule =
-    '<ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault>';
-  const document = `<ServerSideEncryptionConfiguration><Rule>${rule}</Rule></ServerSideEncryptionConfiguration>`;
-  await source.client.putBucketSetting('bucket', 'encryption', document);
+  await encryptSource();
   const content = contentOf(1);
   await source.client.put(source.object('whole'), content, { checksum: await checksumOf('sha256', [content]) });
   for (const isComposite of [true, false]) {

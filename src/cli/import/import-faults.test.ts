@@ -87,3 +87,24 @@ test('an import into a prefix does not suspend the versioning of the whole bucke
   expect((await runImport(...everything)).code).toBe(0);
   expect(await versioningOf(target.client, 'bucket')).toBe('Enabled');
 });
+
+test('an object that is listed twice but never sent is a failure, and a weak ETag is none', async () => {
+  const etag = await source.client.put(source.object('a'), Buffer.from('a'));
+  source.proxy.changeHeaders = ({ method }) => (method === 'GET' ? { etag: '"other"' } : {});
+  expect(await runImport(...everything)).toMatchObject({ code: 3, last: { failed: 1 } });
+  source.proxy.changeHeaders = ({ method }) => (method === 'GET' ? { etag: `W/"${etag}"` } : {});
+  expect(await runImport(...everything)).toMatchObject({ code: 0, last: { copied: 1 } });
+});
+
+test.each(['', 'index'])('a last file with "%s" survives an unreadable source and a lost response', async (text) => {
+  await source.putObjects({ a: 'old', _SUCCESS: text });
+  await runImport(...everything);
+  await source.putObjects({ a: 'new' });
+  source.proxy.decide = (asked) => (asked.target.startsWith('/bucket/home') ? 'deny' : undefined);
+  expect((await runImport(...everything)).code).toBe(3);
+  expect(await target.objects()).toEqual({ a: 'old', _SUCCESS: text });
+  source.proxy.decide = () => undefined;
+  target.proxy.next(1, 'lose', ({ method }) => method === 'DELETE');
+  expect((await runImport(...everything)).code).toBe(0);
+  expect(await target.objects()).toEqual(await source.objects());
+});

@@ -107,7 +107,8 @@ export async function readStored(job: ImportJob, { name, versions }: SourceObjec
   const { source, transfer, cache } = job;
   const target = pathOf(job, name);
   const plain = await transfer.client.head(target, version);
-  const object = cache ? await withOriginFromTag(plain, () => transfer.client.getTags(target)) : plain;
+  const readTags = async () => (await transfer.client.getTags(target).catch(unlessDenied)) ?? {};
+  const object = cache ? await withOriginFromTag(plain, readTags) : plain;
   return { etag: object.etag, origin: readOrigin(object, { source, name, target }, versions) };
 }
 

@@ -3,13 +3,15 @@
  * import is therefore resumed simply by running it again.
  */
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
-import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { fileRoles } from '../../base/checkpoints/file-roles.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { S3Condition, S3Tags } from '../../clients/s3/client.ts';
 import { type Copied, copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
+import { BucketTarget } from '../transfer/checkpoints/copy-target.ts';
 import { type Deletion, deleteGone, deleteOne, findGone } from './delete-gone.ts';
 import {
   bytesOf,
@@ -49,6 +51,7 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
     lastFiles.noteListed(object);
   });
   if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
+  const runs = new BucketTarget(transfer.client, given.target, fileRoles(layouts));
   await copyInOrder(listBoth(job, listing), {
     layouts,
     atOnce: transfer.pieces.capacity,
@@ -57,21 +60,32 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
       key: prefix + name + (problem === undefined ? '' : '*'),
       modifiedAtMs: currentOf(versions)?.modifiedAtMs,
     }),
-    copy: (object, turn) => importObject(job, object, turn),
+    copy: async (object, turn) => {
+      const result = await importObject(job, object, turn);
+      if (result === 'written') runs.noteWrite(turn);
+      return result;
+    },
     remove: (object) => (object.versions.length > 0 ? lastFiles.remove(object) : deleteEarly(job, object)),
     onDoubt: (text) => progress.note(text),
   });
   await deleteGone(job, job.deletions, lastFiles);
-  if (!job.options.dryRun) await findChanges(job, listing);
+  if (job.options.dryRun) return;
+  for await (const text of runs.conflicts()) progress.note(text);
+  await findChanges(job, listing);
+  for (const name of job.skipped) {
+    const message = 'the source still lists it, but did not send it or its last file as listed; check the source';
+    reportFailure(job, { name, versions: [] }, new CopysetError('conflict', message));
+  }
 }
 
-/** Compares a new listing of the source with the one that was imported. */
+/** Compares a new listing of the source with the one that was imported. What has changed leaves `skipped`. */
 export async function findChanges(
-  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped?: ReadonlySet<string> },
+  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped?: Set<string> },
   listing: ListingFile,
 ): Promise<void> {
   for await (const { name, left, right } of joinByName(listing.read(), source.objects())) {
-    if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions) && !skipped?.has(name)) continue;
+    if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions)) continue;
+    skipped?.delete(name);
     const kind = left === undefined ? 'addedMeanwhile' : right === undefined ? 'deletedMeanwhile' : 'changedMeanwhile';
     findings.add(kind, source.urlOf(name));
   }
@@ -127,7 +141,7 @@ async function updateContent(job: RunningImport, object: Comparison, turn: CopyT
     if (!options.overwrite) return keep(job, object, turn);
   }
   const copy = currentCopyOf(object);
-  const isTooOld = copy !== undefined && copy.origin !== '' && copy.modifiedAtMs < turn.notBeforeMs;
+  const isTooOld = copy !== undefined && copy.origin !== '' && turn.mustRewrite(copy.modifiedAtMs);
   const isRewritten = plan.missing.length === 0 && copy !== undefined && (marker !== undefined || isTooOld);
   if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, turn);
 

@@ -91,14 +91,28 @@ describe.each([
     target.proxy.decide = (asked) =>
       asked.method === 'DELETE' && asked.target.includes('versionId') ? 'deny' : undefined;
     for (const step of steps) await source.putObjects({ [`step-${step}.pt`]: 'weights' });
-    await runImport('--parallel', '1');
+    source.proxy.next(1, 'deny', (asked) => asked.method === 'HEAD' && asked.target.includes('step-900'));
+    for (const code of [3, 0]) expect((await runImport('--parallel', '1')).code).toBe(code);
     await addRule('*/step-{step}.pt');
     await expectLatest(1100);
-    for (const step of [900, 1100]) {
-      await source.putObjects({ [`step-${step}.pt`]: 'changed' });
-      expect((await runImport()).code).toBe(0);
-      await expectLatest(1100);
-    }
+    await source.putObjects({ 'step-1100.pt': 'changed' });
+    expect((await runImport()).code).toBe(0);
+    await expectLatest(1100);
+  });
+
+  test('keeps a rollback visible until it is accepted, and still knows its own last files then', async () => {
+    await addRule('*/step-{step}/', '.metadata');
+    for (const step of [900, 1000]) await save(step);
+    await runImport();
+    await save(900);
+    expect((await runImport()).err).toContain(`copyset checkpoint accept ${target.url()}`);
+    await runImport();
+    expect(await target.client.latestCheckpoint('bucket', 'home/')).toMatchObject({ outcome: 'unclear' });
+    await target.run('checkpoint', 'accept', target.url(), '--yes');
+    await expectLatest(1000);
+    for (const name of ['shard', '.metadata']) await source.client.delete(source.object(`step-1000/${name}`));
+    expect((await runImport('--delete')).code).toBe(0);
+    await expectLatest(900);
   });
 
   test('hides the _SUCCESS of any folder while its files are replaced', async () => {

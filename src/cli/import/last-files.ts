@@ -4,6 +4,7 @@
  */
 import type { CheckpointLayout } from '../../base/checkpoints/contract.ts';
 import { fileRoles } from '../../base/checkpoints/file-roles.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import type { SourceObject, SourceVersion } from '../../clients/transfer/source.ts';
 import { type Comparison, compare, type ImportJob, listAgain, pathOf } from './import-job.ts';
@@ -95,7 +96,24 @@ export class LastFiles {
     if (newest === undefined || newest.isDeleteMarker) return false;
     const isOwn = newest.origin !== '' && plan.conflict === undefined;
     if (!isOwn && !job.options.overwrite) return false;
-    // If the key may not delete, the store still sees from the dates that a checkpoint has changed.
-    return (await job.transfer.client.delete(path, { ifMatch: newest.etag }).then(() => true, unlessDenied)) ?? false;
+    await this.#expectReadable(lastFile);
+    try {
+      await job.transfer.client.delete(path, { ifMatch: newest.etag });
+      return true;
+    } catch (error) {
+      // The retry after a lost response finds nothing to delete.
+      if (isCopysetError(error, 'not_found')) return true;
+      // If the key may not delete, the store still sees from the dates that a checkpoint has changed.
+      return unlessDenied(error) ?? false;
+    }
+  }
+
+  /** If the source cannot replace a last file, the target may have the only copy. */
+  async #expectReadable({ name, versions }: SourceObject): Promise<void> {
+    const { source } = this.#job;
+    const version = versions.at(-1);
+    if (version === undefined || version.isDeleteMarker) return;
+    if (version.bytes === 0) await source.describe(name, version);
+    else await Array.fromAsync(source.read(name, version, { from: 0, to: 1 }));
   }
 }

@@ -60,8 +60,8 @@ export function planObject(
 }
 
 /**
- * Leaves out the earlier copy of a last file that an import has written again, and was unable to remove. If the source
- * has deleted that version, it is a client who has restored it.
+ * Leaves out the earlier copy of a last file that an import or `checkpoint accept` has written again. If the source's
+ * delete marker lies between the two, it is a client who has restored it.
  */
 export function withoutRewritten(
   source: readonly SourceVersion[],
@@ -70,8 +70,8 @@ export function withoutRewritten(
 ): readonly TargetVersion[] {
   const deleted = new Set(source.filter((_, at) => source[at + 1]?.isDeleteMarker).map(originOf));
   return held.filter(({ origin }, at) => {
-    const next = held[at + 1]?.isDeleteMarker ? held[at + 2] : held[at + 1];
-    return origin === '' || origin !== next?.origin || deleted.has(origin);
+    const next = held[at + 1]?.isDeleteMarker && !deleted.has(origin) ? held[at + 2] : held[at + 1];
+    return origin === '' || origin !== next?.origin;
   });
 }
 

@@ -75,8 +75,8 @@ export function openS3Source(
       const refusal = new AbortController();
       const options = { ...optionOf(version), ifMatch: version.etag, range, signal: refusal.signal };
       const { info, from, chunks } = await client.get(pathOf(name), options).catch(rethrow);
-      // Some services and proxies ignore If-Match.
-      if (info.etag === version.etag && from === range.from) return yield* chunks;
+      // Some services and proxies ignore If-Match, or mark the ETag as weak.
+      if (info.etag.replaceAll(/^W\/|"/g, '') === version.etag && from === range.from) return yield* chunks;
       refusal.abort();
       if (from === range.from) throw sourceChanged();
       throw new CopysetError('unsupported', 'the source returned another range than the requested one');

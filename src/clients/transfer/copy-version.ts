@@ -146,11 +146,13 @@ async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferCont
   };
   const { parts, resumedBytes } = await uploadParts(wanted.parts, send, context);
   const etags = parts.map(({ etag }) => etag);
-  if (multipartEtag(etags) !== copy.version.etag && !(await hasChecksumOfSource(wanted, actual))) {
-    await expectSameContent(copy, wanted.parts, etags).catch(async (error: unknown) => {
-      await abandonUpload(upload, context);
-      throw error;
-    });
+  try {
+    const isIntact = multipartEtag(etags) === copy.version.etag || (await hasChecksumOfSource(wanted, actual));
+    if (isIntact === false) throw changedOnTheWay(copy);
+    if (isIntact === undefined) await expectSameContent(copy, wanted.parts, etags);
+  } catch (error) {
+    await abandonUpload(upload, context);
+    throw error;
   }
   const whole = checksum?.parts === undefined ? checksum : undefined;
   const etag = await client.completeUpload(upload, parts, { ...copy.condition, checksum: whole });
@@ -159,17 +161,21 @@ async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferCont
   return { etag: etag || multipartEtag(etags), resumedBytes };
 }
 
-/** Whether the checksums of the bytes that were sent combine to the checksum that the source has stored. */
+/**
+ * Whether the checksums of the bytes that were sent combine to the checksum that the source has stored. Returns
+ * undefined if that cannot be told. A composite checksum may differ just because the parts do.
+ */
 async function hasChecksumOfSource({ parts, checksum }: Parts, actual: readonly (S3Checksum | undefined)[]) {
-  if (checksum === undefined) return false;
+  if (checksum === undefined) return undefined;
   const { kind, digest } = checksum;
   const pieces = parts.flatMap(({ from, to }, at) =>
     actual[at]?.kind === kind ? { bytes: to - from, digest: actual[at].digest } : [],
   );
-  if (pieces.length < parts.length) return false;
-  if (checksum.parts === undefined) return isCombinable(kind) && equalBytes(combineChecksums(kind, pieces), digest);
+  if (pieces.length < parts.length) return undefined;
+  if (checksum.parts === undefined)
+    return isCombinable(kind) ? equalBytes(combineChecksums(kind, pieces), digest) : undefined;
   const digests = pieces.map((piece) => piece.digest);
-  return equalBytes(await compositeChecksum(kind, digests), digest);
+  return equalBytes(await compositeChecksum(kind, digests), digest) || undefined;
 }
 
 type Part = {
