@@ -75,6 +75,29 @@ def test_a_doubtful_folder_replaces_nothing(run, tmp_path, spoil):
     assert copyset.latest(run) == url
 
 
+def test_a_job_that_is_killed_in_its_first_upload_starts_from_scratch(run, tmp_path, stored):
+    def kill(own):
+        if stored():
+            raise SystemExit
+        return own
+
+    save(tmp_path, {".metadata": b"m", "model.safetensors": b"w", "trainer_state.json": b"{}"})
+    with pytest.raises(SystemExit):
+        copyset.upload(tmp_path, f"{run}checkpoint-1/", gather=kill)
+    assert copyset.latest(run) is None
+
+
+def test_a_job_that_waits_for_a_smaller_save_goes_on(run, tmp_path):
+    def upload(step, size):
+        return copyset.upload(save(tmp_path, {"0": bytes(size)}), f"{run}checkpoint-{step}/")
+
+    upload(1, 100_000)
+    with pytest.warns(copyset.ResumeWarning, match="checkpoint accept"):
+        copyset.wait(upload(2, 30_000), timeout=1)
+    with pytest.raises(copyset.Timeout, match="undersized"):
+        copyset.wait(upload(3, 674), timeout=0.5)
+
+
 def test_it_needs_files_and_the_url_of_a_checkpoint(run, tmp_path, stored):
     with pytest.raises(ValueError, match="no files"):
         copyset.upload(tmp_path, f"{run}checkpoint-1/")

@@ -28,7 +28,7 @@ class CannotResume(Error):
 
 
 class ResumeWarning(UserWarning):
-    """`latest` has an answer, but something in the run speaks against it, such as a higher step that it skipped."""
+    """Something in the run speaks against the answer of `latest` or `wait`, such as a higher step that was skipped."""
 
 
 class Timeout(Error, TimeoutError):

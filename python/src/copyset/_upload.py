@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
 from functools import partial
 from typing import Any, TypeVar
+from urllib.parse import quote
 
 from ._attempts import patiently
 from ._bucket import Bucket
@@ -68,7 +69,9 @@ def upload(
             raise ValueError(f"{folder} has no files to upload")
 
         def send_shards() -> None:
-            send_files(bucket, {key: file for key, file in own.items() if key != last_key})
+            # This lets the store tell an interrupted upload from a finished folder under a wrong rule.
+            metadata = {"copyset-last-file": quote(last_files[0])}
+            send_files(bucket, {key: file for key, file in own.items() if key != last_key}, metadata)
             if own_files() != found[group.rank]:
                 raise Error(f"{folder} has changed during the upload; upload it when the save has finished")
 
@@ -76,7 +79,7 @@ def upload(
             if _stored_files(bucket, prefix) != shards:
                 raise Error(f"something else has changed {url} during the upload; processes of one job need `gather`")
             if last_key in own:
-                send_files(bucket, {last_key: own[last_key]})
+                send_files(bucket, {last_key: own[last_key]}, {})
             else:
                 bucket.call("put_object", Key=last_key, Body=b"")
 

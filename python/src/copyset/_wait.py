@@ -1,12 +1,13 @@
 """Waits for a checkpoint or an object. The decisions must be those of src/cli/commands/wait.ts."""
 
 import re
+import warnings
 from typing import Any
 
 from ._attempts import attempts
 from ._checkpoints import progress_of
 from ._connection import AT_HOME, Connection, connect, parse_url
-from ._errors import ConfigurationError, Refused, SiteAbsent, Timeout, Unavailable
+from ._errors import ConfigurationError, Refused, ResumeWarning, SiteAbsent, Timeout, Unavailable
 
 
 def wait(
@@ -52,7 +53,7 @@ def _check_folder(connection: Connection, bucket: str, folder: str, sites: int |
     checkpoint = progress.get("checkpoint")
     if checkpoint is None:
         raise _NotYet("does not exist yet")
-    if checkpoint["state"] != "complete":
+    if checkpoint["state"] not in ("complete", "undersized"):
         raise _NotYet(f"is {checkpoint['state']}")
     return _expect_durable(checkpoint["durableIn"], wanted)
 
@@ -112,7 +113,9 @@ def _wanted_sites(bucket: str, sites: int | None, available: int) -> int:
 
 
 def _expect_full_size(progress: dict[str, Any]) -> None:
-    if progress.get("checkpoint", {}).get("state") == "undersized":
+    if "warning" in progress:
+        warnings.warn(progress["warning"], ResumeWarning, stacklevel=4)
+    elif progress.get("checkpoint", {}).get("state") == "undersized":
         raise _NotYet("is undersized, as if its save was cut short; if it is whole, run `copyset checkpoint accept`")
 
 

@@ -36,6 +36,9 @@ export type CheckpointState = 'complete' | 'incomplete' | 'changed' | 'undersize
 /** This metadata of a last file has the checkpoint's size in bytes, if a person has accepted that size. */
 export const acceptedBytesName = 'copyset-accepted-bytes';
 
+/** This metadata of a shard names the last file that its writer is going to store. */
+export const lastFileName = 'copyset-last-file';
+
 /** Why a checkpoint is not due, with a text for people. */
 export const keepReasons = {
   conflict: 'conflicts with another checkpoint',
@@ -118,6 +121,8 @@ export type CheckpointProgress = {
   readonly absentSite?: string | undefined;
   /** Whether the checkpoint is complete, and durable in the required sites. */
   readonly isSafe: boolean;
+  /** An undersized checkpoint has this text if it may well be whole. `wait` then shows it instead of failing. */
+  readonly warning?: string | undefined;
 };
 
 /**

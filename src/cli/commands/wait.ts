@@ -46,6 +46,7 @@ export const wait = defineCommand({
         if (typeof state !== 'string') {
           const sites = state.durableIn.length > 0 ? state.durableIn.join(', ') : 'this site';
           output.progress('');
+          if (state.warning !== undefined) output.note(`warning: ${state.warning}`);
           output.value({ object, ...state, waitedMs: waitedMs() }, () => `${object} is durable in ${sites}\n`);
           break;
         }
@@ -67,7 +68,12 @@ export const wait = defineCommand({
 });
 
 type Goal = { readonly path: S3Location; readonly siteCount: number | undefined };
-type Reached = { readonly etag?: string; readonly durableIn: readonly string[]; readonly siteCount: number };
+type Reached = {
+  readonly etag?: string;
+  readonly durableIn: readonly string[];
+  readonly siteCount: number;
+  readonly warning?: string | undefined;
+};
 
 /** Yields what is still missing as the end of a sentence about the object, until the goal is reached. */
 async function* watch(
@@ -138,7 +144,7 @@ async function followsRule(client: S3Client, { path }: Goal, options: CallOption
 async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
   const { path } = goal;
   const progress = await client.checkpointProgress(path.bucket, path.key, { ...options, atHome: true });
-  const { checkpoint, siteCount, requiredSites, absentSite } = progress;
+  const { checkpoint, siteCount, requiredSites, absentSite, warning } = progress;
   const wanted = wantedSites({ path, siteCount: goal.siteCount ?? requiredSites }, siteCount);
   if (absentSite !== undefined && wanted === siteCount) {
     const obstacle = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
@@ -147,21 +153,24 @@ async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOption
     const advice = `Give --sites ${wanted - 1} to go on without it, or --timeout to wait for it`;
     throw new CopysetError('precondition_failed', `${printS3Location(path)} ${obstacle}. ${advice}`);
   }
-  if (checkpoint?.state === 'undersized') {
+  if (checkpoint?.state === 'undersized' && warning === undefined) {
     const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
     const obstacle = `is undersized, as if its save was cut short. If it is whole, run \`${command}\``;
     if (options.signal !== undefined) return obstacle;
     throw new CopysetError('precondition_failed', `${checkpoint.url} ${obstacle}`);
   }
-  if (!isFolder(path)) return await checkObject(client, { path, siteCount: wanted }, options);
+  if (!isFolder(path)) {
+    const result = await checkObject(client, { path, siteCount: wanted }, options);
+    return typeof result === 'string' ? result : { ...result, warning };
+  }
   if (checkpoint === undefined) return missing;
   const { state, durableIn } = checkpoint;
   if (state === 'incomplete') return 'lacks its last file';
-  if (state !== 'complete') {
+  if (state === 'changed') {
     const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
     return `has changed since its last file (if no save is running and its files belong together, run \`${command}\`)`;
   }
-  return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount };
+  return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount, warning };
 }
 
 function shortfall(durableIn: readonly string[], wanted: number): string | undefined {

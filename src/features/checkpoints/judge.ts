@@ -43,6 +43,8 @@ export type Checkpoint = Sized & {
   readonly newest: Write;
   /** Whether one of its files has the tag `copyset-keep`. Any file counts, because rules can change the last one. */
   readonly isTagged?: boolean;
+  /** Whether the writer has announced the rule's last file, so that only an interruption explains its absence. */
+  readonly expectsLastFile?: boolean;
   /** Whether object lock protects one of its files. */
   readonly isLocked: boolean;
   /** Whether it contains a checkpoint of another rule, or lies inside one. */

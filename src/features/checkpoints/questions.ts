@@ -26,7 +26,7 @@ import type { Charged } from '../../store/object/store.ts';
 import { findRuns } from './find-runs.ts';
 import { type Checkpoint, judgeRun, requiredSites } from './judge.ts';
 import { readRun } from './read-run.ts';
-import { decide, showsProgress } from './resume/decide.ts';
+import { acceptCommand, decide, showsProgress } from './resume/decide.ts';
 import { type SurveyedRun, surveyRun } from './resume/survey.ts';
 import { areAlike, maxStubBytes } from './sizes.ts';
 
@@ -210,7 +210,17 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
     siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
     absentSite: view.absentSite,
     isSafe: checkpoint !== undefined && rules.every((rule) => view.isSafe(checkpoint, rule)),
+    warning: checkpoint && warningAbout(checkpoint, view.urlOf(path)),
   };
+}
+
+/** Only its next save confirms a smaller size, so a job that waits for each save must be able to go on. */
+function warningAbout({ state, path, bytes, hasShards }: Checkpoint, url: string): string | undefined {
+  if (state !== 'undersized' || bytes < maxStubBytes || (path.endsWith('/') && !hasShards)) return undefined;
+  return (
+    `${url} has only ${bytes} bytes, as if its save was cut short, so no job resumes from it ` +
+    `until further saves confirm that size. If it is whole, run ${acceptCommand(url)}`
+  );
 }
 
 /** Only the rest of its run shows whether a checkpoint is undersized. */

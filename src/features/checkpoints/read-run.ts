@@ -9,6 +9,7 @@ import {
   type CheckpointFile,
   type CheckpointRule,
   keepTag,
+  lastFileName,
 } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import {
@@ -148,6 +149,7 @@ type Draft = PatternMatch & {
   repeatedBytes?: number;
   hasShards?: boolean;
   acceptedBytes?: number;
+  expectsLastFile?: boolean;
   isUndone?: boolean;
   isTagged?: boolean;
   isLocked: boolean;
@@ -185,6 +187,7 @@ class Tally {
     if (isMarker) return;
     if (areAlike([bytes, replacedBytes])) draft.repeatedBytes = (draft.repeatedBytes ?? 0) + bytes;
     if (key !== `${draft.path}${rule.lastFile ?? ''}`) {
+      draft.expectsLastFile ||= metadata[lastFileName] === rule.lastFile;
       draft.hasShards ||= bytes > 0;
       if (modifiedAtMs >= (draft.newestOtherFile?.modifiedAtMs ?? 0)) draft.newestOtherFile = { key, modifiedAtMs };
       return;

@@ -7,12 +7,13 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Steps } from '../../base/async/steps.ts';
-import { KiB } from '../../base/units.ts';
+import { KiB, MiB } from '../../base/units.ts';
 
 export type Sized = {
   /** The key of its object, or its folder with the final slash. */
   readonly path: string;
   readonly bytes: number;
+  readonly newest: { readonly atMs: number };
   /** The bytes in those files that have replaced one of the same size, as when a job has saved the step again. */
   readonly repeatedBytes?: number;
   /** Whether it has bytes outside its last file. */
@@ -56,16 +57,29 @@ export async function findUndersized<T extends Sized>(
     const isSaved = checkpoint.isAccepted || 2 * (checkpoint.repeatedBytes ?? 0) > checkpoint.bytes;
     const confirmed = isSaved || fits(checkpoint, trusted) ? [checkpoint] : confirmedAmong(doubted);
     if (confirmed.length === 0) continue;
-    for (const each of confirmed) undersized.delete(each);
-    trusted = [...trusted, ...confirmed].slice(-remembered);
+    for (const each of confirmed) {
+      if (!isSaved && wasPassedOver(each, trusted)) continue;
+      undersized.delete(each);
+      trusted = [...trusted, each].slice(-remembered);
+    }
     doubted = [];
   }
   return undersized;
 }
 
+/**
+ * A job that went back from a small checkpoint may have saved lower steps since. That must not look like a rollback.
+ */
+function wasPassedOver(checkpoint: Sized, trusted: readonly Sized[]): boolean {
+  const earlier = trusted.filter(({ newest, isAccepted }) => isAccepted || newest.atMs <= checkpoint.newest.atMs);
+  return earlier.length < trusted.length && !fits(checkpoint, earlier);
+}
+
 /** A save that fails before its first tensor leaves the same few bytes each time, so repeating it confirms nothing. */
-function isHollow({ bytes, hasShards }: Sized, previous: Sized | undefined): boolean {
+function isHollow({ path, bytes, hasShards }: Sized, previous: Sized | undefined): boolean {
   if (bytes === 0 || previous === undefined) return bytes === 0;
+  // Those bytes include the names of all tensors, of which a large model has thousands.
+  if (!path.endsWith('/') && bytes < Math.min(MiB, previous.bytes / 1000)) return true;
   return bytes < Math.min(maxStubBytes, previous.bytes / 100) || (previous.hasShards === true && !hasShards);
 }
 

@@ -78,7 +78,13 @@ test('latest and wait distrust a much smaller checkpoint until it is accepted', 
   const err = expect.stringContaining(accept);
   expect(await latest('a')).toMatchObject({ code: 0, out: 's3://bucket/a/step-4/\n', err });
   expect((await run('wait s3://bucket/a/step-4/')).code).toBe(0);
-  expect(await run('wait s3://bucket/a/step-5/')).toMatchObject({ lines: [], err });
+  expect(await run('wait s3://bucket/a/step-5/')).toMatchObject({ code: 0, err });
+  await write('a/step-6/done');
+  expect(await run('wait s3://bucket/a/step-6/')).toMatchObject({
+    lines: [],
+    err: expect.stringContaining('undersized'),
+  });
+  await run('rm -r s3://bucket/a/step-6/ --yes');
   await run(`${accept} --yes`);
   expect(await latest('a')).toMatchObject({ out: 's3://bucket/a/step-5/\n', err: '' });
 });

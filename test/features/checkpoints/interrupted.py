@@ -41,3 +41,9 @@ for run, open_file in openers.items():
 for resumed in (None, "s3://bucket/lightning/step=20.ckpt"):
     saver = ModelCheckpoint("s3://bucket/lightning", "{step}", every_n_train_steps=10, save_top_k=-1, save_last=True)
     Trainer(max_steps=40, callbacks=[saver], logger=False).fit(BoringModel(), ckpt_path=resumed)
+
+# With accumulated gradients, a job that resumes at the end of an epoch saves its step again under the next epoch.
+for steps, resumed in ((2, None), (3, "s3://bucket/default/epoch=0-step=2.ckpt")):
+    saver = ModelCheckpoint("s3://bucket/default", every_n_train_steps=2, save_top_k=-1)
+    job = Trainer(max_steps=steps, limit_train_batches=4, accumulate_grad_batches=2, callbacks=[saver], logger=False)
+    job.fit(BoringModel(), ckpt_path=resumed)

@@ -68,6 +68,11 @@ describe('a run without a recognized checkpoint', () => {
     'step-1/__0_0.distcp step-1/__0.metadata',
     'step-1/model.safetensors step-2/model.safetensors',
     'step-1/a step-2/a step-3/a',
+    'step-9000/trainer_state.json step-9000/model.safetensors',
+    'hf_format/samples_12800/model.safetensors',
+    'data/checkpoints/step-5/__0_0.distcp',
+    'base/step-5.pt',
+    'base/last.pt',
     'last.ckpt',
     'step-4-eval_f1=0.3.pt',
     'step=4-eval/loss=nan.ckpt',
@@ -86,7 +91,10 @@ describe('a run without a recognized checkpoint', () => {
     'tokenizer.model tokenizer.json training_args.bin data/train-0001.bin eval/step-0/results.json',
     ':0 step_1/:0 step-1/:0 checkpoints/:0',
     'step-1/__0_0.distcp step-1/.metadata.tmp',
-    'step-1/model.safetensors step-1/trainer_state.json',
+    'base_model/model.safetensors pretrained/pytorch_model.bin init.pt teacher/model-00001-of-00002.safetensors',
+    'tokenized/part-0.parquet tokenized/_SUCCESS:0',
+    'model_1.3b.yaml results_step_0.json',
+    'mlruns/0/a1/params/model_name 4711/stdout',
     'step-1.pt.tmp step-2.pt.part tmp-checkpoint-5/model.safetensors 5.orbax-checkpoint-tmp-0/state',
   ])('starts anew beside %s', async (written) => {
     expect(await answerTo(folders, written)).toBe('none');
@@ -95,8 +103,19 @@ describe('a run without a recognized checkpoint', () => {
   test.each([
     ['step-1/__0_0.distcp step-2/__0_0.distcp:10 step-3/__0_0.distcp step-3/.metadata.tmp', folders],
     [sized(0, 0), files],
+    ['step-1/model.safetensors', folders],
   ])('starts anew with a warning after the failed saves %s', async (written, layout) => {
     expect(await answerTo(layout, written)).toMatch(/^none: The job starts from scratch/);
+  });
+
+  test('starts anew if the first save has ended between two of its parts', async () => {
+    expect(await answerTo({ ...folders, lastFile: 'optimizer/.metadata' }, dcp('step-1/model'))).toMatch(/^none: /);
+  });
+
+  test('does not start anew beside a folder that has the last file of another rule', async () => {
+    const { store, latest } = await start(folders, dcp('checkpoint-8000', 'checkpoint-9000'));
+    await putRule(store, { pattern: '*/checkpoint-{step}/', lastFile: '_SUCCESS' });
+    expect(await latest()).toMatch(/^unclear: checkpoint-9000\/.metadata .* last file _SUCCESS\./);
   });
 
   test('is searched beyond a folder that has too many files', async () => {
@@ -122,6 +141,11 @@ describe('other files beside checkpoints', () => {
     ['step-4.pt final/model.safetensors step-4.json step-4.safetensors eval/step-9/out.pt', files, /^step-4.pt$/],
     ['step-4.pt export/step-5/model.safetensors', files, /^step-4.pt: export/],
     ['step-4.optim.pt step-4.pt step-5.optim.pt', files, /^step-4.pt: step-5.optim/],
+    ['step-4.optim.pt step-4.pt step-6.optim.pt step-5.optim.pt step-5.pt', files, /^step-5.pt: step-6.optim/],
+    [dcp('step-1/ema', 'step-1', 'step-2/ema'), folders, /^step-1\/$/],
+    ['step=40.ckpt epoch=3-val_loss=0.2.ckpt', lightning, /^step=40.ckpt: epoch=3/],
+    ['step=40.ckpt hpc_ckpt_1.ckpt', lightning, /^step=40.ckpt: hpc/],
+    ['step-4.pt results_step_5.json generations_step_5.parquet 4711/stderr', files, /^step-4.pt$/],
   ])('%s', async (written, layout, answer) => {
     expect(await answerTo(layout, written)).toMatch(answer);
   });
@@ -131,6 +155,17 @@ describe('other files beside checkpoints', () => {
     time.wallMs += 3_600_000;
     await write('last.ckpt');
     expect(await latest()).toMatch(/^step=4.ckpt: last.ckpt/);
+  });
+
+  test('Lightning may save its step again with the next epoch, but another seed is another job', async () => {
+    const { write, latest } = await start({ ...files, pattern: '*/epoch={n}-step={step}.ckpt' }, 'epoch=0-step=4.ckpt');
+    for (const name of ['epoch=0-step=4-v1.ckpt', 'epoch=1-step=4.ckpt', 'epoch=1-step=4-v1.ckpt']) {
+      await write(name);
+      expect(await latest()).toContain(`${name} has replaced`);
+    }
+    expect(await answerTo({ ...files, pattern: '*/seed={n}-{step}.ckpt' }, 'seed=0-4.ckpt seed=1-4.ckpt')).toMatch(
+      /^unclear/,
+    );
   });
 
   test('a rollback of Lightning never leads back to the abandoned step', async () => {
@@ -152,6 +187,7 @@ describe('sizes', () => {
     [[full, 674, 674, 674], 1],
     [[full, full, 30_000, 70_000], 2],
     [[674, full, 674], 2],
+    [[60 * full, 5000, 5000], 1],
   ])('after saves of %j bytes, a job goes back to step %i with a warning', async (sizes, step) => {
     expect(await answerTo(files, sized(...sizes))).toMatch(new RegExp(`^step-${step}.pt: .*checkpoint accept step-`));
   });
@@ -176,6 +212,14 @@ describe('sizes', () => {
     expect(await latest()).toMatch(/^step-1/);
     await write(save);
     expect(await latest()).toMatch(answer);
+  });
+
+  test('going back from a smaller save does not look like a rollback at the next restarts', async () => {
+    const { write, latest } = await start(files, `step-100.pt:${full} step-250.pt:20000`);
+    for (const step of [200, 220, 300]) {
+      await write(`step-${step}.pt:20000`);
+      expect(await latest()).toMatch(new RegExp(`^step-${step}.pt`));
+    }
   });
 
   test('a broken step is no rival of a later, lower one, and all answers agree', async () => {

@@ -30,7 +30,7 @@ describeClient('s3fs, PyArrow, s3torchconnector and Lightning', writers, ({ pyth
   test('never make a job resume from a broken or abandoned save', { timeout: 300_000 }, async () => {
     await using api = await startTestS3Api();
     const { store } = api.storage;
-    for (const pattern of ['*/step-{step}.pt', '*/step={step}.ckpt'])
+    for (const pattern of ['*/step-{step}.pt', '*/step={step}.ckpt', '*/epoch={n}-step={step}.ckpt'])
       await store.changeBucket('bucket', { checkpointRules: { put: { pattern } } });
     const endpoint = `http://127.0.0.1:${api.server.address.port}`;
     await output(python, [join(import.meta.dirname, 'interrupted.py')], awsEnvironment({ endpoint, ...testKey }));
@@ -42,5 +42,7 @@ describeClient('s3fs, PyArrow, s3torchconnector and Lightning', writers, ({ pyth
     }
     const url = 's3://bucket/lightning/step=40-v1.ckpt';
     expect(await store.latestCheckpoint('bucket', 'lightning/')).toMatchObject({ checkpoint: { url } });
+    const repeated = { url: 's3://bucket/default/epoch=1-step=2.ckpt' };
+    expect(await store.latestCheckpoint('bucket', 'default/')).toMatchObject({ checkpoint: repeated });
   });
 });

@@ -40,9 +40,17 @@ export function findRival(chosen: Checkpoint, checkpoints: readonly Checkpoint[]
   return checkpoints.findLast((each) => {
     if (each === chosen || each.lastFile === undefined || each.step > chosen.step) return false;
     if (each.step < chosen.step) return each.lastFile.record.modifiedAtMs > (chosen.lastFile?.record.modifiedAtMs ?? 0);
-    const [own, other] = [versionOf(chosen.path), versionOf(each.path)];
-    return each.state === 'complete' && !(own.name === other.name && own.version > other.version);
+    const [own, other] = [attemptOf(chosen), attemptOf(each)];
+    const isRepeated = own.name === other.name && (own.epoch - other.epoch || own.version - other.version) > 0;
+    return each.state === 'complete' && !isRepeated;
   });
+}
+
+/** A resumed job of Lightning may save its step again, with the next version or the next epoch in the name. */
+function attemptOf({ path }: Checkpoint) {
+  const { name, version } = versionOf(path);
+  const epoch = /(?<=epoch=)\d{1,9}(?=[^/]*\.ckpt\/?$)/;
+  return { name: name.replace(epoch, ''), epoch: Number(epoch.exec(name)?.[0] ?? 0), version };
 }
 
 function* aboutOrder(chosen: Checkpoint, { checkpoints, folder, urlOf }: Evidence): Generator<Doubt> {
@@ -138,6 +146,6 @@ function causeOfChange({ path, lastFile, newest, newestOtherFile: other }: Check
   return `${name} was written after its last file`;
 }
 
-function acceptCommand(...words: readonly string[]): string {
+export function acceptCommand(...words: readonly string[]): string {
   return `\`copyset checkpoint accept ${words.map(shellWord).join(' ')}\``;
 }

@@ -13,6 +13,8 @@ export type Doubt = { readonly text: string; readonly forbids?: boolean };
 /** A file such as `last.ckpt` belongs to the same save as a checkpoint if it follows within this time. */
 const sameSaveMs = 10 * 60_000;
 
+const recentSaves = 20;
+
 /** `chosen` is undefined if the job would start from scratch. */
 export function doubtsAbout(chosen: Checkpoint | undefined, evidence: Evidence): Doubt[] {
   const { survey, urlOf } = evidence;
@@ -25,31 +27,40 @@ export function doubtsAbout(chosen: Checkpoint | undefined, evidence: Evidence):
 }
 
 /** Finds folders that seem finished, although they lack the last file of their rule. */
-function aboutLastFiles(chosen: Checkpoint | undefined, { survey, rules, urlOf }: Evidence): Doubt | undefined {
+function aboutLastFiles(chosen: Checkpoint | undefined, { survey, urlOf }: Evidence): Doubt | undefined {
   const folders = [...survey.contents]
     .map(([{ path, step, bytes }, contents]) => ({ path, step, bytes, ...contents }))
     .filter(({ step, hasTemporary }) => step > (chosen?.step ?? -1) && !hasTemporary)
     .sort((left, right) => right.step - left.step);
-  const expected = [...new Set(rules.flatMap(({ lastFile }) => lastFile ?? []))];
-  const ended = folders.filter(({ lastFile }) => lastFile !== undefined);
-  const withWeights = folders.filter(({ weights }) => weights !== undefined);
+  const ended = folders.filter(({ lastFile, expected }) => lastFile !== undefined && !isOtherPart(lastFile, expected));
   const largest = folders.reduce((most, { bytes }) => Math.max(most, bytes), 1);
   const fullSized = folders.filter(({ bytes }) => areAlike([bytes, largest], 0.1));
+  // The Trainer of transformers writes no last file, and often keeps only one checkpoint.
+  const ofTrainer = folders.find(({ hasTrainerState, weights }) => hasTrainerState && weights);
   // Once the rule has worked, one other last file is more likely a part of an interrupted save.
-  const moved = ended.find(({ lastFile = '' }) => expected.includes(baseNameOf(lastFile)));
-  const suspect =
+  const moved = ended.find(
+    ({ lastFile = '', expected }) => expected.includes(baseNameOf(lastFile)) && !survey.innerLastFiles.has(lastFile),
+  );
+  const withState = folders.filter(({ lastFile, weights }) => lastFile ?? weights);
+  const finished =
     chosen === undefined
-      ? (ended[0] ?? firstOf(withWeights, 2) ?? firstOf(fullSized, 3))
+      ? (ended[0] ?? ofTrainer ?? firstOf(withState, 2) ?? firstOf(fullSized, 3))
       : (moved ?? firstOf(ended, 3));
+  const suspect = finished ?? (chosen ? undefined : withState[0]);
   if (suspect === undefined) return undefined;
-  const { path, lastFile, weights, file = '' } = suspect;
+  const { path, lastFile, weights, expected, file = '' } = suspect;
   const text =
     `${urlOf(path + (lastFile ?? weights ?? file))} looks like a part of a finished checkpoint, ` +
     `but its folder lacks the last file ${expected.join(' or ')}. ` +
     'If the save has ended, set the rule again with the --last-file that the job writes last' +
     `${lastFile ? `, such as ${shellWord(lastFile)}` : ''}. ` +
     'If the run is being copied, finish that. Otherwise, delete the incomplete folders';
-  return { text, forbids: true };
+  return finished ? { text, forbids: true } : { text: `The job starts from scratch. ${text}` };
+}
+
+/** A rule that names `optimizer/.metadata` expects `model/.metadata` to come earlier. */
+function isOtherPart(name: string, expected: readonly string[]): boolean {
+  return name.includes('/') && expected.some((each) => each.endsWith(`/${baseNameOf(name)}`));
 }
 
 function firstOf<T>(items: readonly T[], atLeast: number): T | undefined {
@@ -59,7 +70,7 @@ function firstOf<T>(items: readonly T[], atLeast: number): T | undefined {
 function aboutStrays(chosen: Checkpoint | undefined, evidence: Evidence): Doubt | undefined {
   const { survey, folder, urlOf } = evidence;
   const [worst] = [...survey.families.values()]
-    .flatMap((family) => (chosen ? (weigh(family, chosen, folder) ?? []) : { stray: family.highest, forbids: true }))
+    .flatMap((family) => (chosen ? (weigh(family, chosen, evidence) ?? []) : { stray: family.highest, forbids: true }))
     .sort(
       (left, right) =>
         Number(right.forbids) - Number(left.forbids) ||
@@ -77,19 +88,24 @@ function aboutStrays(chosen: Checkpoint | undefined, evidence: Evidence): Doubt 
 }
 
 /** Returns the member of a family that speaks against the chosen checkpoint, if any does. */
-function weigh({ highest, newest, oldestMs }: Family, chosen: Checkpoint, folder: string) {
+function weigh({ highest, newest, oldestMs }: Family, chosen: Checkpoint, { folder, checkpoints }: Evidence) {
   const { atMs } = chosen.newest;
   const isLater = newest.atMs > atMs;
   if (highest.number === undefined || newest.number === undefined)
     return !newest.isCopy && newest.atMs > atMs + sameSaveMs ? { stray: newest, forbids: false } : undefined;
   // Files that are written in turns with the checkpoints accompany them, like an optimizer's state in its own file.
-  const mayReplace = !highest.isCopy && !(isLater && oldestMs < atMs);
+  const isAmid = (each: Checkpoint) => oldestMs < each.newest.atMs && each.newest.atMs < newest.atMs;
+  const takesTurns = isAmid(chosen) || (!isLater && checkpoints.slice(-recentSaves).some(isAmid));
+  const mayReplace = !highest.isCopy && !takesTurns;
   const isSibling = !highest.name.slice(0, highest.number.at).includes('/');
   if (highest.number.step > chosen.step) return { stray: highest, forbids: mayReplace && (isLater || isSibling) };
   if (!isLater || !mayReplace || !isSibling) return undefined;
   const name = chosen.path.slice(folder.length);
   const isSameKind = name.endsWith('/') ? newest.isLastFile : name.split('.').at(-1) === newest.name.split('.').at(-1);
   if (!isSameKind) return undefined;
+  // Lightning also numbers files by their epoch, or by how often Slurm has requeued the job. That is no lower step.
+  const isOtherCount = /step/.test(name) && /(epoch|hpc_ckpt).?$/.test(newest.name.slice(0, newest.number.at));
+  if (isOtherCount) return { stray: newest, forbids: false };
   const isRetry = newest.number.step < chosen.step || /\d[-_.]v\d+[./]/.test(newest.name);
   return { stray: newest, forbids: isRetry };
 }

@@ -13,10 +13,16 @@ const stateWord = /model|weights|params|optim|state|checkpoint|ckpt|snapshot|^(l
 const numberedContainer = /^(?!train|val|test|data|shard|token|vocab)[^/]*\d\.(bin|pkl|npz)$/i;
 const setting = /^(tokenizer|vocab|spiece|config|hparams|args|training_args)/i;
 const log = /tfevents|\.trace\.|\.(log|out|err|txt|csv|tsv|jsonl|wandb|md|html|py|sh|png|jpe?g|gif|svg|pdf|wav|mp4)$/i;
-const text = /\.(json|ya?ml|toml|cfg|ini)$/i;
+const notState = /\.(ya?ml|toml|cfg|ini|parquet|arrow|ipynb)$|\bstd(out|err)$|^mlruns\/(?!.*\/artifacts\/)/i;
+const text = /\.json$/i;
 const temporary = /[._-](tmp|temp|partial|incomplete)([./_-]|$)|\.part$|^te?mp[_-]|(^|\/)\.(lr_find|scale_batch)/i;
 const output = /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z])/i;
 const input = /^(data|datasets?|cache|code)\//i;
+/** Without a step, these are the weights with which a run begins. */
+const initial =
+  /^(base|pretrained|init|initial|teacher|ref|reference)([-_](model|weights))?[./](?!.*(last|latest|best|final))/i;
+/** These are weights even in a folder whose name suggests data or results. */
+const shard = /\.distcp$|\/(pytorch_|adapter_)?model(-\d+-of-\d+)?\.(safetensors|bin|pt)$/;
 /** The name of a checkpoint may have a metric such as `eval_loss=0.3`, which does not make it an output. */
 const scored = /\.ckpt(\/|$)|(eval|samples)[\w/]*[-_=]\d+\.\d/i;
 const copy = /(?<![a-z])(best|final|exports?|exported|merged|converted|consolidated|ema|hf)(?![a-z])/i;
@@ -58,14 +64,18 @@ export function isWeights(name: string): boolean {
 
 /** `prefixes` are the texts with which the run's rules expect a name to begin. */
 export function guessState(name: string, isLastFile: boolean, prefixes: readonly string[]): Guess | undefined {
-  if ((!isLastFile && log.test(name)) || isTemporary(name)) return undefined;
-  if ((input.test(name) || output.test(name)) && (text.test(name) || !scored.test(name))) return undefined;
+  if ((!isLastFile && (log.test(name) || notState.test(name))) || isTemporary(name)) return undefined;
   const number = numberIn(name, prefixes);
+  if ((input.test(name) || output.test(name)) && (text.test(name) || !scored.test(name)))
+    return shard.test(name) && (number || !input.test(name)) ? { number, isLastFile, isCopy: true } : undefined;
+  // Spark ends each data set with `_SUCCESS`.
+  if (number === undefined && (initial.test(name) || /^\D*_SUCCESS$/.test(name))) return undefined;
   const guess = { number, isLastFile, isCopy: copy.test(name) };
   if (isLastFile || isWeights(name) || numberedContainer.test(name)) return guess;
   if (number === undefined || setting.test(baseNameOf(name))) return undefined;
   const isSibling = !name.slice(0, number.at).includes('/');
-  if (text.test(name)) return isSibling && number.at > 0 ? guess : undefined;
+  if (text.test(name))
+    return isSibling && (stateWord.test(name) || /^(step|iter|epoch)/i.test(name)) ? guess : undefined;
   return isSibling || (/step|checkpoint|ckpt/i.test(name) && !/^(logs?|wandb|tensorboard|tb)\//.test(name))
     ? guess
     : undefined;

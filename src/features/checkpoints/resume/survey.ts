@@ -21,11 +21,22 @@ export type Stray = Guess & { readonly name: string; readonly atMs: number };
 export type Family = { highest: Stray; newest: Stray; oldestMs: number };
 
 /** What an incomplete checkpoint contains. The names are relative to its folder. */
-type Contents = { file?: string; lastFile?: string; weights?: string; hasTemporary?: boolean };
+type Contents = {
+  /** The last files of the rules that match it. */
+  readonly expected: readonly string[];
+
+  file?: string;
+  lastFile?: string;
+  weights?: string;
+  hasTemporary?: boolean;
+  hasTrainerState?: boolean;
+};
 
 export type Survey = {
   readonly families: Map<string, Family>;
   readonly contents: Map<Checkpoint, Contents>;
+  /** The last files of the parts of finished checkpoints, such as `ema/.metadata`. */
+  readonly innerLastFiles: Set<string>;
   /** The search has left out some files after this key. */
   gapAfter?: string;
 };
@@ -46,7 +57,7 @@ type Options = CallOptions & { readonly clock: Clock; readonly keysPerPage?: num
 
 export async function surveyRun(kv: Kv, bucket: BucketRecord, run: SurveyedRun, options: Options): Promise<Survey> {
   const { clock, signal, keysPerPage: limit = 1000 } = options;
-  const survey: Survey = { families: new Map(), contents: new Map() };
+  const survey: Survey = { families: new Map(), contents: new Map(), innerLastFiles: new Set() };
   const steps = new Steps(clock);
   const byPath = new Map(run.checkpoints.map((checkpoint) => [checkpoint.path, checkpoint]));
   const childOf = (key: string) => key.slice(0, key.indexOf('/', run.folder.length) + 1 || undefined);
@@ -76,27 +87,37 @@ export async function surveyRun(kv: Kv, bucket: BucketRecord, run: SurveyedRun, 
   return { gapAfter: after, ...survey };
 }
 
-function collector({ families, contents }: Survey, { folder, rules }: SurveyedRun) {
+function collector({ families, contents, innerLastFiles }: Survey, { folder, rules }: SurveyedRun) {
   const lastFiles = new Set(rules.flatMap(({ lastFile }) => (lastFile === undefined ? [] : baseNameOf(lastFile))));
   const prefixes = rules.map((rule) => patternOf(rule).namePrefix);
   return ({ key, bytes, modifiedAtMs: atMs }: ListedVersion, checkpoint: Checkpoint | undefined): void => {
-    if (checkpoint?.lastFile !== undefined || isFolderMarker({ key, bytes })) return;
+    if (isFolderMarker({ key, bytes })) return;
     const name = key.slice((checkpoint?.path ?? folder).length);
     const isLastFile = isKnownLastFile(name) || lastFiles.has(baseNameOf(name));
+    if (checkpoint?.lastFile !== undefined) {
+      if (isLastFile && innerLastFiles.size < maxFamilies) innerLastFiles.add(name);
+      return;
+    }
     if (checkpoint !== undefined) {
+      const found = getOrCreate(
+        contents,
+        checkpoint,
+        (): Contents => ({ expected: rulesFor(rules, key).flatMap(({ lastFile }) => lastFile ?? []) }),
+      );
       // A save may have ended since the run was judged.
-      if (name === '' || rules.some(({ lastFile }) => lastFile === name)) return;
-      const found = getOrCreate(contents, checkpoint, (): Contents => ({}));
-      if (isTemporary(name)) found.hasTemporary = true;
+      if (name === '' || found.expected.includes(name)) return;
+      found.file = name;
+      if (checkpoint.expectsLastFile) return;
+      if (name === 'trainer_state.json') found.hasTrainerState = true;
+      else if (isTemporary(name)) found.hasTemporary = true;
       else if (isLastFile) found.lastFile = name;
       // These shards show that `.metadata` is the right last file.
       else if (isWeights(name) && !(name.endsWith('.distcp') && lastFiles.has('.metadata'))) found.weights = name;
-      found.file = name;
       return;
     }
     const guess = bytes > 0 || isLastFile ? guessState(name, isLastFile, prefixes) : undefined;
     // A checkpoint may also have appeared since then.
-    if (guess === undefined || isMatched(rules, key)) return;
+    if (guess === undefined || rulesFor(rules, key).length > 0) return;
     const stray = { ...guess, name, atMs };
     const shape = families.size < maxFamilies ? name.replaceAll(/\d+/g, '0') : '';
     const family = getOrCreate(families, shape, () => ({ highest: stray, newest: stray, oldestMs: atMs }));
@@ -106,7 +127,7 @@ function collector({ families, contents }: Survey, { folder, rules }: SurveyedRu
   };
 }
 
-function isMatched(rules: readonly CheckpointRule[], key: string): boolean {
+function rulesFor(rules: readonly CheckpointRule[], key: string): CheckpointRule[] {
   const segments = key.split('/');
-  return rules.some((rule) => matchKey(patternOf(rule), key, segments) !== undefined);
+  return rules.filter((rule) => matchKey(patternOf(rule), key, segments) !== undefined);
 }
