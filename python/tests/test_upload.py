@@ -98,6 +98,13 @@ def test_a_job_that_waits_for_a_smaller_save_goes_on(run, tmp_path):
         copyset.wait(upload(3, 674), timeout=0.5)
 
 
+def test_the_wrong_folder_does_not_replace_a_checkpoint(run, tmp_path, stored):
+    url = copyset.upload(save(tmp_path / "save", {"model": b"weights"}), f"{run}checkpoint-1/")
+    with pytest.raises(ValueError, match="half"):
+        copyset.upload(save(tmp_path / "logs", {"log": b"1"}), url)
+    assert stored() == {"model": b"weights", "_SUCCESS": b""}
+
+
 def test_it_needs_files_and_the_url_of_a_checkpoint(run, tmp_path, stored):
     with pytest.raises(ValueError, match="no files"):
         copyset.upload(tmp_path, f"{run}checkpoint-1/")

@@ -57,7 +57,8 @@ def upload(
     with ExitStack() as stack:
         connection = group.each(lambda: stack.enter_context(connect(endpoint_url, profile, timeout)))
         bucket = stack.enter_context(closing(Bucket(connection, name, timeout)))
-        last_files = group.one(lambda: patiently(lambda: progress_of(connection, name, prefix), timeout)["lastFiles"])
+        progress = group.one(lambda: patiently(lambda: progress_of(connection, name, prefix), timeout))
+        last_files, old = progress["lastFiles"], progress.get("checkpoint")
         if len(last_files) != 1:
             raise ConfigurationError(f"the rules for {url} name different last files; remove one of them")
         last_key = prefix + last_files[0]
@@ -67,6 +68,9 @@ def upload(
             raise ValueError(f"{folder} lacks {last_files[0]}, the last file of the rule; has the save finished?")
         if is_marker and not shards:
             raise ValueError(f"{folder} has no files to upload")
+        size = sum(found[rank][key].size for key, rank in senders.items())
+        if old and old["state"] == "complete" and 2 * size < old["bytes"]:
+            raise ValueError(f"{folder} has under half the bytes of {url}; to replace that checkpoint, delete it first")
 
         def send_shards() -> None:
             # This lets the store tell an interrupted upload from a finished folder under a wrong rule.
