@@ -3,7 +3,7 @@
  * job takes a last file for a whole checkpoint. So:
  *
  * 1. Other files are copied first, in parallel.
- * 2. The target loses its old last file before a shard is written, if the source has one to replace it.
+ * 2. With `remove`, the target loses its old last file before a shard is written, if the source has one to replace it.
  * 3. Last files follow when their run has been copied, one at a time and by ascending step. A checkpoint that is one
  *    object is its own last file. An unchanged one is written again if it is older than a file that it must follow.
  * 4. No last file is written after one of its shards has failed or was left out.
@@ -38,7 +38,7 @@ export type CopyTurn = {
    * step or a shard since that date. That is a rollback or an overwrite, which must stay visible.
    */
   readonly mustRewrite: (targetAtMs: number) => boolean;
-  /** Must be awaited before the target is changed. If it rejects, report the file as failed with that error. */
+  /** Must be awaited before a last file or a replacement. If it rejects, the file has failed with that error. */
   readonly beforeWrite: () => Promise<void>;
 };
 

@@ -43,10 +43,9 @@ function guessRole(key: string, segments: readonly string[]): FileRole {
   const [name = '', parent = '', grandparent = ''] = segments.toReversed();
   const folders = segments.slice(0, -1);
   const pathOf = (depth: number) => key.slice(0, key.length - segments.slice(depth).join('/').length);
-  const yearAt = folders.findIndex((folder) => /^(19|20)\d\d$/.test(folder));
   const checkpoints = folders.flatMap((folder, at) => {
     if (at < folders.length - maxGuessedFolders) return [];
-    const step = isBareStep(folder, { followsYear: yearAt >= 0 && yearAt < at }) ? Number(folder) : namedStep(folder);
+    const step = namedStep(folder);
     return step === undefined ? [] : { path: pathOf(at + 1), step };
   });
   const isInStep = namedStep(parent) !== undefined;
@@ -60,15 +59,11 @@ function guessRole(key: string, segments: readonly string[]): FileRole {
   return { checkpoints: [...checkpoints, { path: key, step }], last: { of: key, rank: 0 } };
 }
 
+/** A mere number is no step, because years, builds and the samples of data sets are named like that. */
 function namedStep(name: string): number | undefined {
-  const match = /step[-_=]?(\d+)/i.exec(name) ?? /(?:checkpoint|ckpt|iter|epoch)[-_=]?(\d+)/i.exec(name);
+  const match =
+    /(?<!time)step[-_=]?(\d+)/i.exec(name) ?? /(?:checkpoint|ckpt|(?<![a-z])iter|epoch)[-_=]?(\d+)/i.exec(name);
   return match === null ? undefined : Number(match[1]);
-}
-
-/** Orbax names a checkpoint by its step alone. Dates such as `20260131` and `2026/01/31` are partitions of a table. */
-function isBareStep(name: string, { followsYear }: { readonly followsYear: boolean }): boolean {
-  if (!/^0*\d{1,7}$/.test(name)) return false;
-  return name.length > 2 || !followsYear;
 }
 
 /** Deeper files come first. */

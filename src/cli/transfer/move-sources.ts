@@ -28,10 +28,15 @@ export async function deleteMovedObject(client: S3Client, path: S3Path, etag: st
  * Whether reading the object yields this content. A stored checksum would not show that its data has been lost. `mv`
  * asks this about the shards that an interrupted move has left, because writing them again would change the checkpoint.
  */
-export async function readsAs(client: S3Client, path: S3Path, content: AsyncIterable<Uint8Array>): Promise<boolean> {
+export async function readsAs(
+  client: S3Client,
+  path: S3Path & { readonly etag: string },
+  content: AsyncIterable<Uint8Array>,
+): Promise<boolean> {
   const expected = await checksumOf('sha256', content);
   try {
-    return isSameChecksum(expected, await checksumOf('sha256', (await client.get(path)).chunks));
+    const { chunks } = await client.get(path, { ifMatch: path.etag });
+    return isSameChecksum(expected, await checksumOf('sha256', chunks));
   } catch (error) {
     throwIfBug(error);
     return false;

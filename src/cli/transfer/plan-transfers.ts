@@ -2,6 +2,7 @@
 
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../clients/s3/client.ts';
 import { hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
@@ -73,10 +74,12 @@ async function* uploads(
         recursive ? movedFiles.delete({ path, version, isOrdered }) : deleteMovedFile(path, version),
       );
     const isMoved = async () => {
-      if ((await infoOf(target, context))?.bytes !== bytes) return false;
+      const stored = await infoAtHome(target, context);
+      if (stored?.bytes !== bytes) return false;
       await checkMove(plan, { file: path, object: target, isUpload: true }, context);
       await using source = await openSource(path);
-      if (!(await readsAs(context.client, target, source.body(0, source.bytes).open()))) return false;
+      if (!(await readsAs(context.client, { ...target, etag: stored.etag }, source.body(0, source.bytes).open())))
+        return false;
       await remove(source.version);
       return true;
     };
@@ -184,9 +187,14 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     const remove = (etag: string) =>
       deleteSource(plan, nameIn(from, fromKey), () => deleteMovedObject(context.client, source, etag));
     const isMoved = async () => {
-      if ((await infoOf(target, context))?.bytes !== bytes) return false;
-      const { info, chunks } = await client.get(source);
-      if (!(await readsAs(client, target, chunks))) return false;
+      const stored = await infoAtHome(target, context);
+      if (stored?.bytes !== bytes) return false;
+      const info = await client.head(source);
+      if (!isDeepStrictEqual(info.headers, stored.headers)) return false;
+      if (info.tagCount > 0 && !isDeepStrictEqual(await client.getTags(source), await client.getTags(target)))
+        return false;
+      const { chunks } = await client.get(source, { ifMatch: info.etag });
+      if (!(await readsAs(client, { ...target, etag: stored.etag }, chunks))) return false;
       await remove(info.etag);
       return true;
     };
@@ -288,6 +296,11 @@ async function isCopied(from: S3Path, to: S3Path, context: TransferContext): Pro
   if (target === undefined || source?.bytes !== target.bytes) return false;
   const isStrong = source.checksum?.kind.startsWith('crc') === false;
   return source.etag === target.etag || (isStrong && isSameChecksum(source.checksum, target.checksum));
+}
+
+/** A replica may still have an object that the home has replaced or deleted. */
+function infoAtHome(object: S3Path, { client }: TransferContext): Promise<S3ObjectInfo | undefined> {
+  return client.head(object, { atHome: true }).catch(unlessMissingOrDenied);
 }
 
 /** Returns the metadata for a comparison, or undefined if the object is missing or the access key may not read it. */

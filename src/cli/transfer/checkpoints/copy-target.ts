@@ -1,6 +1,4 @@
 /** What the order of checkpoints needs from the target of a copy, apart from the transfers themselves. */
-import { lstat, unlink } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
 import { type FileRole, parentFolder } from '../../../base/checkpoints/file-roles.ts';
@@ -11,13 +9,10 @@ import type { S3Client, S3ListQuery, S3Path } from '../../../clients/s3/client.t
 import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
 import type { Outcome, Transfer } from '../../../clients/transfer/transfer.ts';
 import { prefixBelow } from '../../s3-location.ts';
-import { syncDirectory } from '../target-directory.ts';
 
 type CopyTarget = {
   /** The date of an unchanged file. It is undefined if the target's dates do not show the order of writes. */
   dateOf(transfer: Transfer, turn: CopyTurn): Promise<number | undefined>;
-  canRemove(lastFile: Transfer): Promise<boolean>;
-  remove(lastFile: Transfer): Promise<void>;
   /** Gives an unchanged file a new date. Resolves with undefined if it must be sent again for that. */
   renew(lastFile: Transfer): Promise<Outcome | undefined>;
   noteWrite(turn: CopyTurn): void;
@@ -27,8 +22,6 @@ type CopyTarget = {
 
 export const directoryTarget: CopyTarget = {
   dateOf: async () => undefined,
-  canRemove: async ({ to }) => (await lstat(to).catch(() => undefined))?.isDirectory() === false,
-  remove: ({ to }) => unlink(to).then(() => syncDirectory(dirname(to))),
   renew: async () => undefined,
   noteWrite: () => undefined,
   conflicts: () => [],
@@ -63,22 +56,14 @@ export class BucketTarget implements CopyTarget {
     return (await dates).get(key) ?? 0;
   }
 
-  /** A tag may protect the checkpoint. If its last file stays, the store calls it `changed` until that is renewed. */
-  async canRemove(lastFile: Transfer): Promise<boolean> {
-    const tags = await this.#client.getTags(this.#pathOf(lastFile)).catch(unlessRefused);
-    return tags !== undefined && Object.keys(tags).length === 0;
-  }
-
-  async remove(lastFile: Transfer): Promise<void> {
-    await this.#client.delete(this.#pathOf(lastFile)).catch(unlessDenied);
-  }
-
-  /** A copy onto itself keeps the tags, and sends no data. */
+  /** A copy onto itself keeps the tags and protections, and sends no data. */
   async renew(lastFile: Transfer): Promise<Outcome | undefined> {
     const path = this.#pathOf(lastFile);
     try {
-      const { bytes, etag, headers } = await this.#client.head(path);
-      return { bytes, resumedBytes: bytes, etag: await this.#client.copy({ ...path, etag }, path, { headers }) };
+      const rewrite = await this.#client.prepareRewrite(path);
+      await rewrite.write(rewrite.metadata);
+      const { bytes, etag } = await this.#client.head(path);
+      return { bytes, resumedBytes: bytes, etag };
     } catch (error) {
       // A key is denied the copy if it may not keep the tags, which an upload would remove.
       if (isDenied(error)) throw error;

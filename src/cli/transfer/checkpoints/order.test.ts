@@ -123,7 +123,7 @@ test('last files follow a replaced shard, also after an interruption, and keep t
   await box.writeFiles({ 'from/step-900/a': 'new', 'from/step-1000/a': 'new' });
   deny('PUT', 'step-900/.metadata');
   await run('sync ./from s3:run');
-  expect(await box.objects()).not.toHaveProperty(['run/step-900/.metadata']);
+  expect((await states())[1]).toBe('changed');
   box.proxy.next(1, 'deny', ({ method, target }) => method === 'PUT' && target.includes('step-1100'));
   await run('sync ./from s3:run');
   expect((await succeed('sync ./from s3:run')).last).toMatchObject({ objects: 1 });
@@ -141,12 +141,11 @@ test('a key that cannot see tags does not remove them', async () => {
 });
 
 test('a last file stays if the source cannot replace it', async () => {
-  await box.allowOnly('ListBucket', '*');
-  await box.putObjects({ ...filesOf('run'), 'from/step-800/a': 'new', 'from/step-900/a': 'new' });
-  await box.putObjects({ 'from/step-900/.metadata': 'new' });
+  await box.writeFiles(filesOf('run'));
+  await box.putObjects({ 'from/step-800/a': 'new', 'from/step-900/a': 'new', 'from/step-900/.metadata': 'new' });
   box.proxy.decide = ({ target }) => (target.endsWith('from/step-900/.metadata') ? 'deny' : undefined);
-  await run('sync s3:from s3:run');
-  expect(await box.objects()).toMatchObject({ ...filesOf('run'), 'run/step-800/a': 'new' });
+  await run('sync s3:from ./run');
+  expect(await box.files()).toMatchObject({ ...filesOf('run'), 'run/step-800/a': 'new' });
 });
 
 test('a checkpoint stays incomplete if a shard is excluded, or appears during the copy', async () => {

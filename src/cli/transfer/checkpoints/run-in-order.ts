@@ -1,4 +1,6 @@
 /** Runs the transfers of `cp -r`, `sync` and `mv -r` in the order of base/checkpoints/copy-order.ts. */
+import { lstat, unlink } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../../base/checkpoints/copy-order.ts';
 import { fileRoles } from '../../../base/checkpoints/file-roles.ts';
@@ -8,6 +10,7 @@ import type { S3Client } from '../../../clients/s3/client.ts';
 import type { Transfer } from '../../../clients/transfer/transfer.ts';
 import { type Location, prefixBelow } from '../../s3-location.ts';
 import type { NameFilter } from '../name-filter.ts';
+import { syncDirectory } from '../target-directory.ts';
 import type { TransferProgress } from '../transfer-progress.ts';
 import { BucketTarget, directoryTarget } from './copy-target.ts';
 import type { MovedCheckpoints } from './moved-checkpoints.ts';
@@ -34,7 +37,12 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
   const roleOf = fileRoles(layouts);
   const target = to.kind === 'remote' && client ? new BucketTarget(client, to, roleOf) : directoryTarget;
   const doubts = to.kind === 'remote' ? await source.doubts?.() : undefined;
-  const checks = new SourceChecks({ ...how, prefix, roleOf, doubts });
+  // A download of some files misleads no store, and leaves the source whole.
+  const force = how.force || (to.kind === 'local' && moved === undefined);
+  // A bucket keeps its old last file, because dates show a change there. Without that file, a job may start anew.
+  const replacesFile = async (transfer: Transfer) =>
+    to.kind === 'local' && (await lstat(transfer.to).catch(() => undefined))?.isDirectory() === false;
+  const checks = new SourceChecks({ ...how, force, prefix, roleOf, doubts });
   // The check of a download reserves its file, so it must run only once.
   const check = memoize(async (transfer: Transfer) => await transfer.check?.());
   const copy = async (transfer: Transfer, turn: CopyTurn): Promise<CopyResult> => {
@@ -51,7 +59,7 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
     };
     const run = async () => {
       await checks.beforeWrite(name, turn);
-      await turn.beforeWrite();
+      if (turn.isLastFile || (turn.hasLastFile && (await replacesFile(transfer)))) await turn.beforeWrite();
       const renewed = isSame ? await target.renew(transfer) : undefined;
       if (renewed !== undefined) progress.advance(renewed.bytes);
       const outcome = renewed ?? (await transfer.run());
@@ -71,11 +79,12 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
     },
     copy,
     remove: async (lastFile) => {
-      if (!(await target.canRemove(lastFile))) return;
+      if (!(await replacesFile(lastFile))) return;
       // If the source is unreadable, the target has the only copy.
       await check(lastFile);
       await source.read?.(lastFile.name ?? '');
-      await target.remove(lastFile);
+      await unlink(lastFile.to);
+      await syncDirectory(dirname(lastFile.to));
     },
     onDoubt: to.kind === 'remote' ? (text) => progress.note(text) : undefined,
   });

@@ -1,6 +1,5 @@
 /** Keeps a copy from making a complete checkpoint out of a source that is not one. */
 
-import { createReadStream } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
 import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
@@ -39,7 +38,6 @@ export async function openCopySource({ from, to, move }: Ends, client: S3Client)
       async *list(folder) {
         for await (const file of localFiles(join(from.path, folder), walk)) yield { ...file, name: folder + file.name };
       },
-      read: (name) => checksumOf('sha256', createReadStream(join(from.path, name))),
     };
   }
   const { bucket } = from;
@@ -117,8 +115,8 @@ export class SourceChecks {
       if (path.endsWith('/')) this.#listed.set(path, (this.#listed.get(path) ?? 0n) + summandOf(file));
   }
 
-  async beforeWrite(name: string, { checkpoint, isLastFile }: CopyTurn): Promise<void> {
-    if (checkpoint === undefined) return;
+  async beforeWrite(name: string, { checkpoint, isLastFile, hasLastFile }: CopyTurn): Promise<void> {
+    if (checkpoint === undefined || !hasLastFile) return;
     const { source, filter, force, prefix, roleOf, doubts } = this.#how;
     const folder = checkpoint.slice(prefix.length);
     const doubt = doubts?.get(folder);
