@@ -32,9 +32,9 @@ class Checkpoint:
 def latest(run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None) -> str | None:
     """Returns the URL of the highest complete step in this site. `run` is the folder that has the checkpoints.
 
-    The result is None only if the job may start from scratch. Raises `CannotResume` if the run has checkpoints but
-    none can be chosen, `Refused` if no rule matches, and `Unavailable` if the store has been so for `timeout` seconds.
-    Emits a `ResumeWarning` for everything in the run that speaks against the result.
+    The result is None if the store finds nothing that looks like a finished save. Raises `CannotResume` if the run
+    seems to have checkpoints but none can be chosen, `Refused` if no rule matches, and `Unavailable` after `timeout`
+    seconds without an answer. Emits a `ResumeWarning` for each reason to doubt the result.
     """
     bucket, folder = parse_folder(run)
     query = {"copyset-checkpoints": "", "prefix": folder, "view": "latest"}

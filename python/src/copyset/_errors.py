@@ -28,7 +28,7 @@ class CannotResume(Error):
 
 
 class ResumeWarning(UserWarning):
-    """Something in the run speaks against the answer of `latest` or `wait`, such as a higher step that was skipped."""
+    """There is a reason to doubt the answer of `latest` or `wait`, such as a higher step that was skipped."""
 
 
 class Timeout(Error, TimeoutError):

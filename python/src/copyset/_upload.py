@@ -1,4 +1,4 @@
-"""Uploads a local folder as a checkpoint, which has no last file while its other files do not belong together."""
+"""Uploads a local folder as a checkpoint. Its last file is absent until all other files are in place."""
 
 import os
 import re
@@ -34,7 +34,7 @@ def upload(
 ) -> str:
     """Replaces the checkpoint at `url` with the files below `folder`, and returns its URL with a final slash.
 
-    The rule's last file is written last. The folder must have it, unless it is a mere marker such as `_SUCCESS`.
+    The rule's last file is written last. The folder must have it, unless it is only a marker such as `_SUCCESS`.
     Each request is repeated while the store is unavailable, for up to `timeout` seconds.
 
     In a job of several processes, all call this function with `gather`, such as `accelerate.utils.gather_object`. It

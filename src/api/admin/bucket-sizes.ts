@@ -1,6 +1,6 @@
 /**
  * The sizes of buckets. Only a bucket with a quota has a counter, because a counter makes all its writes contend. A
- * small bucket is counted when somebody asks. A large one is counted in the background, and callers get the last
+ * small bucket is counted on request. A large one is counted in the background, and callers get the last
  * result. Nothing is counted while nobody asks.
  */
 

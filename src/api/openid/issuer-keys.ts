@@ -71,7 +71,7 @@ export class IssuerKeys {
   async #json(url: string): Promise<unknown> {
     const response = await this.#fetch(url, { headers: { accept: 'application/json, application/jwk-set+json' } });
     if (response.status !== 200) throw unusable(`${url} has answered with status ${response.status}`);
-    // The parser's message would quote the answer to whoever has sent the token.
+    // The parser's message would quote the answer to the sender of the token.
     return response.json().catch(() => Promise.reject(unusable(`${url} has not answered with JSON`)));
   }
 

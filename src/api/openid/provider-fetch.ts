@@ -23,7 +23,7 @@ export function providerFetch(ca: string | undefined, clock: Clock): ProviderFet
   return async (url, { method = 'GET', headers = {}, body } = {}) => {
     const { protocol, hostname } = new URL(url);
     if (protocol !== 'https:' && !isLoopback(hostname)) throw unusable(`${url} does not use TLS`);
-    // Requests are rare, so no connection is kept open that somebody would have to close.
+    // Requests are rare, so no connection is kept open, and none has to be closed later.
     const dispatcher = new Agent({ maxResponseSize, connect: ca === undefined ? {} : { ca } });
     try {
       using limit = deadline(clock, timeoutMs, 'the request');

@@ -391,7 +391,8 @@ class Rights {
       const { bucket, key } = permission.resource ?? this.#defaults.resource;
       const lists = (prefix: string | undefined) =>
         this.may({ action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': prefix } });
-      // s3fs asks whether its folder is a file. The right to list that name would also show the folder `NAME-2/`.
+      // s3fs asks whether its folder `NAME` is a file. Listing `NAME/` must be enough for that, because the right to
+      // list `NAME` would also reveal `NAME-2/`.
       return lists(key) || (lists(`${key}/`) && this.may(permission));
     });
   }

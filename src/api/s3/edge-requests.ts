@@ -102,7 +102,7 @@ export function checkFromEdge({ method, target, domains }: ForwardedRequest, own
 }
 
 /**
- * Runs at the upstream. Whoever has stolen an edge can send requests without a signature or with the edge's key. Those
+ * Runs at the upstream. A stolen edge can send requests without a signature or with the edge's key. Those
  * may only read the edge's buckets, whatever a bucket policy or an ACL allows. Returns whether the request is one.
  */
 export function limitToEdge(head: RequestHead, target: Target, identity: Identity): boolean {

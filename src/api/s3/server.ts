@@ -26,7 +26,7 @@ import { S3Api, type S3ApiOptions } from './s3-api.ts';
 export type S3Options = Omit<S3ApiOptions, 'limits'> & {
   readonly random: Random;
   readonly log: S3Log;
-  /** Records changes. Whoever gets the records of `log` passes them to `noteRequest`, which records the rest. */
+  /** Records changes. The caller must pass the records of `log` to `noteRequest`, which records the rest. */
   readonly audit?: HttpServerOptions['audit'];
   /** The address to listen on, or a list of connections to serve instead of listening. */
   readonly listen: HttpServerOptions['listen'];

@@ -33,10 +33,10 @@ export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly
  */
 export type CheckpointState = 'complete' | 'incomplete' | 'changed' | 'undersized';
 
-/** This metadata of a last file has the checkpoint's size in bytes, if a person has accepted that size. */
+/** This metadata field of a last file holds the checkpoint's size in bytes, if a person has accepted that size. */
 export const acceptedBytesName = 'copyset-accepted-bytes';
 
-/** This metadata of a shard names the last file that its writer is going to store. */
+/** This metadata field of a shard names the last file that its writer is going to store. */
 export const lastFileName = 'copyset-last-file';
 
 /** Why a checkpoint is not due, with a text for people. */
@@ -99,7 +99,7 @@ export type CheckpointPage = {
   readonly layouts?: readonly CheckpointLayout[];
 };
 
-/** `warnings` has a few texts for people about what speaks against the answer. A client must show them. */
+/** `warnings` are the reasons to doubt the answer, written for people. A client must show them. */
 export type LatestCheckpoint =
   | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo; readonly warnings: readonly string[] }
   /** The bucket's home has nothing that looks like a finished save, so a job may start from scratch. */
@@ -121,7 +121,7 @@ export type CheckpointProgress = {
   readonly absentSite?: string | undefined;
   /** Whether the checkpoint is complete, and durable in the required sites. */
   readonly isSafe: boolean;
-  /** An undersized checkpoint has this text if it may well be whole. `wait` then shows it instead of failing. */
+  /** Set if the checkpoint is undersized, but may still be whole. `wait` then shows it instead of failing. */
   readonly warning?: string | undefined;
 };
 

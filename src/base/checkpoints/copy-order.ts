@@ -1,6 +1,6 @@
 /**
- * The order in which every kind of copy writes checkpoints. The store judges them by the order of their writes, and a
- * job takes a last file for a whole checkpoint. So:
+ * The order in which a copy writes checkpoints. The store judges them by the order of their writes, and a
+ * job that finds a last file assumes that the checkpoint is whole. So:
  *
  * 1. Other files are copied first, in parallel.
  * 2. With `remove`, the target loses its old last file before a shard is written, if the source has one to replace it.
@@ -19,7 +19,7 @@ import { type FileRole, fileRoles } from './file-roles.ts';
 export type CopiedFile = {
   /** The whole key in the target bucket, or the path of a target file. */
   readonly key: string;
-  /** When the source was written. It orders equal steps, and reveals doubts. */
+  /** When the source was written. It orders equal steps, and reveals overwrites and rollbacks. */
   readonly modifiedAtMs?: number | undefined;
   /** Whether the copy gets the date of its source, so that the order of the steps does not depend on the writes. */
   readonly keepsDate?: boolean;
@@ -50,17 +50,17 @@ export type OrderedCopy<T> = CallOptions & {
   readonly layouts: readonly CheckpointLayout[];
   readonly atOnce: number;
   readonly describe: (item: T) => CopiedFile;
-  /** Is called once for each item, and reports its own failure. A rejection ends the whole copy. */
+  /** Called once for each item. It reports its own failure. A rejection ends the whole copy. */
   readonly copy: (item: T, turn: CopyTurn) => Promise<CopyResult>;
   /** Removes this last file from the target, if it is there and `copy` would be allowed to replace it. */
   readonly remove?: ((lastFile: T) => Promise<void>) | undefined;
-  /** Is told, a few times at most, that the source's dates suggest an overwrite or a rollback which the copy hides. */
+  /** Called, a few times at most, if the source's dates suggest an overwrite or a rollback which the copy hides. */
   readonly onDoubt?: ((text: string) => void) | undefined;
 };
 
 /** The store does not judge a larger run. It is probably a data set, and is copied in parallel. */
 const maxCheckpoints = 20_000;
-/** How far the listing is read ahead to find a last file. Beyond that, shards are replaced below the old one. */
+/** How far the listing is read ahead to find a last file. Beyond that, the old one stays while shards change. */
 const maxReadAhead = 20_000;
 const maxDoubts = 10;
 /** Files that were written at almost the same time come from a copy rather than from training. */
@@ -215,7 +215,7 @@ class Schedule<T> {
   async #copy(file: File<T>, last?: LastTurn<T>): Promise<void> {
     if (this.#hasEnded) return;
     throwIfAborted(this.#how.signal);
-    // A folder marker is no part of a checkpoint.
+    // A folder marker is not part of a checkpoint.
     const folders = file.key.endsWith('/') ? [] : file.folders;
     const beforeWrite = async () => {
       if (last?.folder.missing !== undefined) throw heldBack(last.folder.missing);

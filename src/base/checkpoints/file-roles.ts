@@ -1,6 +1,6 @@
 /**
  * Says which files of a copy are last files. A team may copy its runs first and add a rule afterwards, so well-known
- * names count where no rule matches. A wrong guess only changes the order of writes.
+ * names count where no rule matches. A wrong guess delays a file, or holds it back after a failure in its folder.
  */
 import type { CheckpointLayout } from './contract.ts';
 import { matchKey, type PatternMatch, parsePattern } from './pattern.ts';
@@ -50,7 +50,7 @@ function guessRole(key: string, segments: readonly string[]): FileRole {
   });
   const isInStep = namedStep(parent) !== undefined;
   if (lastNames.includes(name)) {
-    // A name such as `day=3` is a partition of a table, and no part of a checkpoint such as `model`.
+    // A name such as `day=3` is a partition of a table, whereas `model` is a part of a checkpoint.
     const isNested = !isInStep && !parent.includes('=') && namedStep(grandparent) !== undefined;
     return { checkpoints, last: { of: pathOf(folders.length - (isNested ? 1 : 0)), rank: rankOf(segments) } };
   }
@@ -59,7 +59,7 @@ function guessRole(key: string, segments: readonly string[]): FileRole {
   return { checkpoints: [...checkpoints, { path: key, step }], last: { of: key, rank: 0 } };
 }
 
-/** A mere number is no step, because years, builds and the samples of data sets are named like that. */
+/** A bare number is not a step, because years, builds and the samples of data sets are named like that. */
 function namedStep(name: string): number | undefined {
   const match =
     /(?<!time)step[-_=]?(\d+)/i.exec(name) ?? /(?:checkpoint|ckpt|(?<![a-z])iter|epoch)[-_=]?(\d+)/i.exec(name);

@@ -1,5 +1,5 @@
 /**
- * Whether an object only stands for a folder. It is then no file of a checkpoint. PyArrow writes `NAME/` again after
+ * Whether an object only stands for a folder. Checkpoints ignore such objects. PyArrow writes `NAME/` again after
  * each move or delete in the folder, and Hadoop's clients write `NAME_$folder$`.
  */
 export function isFolderMarker({ key, bytes }: { readonly key: string; readonly bytes: number }): boolean {

@@ -48,7 +48,7 @@ export function stepOf(pattern: Pattern, name: string): number | undefined {
   return exactStepOf(pattern, name) ?? (plain === name ? undefined : exactStepOf(pattern, plain));
 }
 
-/** Lightning overwrites no checkpoint. It saves `NAME.ckpt` again as `NAME-v1.ckpt`, which the same pattern matches. */
+/** By default, Lightning saves `NAME.ckpt` again as `NAME-v1.ckpt`, which the same pattern matches. */
 export function versionOf(name: string): { readonly name: string; readonly version: number } {
   const found = /-v(\d{1,9})(\.ckpt\/?)$/.exec(name);
   return { name: found === null ? name : `${name.slice(0, found.index)}${found[2]}`, version: Number(found?.[1] ?? 0) };

@@ -27,7 +27,7 @@ export type Acceptance = {
   readonly acceptsOrder: boolean;
 };
 
-/** This metadata has the date that a last file had before it was rewritten. It tells our own writes from a rollback. */
+/** This metadata field holds a last file's date from before its rewrite. It tells our own writes from a rollback. */
 const savedAtName = 'copyset-saved-at';
 const maxRounds = 20;
 const maxAheadMs = 5000;
@@ -126,7 +126,7 @@ async function rewriteLastFile(acceptance: Acceptance, listed: CheckpointInfo): 
   if (result?.lastFile === undefined) return undefined;
   const { newestOtherFile: other, state } = result;
   if (other !== undefined && other.modifiedAtMs > (listed.newestOtherFile?.modifiedAtMs ?? 0)) {
-    // Nobody has vouched for this file, so it must follow the last file again.
+    // The user has not accepted this file. Rewriting it makes the checkpoint `changed` again.
     const late = await client.prepareRewrite({ bucket: run.bucket, key: other.key });
     await late.write(late.metadata);
     throw changedMeanwhile(listed);

@@ -91,7 +91,7 @@ async function putRule(session: Session, rule: CheckpointRule, { yes }: { readon
   output.note(`The rule is on. ${rule.keep === undefined ? 'It has no --keep, so it deletes nothing.' : effect}`);
 }
 
-/** Returns the protections of the replaced rule that are lost, as when somebody types only the option to change. */
+/** Returns the protections of the replaced rule that are lost, as when the user types only the option to change. */
 function lostOptions(rules: readonly CheckpointRule[], rule: CheckpointRule): string[] {
   const replaced = rules.find(({ pattern }) => pattern === rule.pattern);
   if (replaced === undefined || rule.keep === undefined) return [];

@@ -201,7 +201,7 @@ type Ends = {
   readonly to: string;
   readonly dryRun: boolean;
   readonly bytesReadTwice?: number;
-  /** A cache has either the time at which the listing of its source began, or has failed to equal that listing. */
+  /** When the listing of the source began. A cache that differs from that listing has `state` instead. */
   readonly asOf?: string;
   readonly state?: 'failed';
 };

@@ -45,7 +45,7 @@ export async function deleteGone(job: ImportJob, deletions: readonly Deletion[],
   );
   if (progress.failed > 0 && deletions.length > 0) progress.note('Deletions were skipped, because there were errors.');
   for (const group of [first, rest]) {
-    // A cache is about to replace other files, for which an old last file must not vouch.
+    // A cache is about to replace other files, so its old last files must go even after a failure.
     const hasFailed = progress.failed > 0 && !(job.cache && group === first);
     await eachBounded(group, boundsOf(job), async (deletion) => {
       const { name } = deletion;

@@ -37,7 +37,7 @@ export type ImportJob = {
   readonly transfer: TransferContext;
   readonly progress: TransferProgress;
   readonly findings: Findings;
-  /** Is set for `--as-cache`. */
+  /** Set for `--as-cache`. */
   readonly cache?: Cache;
 };
 

@@ -78,7 +78,7 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
   }
 }
 
-/** Compares a new listing of the source with the one that was imported. What has changed leaves `skipped`. */
+/** Compares a new listing of the source with the one that was imported. Removes changed objects from `skipped`. */
 export async function findChanges(
   { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped?: Set<string> },
   listing: ListingFile,

@@ -33,7 +33,7 @@ export class LastFiles {
     return folder === key ? undefined : folder;
   }
 
-  /** The paths of all folders that contain this file. A folder marker is no file. */
+  /** The paths of all folders that contain this file. There are none for a folder marker. */
   #foldersAround(name: string): string[] {
     const { key } = pathOf(this.#job, name);
     return key.endsWith('/') ? [] : ['', ...key.matchAll(/\//g).map(({ index }) => key.slice(0, index + 1))];
@@ -55,7 +55,7 @@ export class LastFiles {
     }
   }
 
-  /** Removes the last files that vouch for this file. */
+  /** Removes the last files of the folders that contain this file. */
   async removeAround(name: string): Promise<void> {
     const own = this.folderOf(name);
     for (const path of this.#foldersAround(name).filter((each) => each !== own))

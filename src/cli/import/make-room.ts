@@ -74,7 +74,10 @@ async function survey(job: ImportJob, listing: ListingFile, { hasQuota }: { read
   return found;
 }
 
-/** The most room that is needed only for a while: objects may shrink last, and running uploads replace nothing yet. */
+/**
+ * The most extra space that the import needs while it runs. Objects that shrink may be copied last, and an old object
+ * keeps its space until its replacement is complete.
+ */
 function temporaryBytes(outdated: readonly Outdated[], atOnce: number): number {
   const shrinking = outdated.map(({ bytes, newBytes }) => Math.max(0, bytes - newBytes));
   const doubled = outdated.map(({ bytes, newBytes }) => Math.min(bytes, newBytes)).sort((left, right) => right - left);

@@ -278,7 +278,7 @@ export type S3ClientOptions = {
   readonly endpoint: string;
   /** Without credentials requests are anonymous. */
   readonly credentials?: S3Credentials;
-  /** Is called when the credentials may have expired. If it returns other ones, the request is repeated with them. */
+  /** Called when the credentials may have expired. If it returns other ones, the request is repeated with them. */
   readonly renewCredentials?: () => Promise<S3Credentials>;
   /** Default: `us-east-1`. */
   readonly region?: string;

@@ -24,7 +24,9 @@ export function keepsDate(bucket: BucketRecord, key: string, { overwrites }: { o
   );
 }
 
-/** Whether the shard would lie below the last file of another save. It then needs a new date, which reveals the mix. */
+/**
+ * Whether the shard would end up with the last file of another save. It then needs a new date, which reveals the mix.
+ */
 export async function joinsOtherSave(
   kv: Kv,
   bucket: BucketRecord,

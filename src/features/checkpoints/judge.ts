@@ -153,7 +153,7 @@ function isFinished({ state }: Checkpoint): boolean {
 
 /**
  * Sizes are judged by earlier checkpoints, so deleting those could make a broken one complete, or a good one
- * undersized. The highest due checkpoints therefore stay, as far as a job would otherwise resume from another step.
+ * undersized. So enough of the highest due checkpoints stay for a job to resume from the same step as before.
  */
 async function keepingSizes(verdicts: Verdict[], effort: Effort): Promise<Verdict[]> {
   const finished = verdicts.map(({ checkpoint }) => checkpoint).filter(isFinished);

@@ -12,6 +12,7 @@ import type {
   LatestCheckpoint,
   ListedCheckpoint,
 } from '../../base/checkpoints/contract.ts';
+import { parentFolder } from '../../base/checkpoints/file-roles.ts';
 import type { PatternMatch } from '../../base/checkpoints/pattern.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { getOrCreate, memoize } from '../../base/memoize.ts';
@@ -41,7 +42,7 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
   const inTurn = <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) =>
     turns.use(1, answer, { team: requester?.team, signal });
   const find = async (name: string, options: CallOptions) => (await findBucket(context.kv, name, options)).record;
-  /** Those who wait with the same question share an answer. Nobody joins after its search has begun. */
+  /** Waiting requests for one run share an answer. A request that arrives after the search has begun gets a new one. */
   const waiting = new Map<string, { answer?: LatestCheckpoint }>();
   return {
     listCheckpointRules: async (name, options = {}) => (await find(name, options)).checkpointRules ?? [],
@@ -112,7 +113,7 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
     survey: (run: SurveyedRun) => surveyRun(kv, bucket, run, { clock, signal }),
     describe: (checkpoint: Checkpoint): CheckpointInfo => ({
       url: urlOf(checkpoint.path),
-      run: urlOf(runOf(checkpoint.path)),
+      run: urlOf(parentFolder(checkpoint.path)),
       step: checkpoint.step,
       state: checkpoint.state,
       bytes: checkpoint.bytes,
@@ -131,10 +132,6 @@ async function openView(context: ObjectContext, bucket: BucketRecord, { signal }
 function absentSiteOf(bucket: BucketRecord, reports: ReadonlyMap<string, unknown>): string | undefined {
   if (!isHome(bucket) || bucket.sites.epochSite !== bucket.sites.selfNumber) return undefined;
   return bucket.sites.replicas.find((site) => !reports.has(site));
-}
-
-function runOf(path: string): string {
-  return path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
 }
 
 /**
@@ -197,7 +194,7 @@ async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
 
 async function progress(view: View, path: string): Promise<CheckpointProgress> {
   const { bucket } = view;
-  const { rules, verdicts } = await view.judge(runOf(path), path);
+  const { rules, verdicts } = await view.judge(parentFolder(path), path);
   if (rules.length === 0) throw noRule(bucket, view.urlOf(path));
   if (path.endsWith('/') && isBeingRestored(bucket, path))
     throw new CopysetError('request.invalid', unfinishedRestore(bucket));
@@ -227,7 +224,7 @@ function warningAbout({ state, path, bytes, hasShards }: Checkpoint, url: string
 async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | undefined> {
   try {
     if (await hasUsualSize(view, alone)) return alone;
-    const { verdicts } = await view.judge(runOf(alone.path));
+    const { verdicts } = await view.judge(parentFolder(alone.path));
     return verdicts.find(({ checkpoint }) => checkpoint.path === alone.path)?.checkpoint;
   } catch (error) {
     if (isCopysetError(error, 'request.too_large')) return alone;
@@ -235,17 +232,17 @@ async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | u
   }
 }
 
-/** Compares a folder with the few steps before it. That spares a waiting client's polls the shards of a long run. */
+/** Compares a folder with the few steps before it. Most polls of `wait` then need not read the whole run. */
 async function hasUsualSize(view: View, { path, step, bytes, hasShards }: Checkpoint): Promise<boolean> {
   if (!hasShards || bytes < maxStubBytes) return false;
-  const previous = (await view.folders(runOf(path)))
+  const previous = (await view.folders(parentFolder(path)))
     .filter((other) => other.step < step)
     .sort((left, right) => right.step - left.step)
     .slice(0, 3);
   if (previous.length < 3) return false;
   const sizes = [bytes];
   for (const other of previous) {
-    const checkpoint = (await view.judge(runOf(path), other.path)).verdicts[0]?.checkpoint;
+    const checkpoint = (await view.judge(parentFolder(path), other.path)).verdicts[0]?.checkpoint;
     sizes.push(checkpoint?.state === 'complete' && checkpoint.hasShards ? checkpoint.bytes : 0);
   }
   return areAlike(sizes);

@@ -176,7 +176,7 @@ class Tally {
     const { rule, nowMs } = this.#layout;
     const { key, bytes, lock, stamp, site, modifiedAtMs, undoOf, replacedBytes = 0, metadata } = file.record;
     const isMarker = isFolderMarker(file.record);
-    // A marker is no write, but its tag or lock keeps the checkpoint.
+    // A marker does not count as a write, but its tag or lock keeps the checkpoint.
     const draft = this.#add(key, isMarker ? [] : [writeOf(file)]);
     if (draft === undefined) return;
     if (this.#current !== undefined && this.#current !== draft) this.#finish(this.#current);

@@ -18,7 +18,7 @@ export type Sized = {
   readonly repeatedBytes?: number;
   /** Whether it has bytes outside its last file. */
   readonly hasShards?: boolean;
-  /** Whether a person has vouched for its size. */
+  /** Whether a person has accepted its size. */
   readonly isAccepted?: boolean;
 };
 

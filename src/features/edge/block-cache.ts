@@ -215,7 +215,7 @@ export class BlockCache {
     for (const name of [...names]) if (!this.#kept.has(name)) await this.#remove(name);
   }
 
-  /** Forgets the blocks whose files somebody has deleted. It lists the directories, and reads no file. */
+  /** Forgets the blocks whose files another program has deleted. It lists the directories, and reads no file. */
   async forgetDeleted(): Promise<void> {
     const { disk, clock } = this.#options;
     const known = new Map<string, BlockName[]>();

@@ -20,7 +20,7 @@ export type Read = CallOptions &
   Pick<ObjectReader, 'info' | 'range'> &
   Pick<ObjectContext, 'memory'> & { readonly path: ObjectPath };
 
-/** A reader of some blocks counts its range from the first of them, so only its body may reach a client. */
+/** This omits the reader's range, which is relative to its first block and so must not reach a client. */
 type Body = Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>;
 
 type Parts = {

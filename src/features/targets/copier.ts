@@ -42,7 +42,7 @@ const firstPauseMs = 250;
 const maxPauseMs = 10_000;
 /** An object that does not fit may have been sent almost completely, so it waits longer. */
 const maxUnfitPauseMs = 60_000;
-/** A last file looks again after this time, because the bucket's rules may have changed. */
+/** A waiting last file is checked again after this time, because the bucket's rules may have changed. */
 const maxWaitMs = 60_000;
 const idleCheckMs = 30_000;
 

@@ -54,9 +54,9 @@ export type Hindrance = Obstacle | { readonly waitsFor: string | undefined };
 
 type Turn = {
   readonly isLoggedDelete: boolean;
-  /** Is asked before a version is written. */
+  /** Called before a version is written. */
   readonly findHindrance: (record: VersionRecord) => Promise<Hindrance | undefined>;
-  /** Is awaited before an object at the target is replaced or deleted. */
+  /** Awaited before an object at the target is replaced or deleted. */
   readonly beforeLoss: () => Promise<void>;
 };
 

@@ -27,7 +27,7 @@ export type Role = User & { readonly trust: TrustRecord | undefined };
 export type Session = {
   /** The temporary access key id, with which requests are signed. */
   readonly accessKeyId: string;
-  /** The name of the access key, or of whoever has assumed the roles. */
+  /** The name of the access key, or of the key or user that has assumed the roles. */
   readonly name: string;
   /** The requester chooses this name, so it proves nothing. */
   readonly sessionName: string;

@@ -182,7 +182,7 @@ async function planNewVersion(
     ...request.version,
     stamp: stamp.stamp,
     modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
-    // A version that is written back is no new save, so it keeps what its original has replaced.
+    // A version that is written back is not a new save, so it keeps the `replacedBytes` of its original.
     ...(isJudged && cause !== 'writeBack' && { replacedBytes: visibleObject(current)?.bytes }),
     ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),

@@ -66,10 +66,10 @@ test(
 );
 
 /**
- * A certificate by duality. Put any price on each volume: whoever keeps to the shares pays the same sum of prices, so
- * the movement plus prices is at least what each partition would pay were it free to choose, whatever the prices are.
- * The best prices are distances over single exchanges; with them the bound meets the movement exactly when it is the
- * least.
+ * A certificate by duality. Put any price on each volume: any layout that keeps to the shares pays the same sum of
+ * prices, so the movement plus prices is at least what each partition would pay were it free to choose, whatever the
+ * prices are. The best prices are distances over single exchanges; with them the bound meets the movement exactly when
+ * it is the least.
  */
 function dualBound({ volumes, layout, previous }: Stage, copies: number): number {
   const used = volumes.filter(({ weight }) => weight > 0);

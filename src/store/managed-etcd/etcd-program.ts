@@ -18,7 +18,7 @@ const howToInstall =
 export function etcdEnvironment(): NodeJS.ProcessEnv {
   return {
     PATH: process.env.PATH,
-    // etcd trusts whoever answers at a member's http:// URL, which a thief can record before `node rekey`. No flag
+    // etcd trusts any server at a member's http:// URL, which a thief can record before `node rekey`. No flag
     // forbids such URLs, so they get a proxy that cannot exist. Go uses it neither for https:// nor for loopback.
     HTTP_PROXY: 'http://127.0.0.1:0',
     // etcd 3.4 starts on ARM only with this variable.

@@ -116,7 +116,7 @@ export async function changeBucket(
   return bucketInfo(changed);
 }
 
-/** Whoever stores a rule is charged for the bucket's rules of that kind. Removing one does not move the charge. */
+/** The requester who stores a rule pays for the bucket's rules of that kind. Removing one does not move the charge. */
 function changedRuleTeams({ ruleTeams }: BucketRecord, change: BucketChange): BucketRecord['ruleTeams'] {
   const team = currentTeam();
   const stored = ruleKinds.filter((kind) => change[kind] !== undefined && !('remove' in change[kind]));

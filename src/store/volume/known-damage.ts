@@ -1,5 +1,5 @@
 /**
- * The one place where a finding of damage ends the trust in a copy. Whoever finds damage calls `reportDamage`, also
+ * The one place where a finding of damage ends the trust in a copy. Code that finds damage calls `reportDamage`, also
  * from another node. Until the copy is written again, deleted, or read completely and found intact:
  *
  * - It is not sent with `sendfile`, and other nodes do not read it directly from a storage engine.

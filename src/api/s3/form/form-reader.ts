@@ -92,7 +92,7 @@ export class FormReader {
     const part: Part = { name: name?.toLowerCase() ?? '', filename, pieces: [] };
     this.#parts.push(part);
     if (part.name === 'file') this.#file ??= part;
-    // A piece may be part of the parser's own memory, but whoever receives a buffer must own it.
+    // A piece may be part of the parser's own memory, but the receiver of a buffer must own it.
     stream.on('data', (piece: Buffer) => part.pieces.push(new Uint8Array(piece)));
   }
 

@@ -30,7 +30,7 @@ afterEach(async () => {
   for (const server of servers.splice(0)) await server[Symbol.asyncDispose]();
 });
 
-/** The time of the token buckets passes only while somebody waits for them, and only after `flow` was called. */
+/** The time of the token buckets passes only while a caller waits for them, and only after `flow` was called. */
 function limitTime() {
   const { promise: flowing, resolve: flow } = Promise.withResolvers<void>();
   const time = { seconds: 0, sleeps: 0, reads: 0, flow };

@@ -1,6 +1,7 @@
 /**
  * Locks with which applications exclude each other (docs/locks.md). These operations are Copyset's own, and are not S3
- * Object Lock. Whoever may write an object may take the lock of the same name. Replies are JSON, and errors are S3's.
+ * Object Lock. A key that may write an object may take the lock of the same name. Replies are JSON, and errors are
+ * S3's.
  */
 import { encodeInSteps } from '../../../base/async/steps.ts';
 import { objectPieces } from '../../../base/json.ts';

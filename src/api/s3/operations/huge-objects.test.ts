@@ -17,7 +17,7 @@ const fromHuge = ['x-amz-copy-source', 'bucket/huge'] as const;
 const everything = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];
 const seed = seededRandom(1).bytes(16 * KiB);
 
-/** The time of the limits passes only while somebody waits for them. */
+/** The time of the limits passes only while a request waits for them. */
 async function start() {
   let nowMs = 0;
   const sleep = async (ms: number) => {

@@ -13,7 +13,7 @@ export type RemoveSource = (how: { readonly isOrdered: boolean }) => Promise<voi
 
 type HeldFile = { readonly name: string; readonly isLast: boolean; remove?: RemoveSource };
 
-/** More checkpoints of one object than this are a data set, whose sources are deleted at once. */
+/** Beyond this number, single objects are taken for a data set, and their sources are deleted at once. */
 const maxSingleObjects = 100_000;
 
 export class MovedCheckpoints {
@@ -30,7 +30,7 @@ export class MovedCheckpoints {
     this.#root = roleOf(prefix).checkpoints.find(({ path }) => path === prefix)?.path;
   }
 
-  /** Is called before a file is copied. Returns whether it belongs to a checkpoint. */
+  /** Call this before a file is copied. Returns whether it belongs to a checkpoint. */
   begin(name: string, turn: CopyTurn): boolean {
     const checkpoint = turn.checkpoint ?? this.#root;
     if (checkpoint === undefined) return false;

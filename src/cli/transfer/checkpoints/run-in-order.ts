@@ -37,7 +37,7 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
   const roleOf = fileRoles(layouts);
   const target = to.kind === 'remote' && client ? new BucketTarget(client, to, roleOf) : directoryTarget;
   const doubts = to.kind === 'remote' ? await source.doubts?.() : undefined;
-  // A download of some files misleads no store, and leaves the source whole.
+  // A download may exclude shards, because no rule judges a directory, and the source stays whole.
   const force = how.force || (to.kind === 'local' && moved === undefined);
   // A bucket keeps its old last file, because dates show a change there. Without that file, a job may start anew.
   const replacesFile = async (transfer: Transfer) =>

@@ -1,8 +1,8 @@
 /**
  * Decides from which checkpoint a job resumes. This file does no I/O.
  *
- * The answer comes without a word only if nothing in the run speaks against it. Going back some steps costs time, so
- * it gets a warning. Starting from scratch or continuing an abandoned branch can cost the run, so it is refused.
+ * Going back some steps only costs time, so it gets a warning. Wrongly starting from scratch or continuing an abandoned
+ * branch can cost the run, so signs of either cause a refusal.
  */
 import { versionOf } from '../../../base/checkpoints/pattern.ts';
 import { shellWord } from '../../../base/shell-word.ts';

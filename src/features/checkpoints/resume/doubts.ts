@@ -87,13 +87,13 @@ function aboutStrays(chosen: Checkpoint | undefined, evidence: Evidence): Doubt 
   return { text, forbids };
 }
 
-/** Returns the member of a family that speaks against the chosen checkpoint, if any does. */
+/** Returns the member of a family that casts doubt on the chosen checkpoint, if any does. */
 function weigh({ highest, newest, oldestMs }: Family, chosen: Checkpoint, { folder, checkpoints }: Evidence) {
   const { atMs } = chosen.newest;
   const isLater = newest.atMs > atMs;
   if (highest.number === undefined || newest.number === undefined)
     return !newest.isCopy && newest.atMs > atMs + sameSaveMs ? { stray: newest, forbids: false } : undefined;
-  // Files that are written in turns with the checkpoints accompany them, like an optimizer's state in its own file.
+  // Files that alternate with the checkpoints accompany them, like an optimizer's state in its own file.
   const isAmid = (each: Checkpoint) => oldestMs < each.newest.atMs && each.newest.atMs < newest.atMs;
   const takesTurns = isAmid(chosen) || (!isLater && checkpoints.slice(-recentSaves).some(isAmid));
   const mayReplace = !highest.isCopy && !takesTurns;
@@ -103,7 +103,7 @@ function weigh({ highest, newest, oldestMs }: Family, chosen: Checkpoint, { fold
   const name = chosen.path.slice(folder.length);
   const isSameKind = name.endsWith('/') ? newest.isLastFile : name.split('.').at(-1) === newest.name.split('.').at(-1);
   if (!isSameKind) return undefined;
-  // Lightning also numbers files by their epoch, or by how often Slurm has requeued the job. That is no lower step.
+  // Lightning also numbers files by their epoch, or by how often Slurm has requeued the job. Neither is a step.
   const isOtherCount = /step/.test(name) && /(epoch|hpc_ckpt).?$/.test(newest.name.slice(0, newest.number.at));
   if (isOtherCount) return { stray: newest, forbids: false };
   const isRetry = newest.number.step < chosen.step || /\d[-_.]v\d+[./]/.test(newest.name);

@@ -116,7 +116,7 @@ function collector({ families, contents, innerLastFiles }: Survey, { folder, rul
       return;
     }
     const guess = bytes > 0 || isLastFile ? guessState(name, isLastFile, prefixes) : undefined;
-    // A checkpoint may also have appeared since then.
+    // A checkpoint may also have appeared since the run was judged.
     if (guess === undefined || rulesFor(rules, key).length > 0) return;
     const stray = { ...guess, name, atMs };
     const shape = families.size < maxFamilies ? name.replaceAll(/\d+/g, '0') : '';

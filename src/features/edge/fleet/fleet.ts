@@ -74,7 +74,7 @@ export class Fleet {
     return this.#members.toSorted((left, right) => scoreOf(right.seed) - scoreOf(left.seed));
   }
 
-  /** Whether this member is the best one for the block, whoever is being skipped. Without a list, it is. */
+  /** Whether this member is the best one for the block, counting skipped members too. Without a list, it is. */
   ranksFirst(name: BlockName): boolean {
     if (this.#self === undefined) return this.#members.length === 0;
     const scoreOf = scorerOf(name);

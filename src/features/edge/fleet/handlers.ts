@@ -1,4 +1,4 @@
-/** Answers the calls of other members. Whoever has the edge's token may read every cached block. */
+/** Answers the calls of other members. Anyone with the edge's token may read every cached block. */
 import { present } from '../../../base/assert.ts';
 import { runForTeam } from '../../../base/async/current-team.ts';
 import { CopysetError } from '../../../base/errors.ts';

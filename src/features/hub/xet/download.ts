@@ -30,7 +30,7 @@ import { chunkHeaderBytes, newRawChunk } from './xorb.ts';
 const chunkBytes = 64 * KiB;
 const framedChunkBytes = chunkHeaderBytes + chunkBytes;
 const xorbBytes = 1024 * chunkBytes;
-/** A reconstruction grows with its range, and whoever may write a commit can claim any size for a file. */
+/** A reconstruction grows with its range, and the writer of a commit can claim any size for a file. */
 const maxRangeBytes = 128 * GiB;
 /** A client may fetch a xorb long after it has got the reconstruction, and those URLs end with its token. */
 const lifetimeMs = 24 * 3600_000;

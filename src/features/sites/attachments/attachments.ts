@@ -203,7 +203,7 @@ export class Attachments {
     const { kind, name, buckets } = describe(group, record);
     const self = selfOf(group).name;
     for (const each of buckets) {
-      // A bucket that only has the same name may belong to somebody else.
+      // A bucket that only has the same name may belong to another team.
       const bucket = (await readRecord(this.#parts.kv, bucketCodec, bucketKey(each), options))?.record;
       const isShared = bucket !== undefined && isReplicated(bucket) && sitesOf(bucket.sites).includes(hostingSite.name);
       if (!isShared || bucket.id !== (record.target?.bucketId ?? bucket.id))

@@ -132,7 +132,7 @@ async function* sendAtOnce(plan: AsyncIterable<Decision>, { parts, bucket, isWan
   }
 }
 
-/** The original order brings no conflicts, and unlike the order of the steps it hides no rollback. */
+/** Sends last files in their original order. Sorting them by step would hide a rollback. */
 async function* sendLastFiles(plan: AsyncIterable<Decision>, sending: Sending): Outcomes {
   const { parts, bucket, isWanted, incomplete, signal } = sending;
   const stepOf = ({ version }: Planned) => roleOf(bucket, version.key).checkpoints.at(-1)?.step ?? 0;

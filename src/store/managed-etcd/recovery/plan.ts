@@ -152,7 +152,7 @@ export function checkLost(silent: readonly string[], lost: readonly string[]): v
 
 const forceCommand = 'copyset catalog replace-etcd --force';
 
-/** `command` is the command line that the hint quotes. Whoever prints the hint may add flags to it. */
+/** `command` is the command line that the hint quotes. The code that prints the hint may add flags to it. */
 function refusal(problem: string, hint: string, command?: string): CopysetError {
   return new CopysetError('precondition_failed', problem, { details: { hint, ...(command && { command }) } });
 }

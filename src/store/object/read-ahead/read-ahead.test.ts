@@ -29,7 +29,7 @@ const limits: StreamLimits = {
 class Shelf {
   readonly storage: MemoryStorage;
   readonly #metrics: MetricRegistry;
-  /** Blocks, or parts of them, that somebody asked the volumes for. */
+  /** Blocks, or parts of them, that were requested from the volumes. */
   reads = 0;
 
   constructor(storage: MemoryStorage, metrics: MetricRegistry) {

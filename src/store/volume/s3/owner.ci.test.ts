@@ -168,7 +168,7 @@ describe.each([
   });
 });
 
-/** Of whoever writes there beside the volumes. */
+/** Makes the client of another program that writes to the same bucket as the volumes. */
 function newOther(): () => S3Client {
   let client: S3Client | undefined;
   afterAll(() => client?.close());
