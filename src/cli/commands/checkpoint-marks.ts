@@ -107,10 +107,16 @@ async function reportRemaining({ client, run }: Acceptance, output: Output): Pro
   const changed = all.filter(({ state }) => state === 'changed');
   const conflicting = all.filter(({ keptBecause }) => keptBecause === 'conflict');
   const twin = conflicting.find(({ step }, at) => step === conflicting[at - 1]?.step);
+  const small = conflicting.find(({ state }) => state === 'undersized');
   if (changed.length > 0)
     output.note(
       `warning: the run still has ${counted(changed.length, 'changed checkpoint')}, such as ${changed.at(-1)?.url}. ` +
         `If the files of each belong together, and no step was given up, run \`${command} --force\``,
+    );
+  else if (small !== undefined)
+    output.note(
+      `warning: ${small.url} is undersized, and still in conflict. If its save was cut short, ` +
+        `run \`copyset rm ${small.url.endsWith('/') ? '-r ' : ''}${shellWord(small.url)}\``,
     );
   else if (twin !== undefined) output.note(`warning: step ${twin.step} exists twice; move or delete one of the two`);
   else if (conflicting.length > 0)

@@ -50,7 +50,11 @@ export function withFindings(summary: CheckpointPass, found: readonly RunFinding
 function findConflict(folder: string, verdicts: readonly Verdict[]): RunFinding[] {
   const conflicting = verdicts.filter(({ keptBecause }) => keptBecause === 'conflict');
   if (conflicting.length === 0) return [];
-  const names = conflicting.slice(0, maxNamedConflicts).map(({ checkpoint }) => checkpoint.path.slice(folder.length));
+  const names = conflicting
+    .slice(0, maxNamedConflicts)
+    .map(
+      ({ checkpoint: { path, state } }) => path.slice(folder.length) + (state === 'undersized' ? ' (undersized)' : ''),
+    );
   const more = conflicting.length > names.length ? ` and ${conflicting.length - names.length} more` : '';
   return [{ kind: 'conflict', run: folder, detail: `${names.join(', ')}${more}` }];
 }

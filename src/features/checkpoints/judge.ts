@@ -22,7 +22,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
 import type { Revision } from '../../store/kv/kv.ts';
-import { findUndersized, maxStubBytes, type Sized } from './sizes.ts';
+import { findUndersized, type Sized } from './sizes.ts';
 
 /** When an object, an upload or a part was written, and which commit last changed its record. */
 export type Write = { readonly atMs: number; readonly revision: Revision };
@@ -37,6 +37,8 @@ export type Checkpoint = Sized & {
   readonly step: number;
   /** Only a judgment finds it `undersized`, because that depends on the rest of its run. */
   readonly state: CheckpointState;
+  /** Whether it is undersized, and too small to be the good result of any job. */
+  readonly isStub?: boolean;
   readonly lastFile?: LastFile | undefined;
   readonly newestOtherFile?: CheckpointFile | undefined;
   /** The greatest time and the greatest revision among its objects, uploads and parts. */
@@ -142,7 +144,7 @@ async function judgeSizes(ascending: readonly Checkpoint[], effort: Effort): Pro
   const undersized = await findUndersized(ascending.filter(isFinished), effort);
   return await mapInSteps(
     ascending,
-    (each) => (undersized.has(each) ? { ...each, state: 'undersized' } : each),
+    (each) => (undersized.has(each) ? { ...each, ...undersized.get(each), state: 'undersized' } : each),
     effort,
   );
 }
@@ -175,9 +177,7 @@ async function keepingSizes(verdicts: Verdict[], effort: Effort): Promise<Verdic
 function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
   const conflicting = new Set<Checkpoint>();
   // A killed job may leave only an open upload or a stub, and its successor may give the same step another name.
-  const stored = ascending.filter(
-    ({ lastFile, bytes, state }) => state !== 'undersized' && (lastFile !== undefined || bytes > 0),
-  );
+  const stored = ascending.filter(({ lastFile, bytes, isStub }) => !isStub && (lastFile !== undefined || bytes > 0));
   for (const [index, checkpoint] of stored.entries())
     if ([stored[index - 1]?.step, stored[index + 1]?.step].includes(checkpoint.step)) conflicting.add(checkpoint);
   const steps = [...Map.groupBy(ascending, ({ step }) => step).values()];
@@ -195,8 +195,7 @@ function findConflicts(ascending: readonly Checkpoint[]): Set<Checkpoint> {
 }
 
 /** A job may save lower steps after a stub. A larger undersized checkpoint may be the good result of another job. */
-function finishedAtMs({ lastFile, state, bytes }: Checkpoint): number {
-  const isStub = state === 'undersized' && bytes < maxStubBytes;
+function finishedAtMs({ lastFile, isStub }: Checkpoint): number {
   return lastFile === undefined || isStub ? Number.POSITIVE_INFINITY : lastFile.record.modifiedAtMs;
 }
 

@@ -28,7 +28,7 @@ test("a team's questions take turns, and those of another team pass them", async
   const store = await start(1);
   const answered: string[] = [];
   const ask = async (team: string) => {
-    await store.latestCheckpoint('runs', run, { requester: { team, key: team, address: '192.0.2.1' } });
+    await store.listCheckpoints('runs', { prefix: run }, { requester: { team, key: team, address: '192.0.2.1' } });
     answered.push(team);
   };
   await Promise.all([...Array.from({ length: 10 }, () => ask('busy')), ask('other')]);

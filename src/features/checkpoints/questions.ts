@@ -212,8 +212,8 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
 }
 
 /** Only its next save confirms a smaller size, so a job that waits for each save must be able to go on. */
-function warningAbout({ state, path, bytes, hasShards }: Checkpoint, url: string): string | undefined {
-  if (state !== 'undersized' || bytes < maxStubBytes || (path.endsWith('/') && !hasShards)) return undefined;
+function warningAbout({ state, path, bytes, hasShards, isStub }: Checkpoint, url: string): string | undefined {
+  if (state !== 'undersized' || isStub || (path.endsWith('/') && !hasShards)) return undefined;
   return (
     `${url} has only ${bytes} bytes, as if its save was cut short, so no job resumes from it ` +
     `until further saves confirm that size. If it is whole, run ${acceptCommand(url)}`

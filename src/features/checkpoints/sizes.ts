@@ -45,14 +45,16 @@ export function areAlike(sizes: readonly number[], spread = 0.01): boolean {
 export async function findUndersized<T extends Sized>(
   ascending: readonly T[],
   { steps, signal }: CallOptions & { readonly steps: Steps },
-): Promise<Set<T>> {
-  const undersized = new Set<T>();
+): Promise<Map<T, { readonly isStub: boolean }>> {
+  const undersized = new Map<T, { isStub: boolean }>();
   let trusted: T[] = [];
   let doubted: T[] = [];
   for (const checkpoint of ascending) {
     if (steps.isPauseDue()) await steps.pause({ signal });
-    undersized.add(checkpoint);
-    if (!checkpoint.isAccepted && isHollow(checkpoint, trusted.at(-1))) continue;
+    const previous = trusted.at(-1);
+    const isStub = isHollow(checkpoint, previous);
+    undersized.set(checkpoint, { isStub });
+    if (!checkpoint.isAccepted && (isStub || (previous?.hasShards && !checkpoint.hasShards))) continue;
     doubted.push(checkpoint);
     const isSaved = checkpoint.isAccepted || 2 * (checkpoint.repeatedBytes ?? 0) > checkpoint.bytes;
     const confirmed = isSaved || fits(checkpoint, trusted) ? [checkpoint] : confirmedAmong(doubted);
@@ -76,11 +78,11 @@ function wasPassedOver(checkpoint: Sized, trusted: readonly Sized[]): boolean {
 }
 
 /** A save that fails before its first tensor leaves the same few bytes each time, so repeating it confirms nothing. */
-function isHollow({ path, bytes, hasShards }: Sized, previous: Sized | undefined): boolean {
+function isHollow({ path, bytes }: Sized, previous: Sized | undefined): boolean {
   if (bytes === 0 || previous === undefined) return bytes === 0;
   // Those bytes include the names of all tensors, of which a large model has thousands.
   if (!path.endsWith('/') && bytes < Math.min(MiB, previous.bytes / 1000)) return true;
-  return bytes < Math.min(maxStubBytes, previous.bytes / 100) || (previous.hasShards === true && !hasShards);
+  return bytes < Math.min(maxStubBytes, previous.bytes / 100);
 }
 
 function fits({ path, bytes }: Sized, trusted: readonly Sized[]): boolean {

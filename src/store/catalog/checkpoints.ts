@@ -3,6 +3,7 @@
  * features/checkpoints applies the rules.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import type { CheckpointRule, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
@@ -15,6 +16,7 @@ import { listKeys } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { partCodec, partsOf } from './records/part.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
+import type { VersionRecord } from './records/version.ts';
 
 /** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
 const maxRules = 100;
@@ -89,6 +91,21 @@ export function* matchRules({ checkpointRules }: BucketRecord, key: string) {
     const match = matchKey(patternOf(rule), key, segments);
     if (match !== undefined) yield { rule, match };
   }
+}
+
+/**
+ * A second save of the same size confirms that a checkpoint is whole. If the checkpoint is one object, the same content
+ * is no second save, because a retried request or a repeated copy would then confirm a truncated file.
+ */
+export function replacedBytesOf(
+  bucket: BucketRecord,
+  { key, etag, checksum }: Pick<VersionRecord, 'key' | 'etag' | 'checksum'>,
+  old: VersionRecord | undefined,
+): number | undefined {
+  if (old === undefined || old.isDeleteMarker) return undefined;
+  // Some kinds of encryption give each upload another ETag.
+  const isSame = etag === old.etag || (checksum !== undefined && isDeepStrictEqual(checksum, old.checksum));
+  return isSame && matchRules(bucket, key).some(({ match }) => match.path === key) ? old.replacedBytes : old.bytes;
 }
 
 /**

@@ -11,7 +11,7 @@ import type { WriteOrigin } from '../../base/notifications.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
-import { earliestDateMs } from './checkpoints.ts';
+import { earliestDateMs, replacedBytesOf } from './checkpoints.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import {
@@ -183,7 +183,8 @@ async function planNewVersion(
     stamp: stamp.stamp,
     modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
     // A version that is written back is not a new save, so it keeps the `replacedBytes` of its original.
-    ...(isJudged && cause !== 'writeBack' && { replacedBytes: visibleObject(current)?.bytes }),
+    ...(isJudged &&
+      cause !== 'writeBack' && { replacedBytes: replacedBytesOf(bucket, request.version, current?.record) }),
     ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: origin,

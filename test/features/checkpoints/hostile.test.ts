@@ -42,5 +42,5 @@ test('ranks that ask at once share a few searches, and a later question gets a n
 });
 
 test('a very deep key is not taken for hundreds of checkpoints', () => {
-  expect(fileRoles([])(`${'1/'.repeat(500)}a`).checkpoints).toHaveLength(16);
+  expect(fileRoles([])(`${'step1/'.repeat(170)}a`).checkpoints).toHaveLength(16);
 });

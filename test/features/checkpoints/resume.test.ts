@@ -22,9 +22,9 @@ async function start(layout: CheckpointLayout, written: string) {
   const { store, context } = await startMemoryStorage({ volumes: 3, clock });
   await store.createBucket('runs');
   await putRule(store, layout);
-  const write = async (names: string) => {
+  const write = async (names: string, fill = 0) => {
     for (const [name, bytes = 1000] of names.split(' ').map((each) => each.split(':')))
-      await putFiles(store, [`r/${name}`], Number(bytes));
+      await putFiles(store, [`r/${name}`], Number(bytes), fill);
   };
   const latest = async (run = 'r/') => {
     const answer = await store.latestCheckpoint('runs', run);
@@ -73,6 +73,9 @@ describe('a run without a recognized checkpoint', () => {
     'data/checkpoints/step-5/__0_0.distcp',
     'base/step-5.pt',
     'base/last.pt',
+    'base/gpt-00500.pt',
+    'teacher/ep3.pt',
+    'checkpoint/part-0 checkpoint/_SUCCESS:0',
     'last.ckpt',
     'step-4-eval_f1=0.3.pt',
     'step=4-eval/loss=nan.ckpt',
@@ -210,8 +213,23 @@ describe('sizes', () => {
   ])('each restart saves only %s', async (save, earlier, layout, answer) => {
     const { write, latest } = await start(layout, `${earlier} ${save}`);
     expect(await latest()).toMatch(/^step-1/);
-    await write(save);
-    expect(await latest()).toMatch(answer);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      await write(save, 1);
+      expect(await latest()).toMatch(answer);
+    }
+  });
+
+  test('a repeated upload of a truncated file does not confirm it', async () => {
+    const { list } = await start(files, `${sized(full, 70_000)} step-2.pt:70000`);
+    expect(await list()).toEqual(['1 complete newest', '2 undersized newest']);
+  });
+
+  test.each([
+    ['step-2.pt:5000 step-1.pt:6000000 step-3.pt:6000000', 'due'],
+    ['step-2.pt:600 step-1.pt step-3.pt', 'conflict'],
+    [`step-02.pt:${full} step-2.pt:80000 step-3.pt:${full}`, 'conflict'],
+  ])('only a stub is exempt from conflicts: %s', async (written, reason) => {
+    expect(await (await start(files, written)).list()).toContain(`2 undersized ${reason}`);
   });
 
   test('going back from a smaller save does not look like a rollback at the next restarts', async () => {

@@ -13,9 +13,9 @@ export function filesOf(step: number, run = 'run'): string[] {
   return fileNames.map((name) => `${run}/step-${step}/${name}`);
 }
 
-export async function putFiles(store: ObjectStore, keys: readonly string[], bytes = 10): Promise<void> {
+export async function putFiles(store: ObjectStore, keys: readonly string[], bytes = 10, fill = 0): Promise<void> {
   for (const key of keys)
-    await store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes)) });
+    await store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes).fill(fill)) });
 }
 
 export async function putRule(store: ObjectStore, fields: Partial<CheckpointRule>): Promise<void> {

@@ -19,8 +19,8 @@ const temporary = /[._-](tmp|temp|partial|incomplete)([./_-]|$)|\.part$|^te?mp[_
 const output = /(?<![a-z])(evals?|evaluations?|samples?|preds?|predictions?|metrics|rollouts?|profiler?)(?![a-z])/i;
 const input = /^(data|datasets?|cache|code)\//i;
 /** Without a step, these are the weights with which a run begins. */
-const initial =
-  /^(base|pretrained|init|initial|teacher|ref|reference)([-_](model|weights))?[./](?!.*(last|latest|best|final))/i;
+const initial = /^(base|pretrained|init|initial|teacher|ref|reference)([-_](model|weights))?[./]/i;
+const trained = /last|latest|best|final|optim|(\bep|(?<!-of)[-_]0)\d+\./i;
 /** These are weights even in a folder whose name suggests data or results. */
 const shard = /\.distcp$|\/(pytorch_|adapter_)?model(-\d+-of-\d+)?\.(safetensors|bin|pt)$/;
 /** The name of a checkpoint may have a metric such as `eval_loss=0.3`, which does not make it an output. */
@@ -69,7 +69,8 @@ export function guessState(name: string, isLastFile: boolean, prefixes: readonly
   if ((input.test(name) || output.test(name)) && (text.test(name) || !scored.test(name)))
     return shard.test(name) && (number || !input.test(name)) ? { number, isLastFile, isCopy: true } : undefined;
   // Spark ends each data set with `_SUCCESS`.
-  if (number === undefined && (initial.test(name) || /^\D*_SUCCESS$/.test(name))) return undefined;
+  const isDataSet = /^\D*_SUCCESS$/.test(name) && !stateWord.test(name);
+  if (number === undefined && (isDataSet || (initial.test(name) && !trained.test(name)))) return undefined;
   const guess = { number, isLastFile, isCopy: copy.test(name) };
   if (isLastFile || isWeights(name) || numberedContainer.test(name)) return guess;
   if (number === undefined || setting.test(baseNameOf(name))) return undefined;
