@@ -54,7 +54,31 @@ def test_a_last_file_never_stands_beside_the_shards_of_another_save(run, tmp_pat
     seen = []
     copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", gather=lambda own: seen.append(stored()) or own)
     assert all(files in (old, new) for files in seen if ".metadata" in files)
-    assert {"0": b"2"} in seen and stored() == new
+    assert {".copyset-replacing/": b"", "0": b"2"} in seen and stored() == new
+
+
+def test_a_job_does_not_start_anew_because_its_checkpoint_was_being_replaced(run, tmp_path, stored):
+    def kill(own):
+        if "_SUCCESS" not in stored():
+            raise SystemExit
+        return own
+
+    url = copyset.upload(save(tmp_path / "old", {"0": b"1"}), f"{run}checkpoint-1/")
+    with pytest.raises(SystemExit):
+        copyset.upload(save(tmp_path / "new", {"1": b"2"}), url, gather=kill)
+    with pytest.raises(copyset.CannotResume, match="upload"):
+        copyset.latest(run)
+    assert copyset.upload(tmp_path / "new", url) == copyset.latest(run)
+    assert stored() == {"1": b"2", "_SUCCESS": b""}
+
+
+def test_a_kept_checkpoint_is_not_replaced(run, tmp_path):
+    url = copyset.upload(save(tmp_path, {"0": b"1"}), f"{run}checkpoint-1/")
+    copyset.keep(url)
+    with pytest.raises(ValueError, match="kept"):
+        copyset.upload(tmp_path, url)
+    copyset.keep(url, off=True)
+    copyset.upload(tmp_path, url)
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,8 @@ _Gather = Callable[[list[Any]], list[Any]]
 
 # A file with such a name has no content. Any other last file is the framework's, which writes it when a save ends.
 _MARKER = re.compile(r"[._]*(success|done|completed?|committed|finished|ready|uploaded)_*", re.IGNORECASE)
+# While this folder marker stands for a deleted last file, the store lets no job start from scratch.
+_REPLACING = ".copyset-replacing/"
 
 
 def upload(
@@ -68,6 +70,8 @@ def upload(
             raise ValueError(f"{folder} lacks {last_files[0]}, the last file of the rule; has the save finished?")
         if is_marker and not shards:
             raise ValueError(f"{folder} has no files to upload")
+        if progress["isTagged"]:
+            raise ValueError(f"{url} is marked to be kept; to replace it, call keep(url, off=True) first")
         size = sum(found[rank][key].size for key, rank in senders.items())
         if old and old["state"] == "complete" and 2 * size < old["bytes"]:
             raise ValueError(f"{folder} has under half the bytes of {url}; to replace that checkpoint, delete it first")
@@ -80,14 +84,18 @@ def upload(
                 raise Error(f"{folder} has changed during the upload; upload it when the save has finished")
 
         def finish() -> None:
+            in_parallel(partial(bucket.call, "delete_object", Key=key) for key in stale if key != marker)
             if _stored_files(bucket, prefix) != shards:
                 raise Error(f"something else has changed {url} during the upload; processes of one job need `gather`")
             if last_key in own:
                 send_files(bucket, {last_key: own[last_key]}, {})
             else:
                 bucket.call("put_object", Key=last_key, Body=b"")
+            if marker in stale:
+                bucket.call("delete_object", Key=marker)
 
-        group.one(lambda: _clear(bucket, prefix, last_key, shards))
+        marker = prefix + _REPLACING
+        stale = group.one(lambda: _clear(bucket, prefix, last_key, shards))
         group.each(send_shards)
         group.one(finish, rank=senders.get(last_key, 0))
     return url
@@ -106,12 +114,20 @@ def _choose_senders(found: list[dict[str, File]]) -> dict[str, int]:
     return senders
 
 
-def _clear(bucket: Bucket, prefix: str, last_key: str, shards: Mapping[str, int]) -> None:
-    """Deletes the last file of an earlier save, and then those of its files that will not be replaced."""
-    old = _stored_files(bucket, prefix)
-    if old.pop(last_key, None) is not None:
+def _clear(bucket: Bucket, prefix: str, last_key: str, shards: Mapping[str, int]) -> list[str]:
+    """Deletes the last file of an earlier save, and those that will not be replaced. Returns what must go later."""
+    marker = prefix + _REPLACING
+    old = bucket.sizes(prefix).keys()
+    if last_key in old:
+        bucket.call("put_object", Key=marker, Body=b"")
         bucket.call("delete_object", Key=last_key)
-    in_parallel(partial(bucket.call, "delete_object", Key=key) for key in old if key not in shards)
+    stale = [key for key in old if key not in shards and key != last_key and not key.endswith("/")]
+    later = [marker] if last_key in old or marker in old else []
+    # The store takes no notice of a folder without files.
+    if later and stale and old.isdisjoint(shards):
+        later.append(stale.pop())
+    in_parallel(partial(bucket.call, "delete_object", Key=key) for key in stale)
+    return later
 
 
 def _stored_files(bucket: Bucket, prefix: str) -> dict[str, int]:

@@ -39,6 +39,9 @@ export const acceptedBytesName = 'copyset-accepted-bytes';
 /** This metadata field of a shard names the last file that its writer is going to store. */
 export const lastFileName = 'copyset-last-file';
 
+/** An upload puts this folder marker beside the last file that it deletes, until it has stored the new one. */
+export const replacingMarker = '.copyset-replacing/';
+
 /** Why a checkpoint is not due, with a text for people. */
 export const keepReasons = {
   conflict: 'conflicts with another checkpoint',
@@ -114,6 +117,8 @@ export type CheckpointProgress = {
   readonly checkpoint?: CheckpointInfo | undefined;
   /** The last files that its rules name, relative to its folder. A checkpoint that is one object has none. */
   readonly lastFiles: readonly string[];
+  /** Whether one of its files has the tag `copyset-keep`. */
+  readonly isTagged: boolean;
   readonly requiredSites: number;
   /** The number of sites that have the bucket. */
   readonly siteCount: number;

@@ -14,6 +14,7 @@ import {
 } from '../../clients/transfer/source.ts';
 import type { Findings } from '../import/findings.ts';
 import { findChanges } from '../import/import-objects.ts';
+import { expectReadable } from '../import/last-files.ts';
 import type { ListingFile } from '../import/sorted-listing.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, type S3Location } from '../s3-location.ts';
@@ -37,6 +38,9 @@ export type ExportJob = {
   readonly overwrite: boolean;
 };
 
+/** `skipped` has the objects that were no longer as the source had listed them. */
+type RunningExport = ExportJob & { readonly skipped: Set<string> };
+
 type CurrentObject = { readonly name: string; readonly version: SourceVersion; readonly isDirectory: boolean };
 
 /** `found` is remembered, because the target may be asked only once for each file. */
@@ -45,7 +49,8 @@ type Entry = Named<CurrentObject> & { found?: Promise<FileState | undefined> };
 /** Files have the dates of their objects, so an unchanged one is never written again. */
 const unchanged = { keptAtMs: 0 };
 
-export async function exportFiles(job: ExportJob, listing: ListingFile): Promise<void> {
+export async function exportFiles(given: ExportJob, listing: ListingFile): Promise<void> {
+  const job: RunningExport = { ...given, skipped: new Set() };
   const { source, target, progress, parallel } = job;
   const expect = (object: SourceObject) => {
     const version = currentOf(object);
@@ -59,7 +64,10 @@ export async function exportFiles(job: ExportJob, listing: ListingFile): Promise
     copy: (entry, turn) => exportObject(job, entry, turn),
     remove: (entry) => removeLastFile(job, entry),
   });
-  if (!job.dryRun) await findChanges(job, listing);
+  if (job.dryRun) return;
+  await findChanges(job, listing, (name, error) =>
+    progress.fail({ from: source.urlOf(name), to: target.urlOf(''), bytes: 0 }, error),
+  );
 }
 
 /** Returns the current version of an object, or undefined for the directory marker of the exported prefix itself. */
@@ -80,7 +88,10 @@ function find(target: FileTarget, entry: Entry): Promise<FileState | undefined> 
   return entry.found;
 }
 
-async function removeLastFile({ target, exported, findings, overwrite }: ExportJob, entry: Entry): Promise<void> {
+async function removeLastFile(
+  { source, target, exported, findings, overwrite }: ExportJob,
+  entry: Entry,
+): Promise<void> {
   const found = await find(target, entry);
   if (found === undefined) return;
   const url = target.urlOf(entry.file);
@@ -88,11 +99,12 @@ async function removeLastFile({ target, exported, findings, overwrite }: ExportJ
     if (!overwrite) return;
     findings.add('overwritten', url);
   }
+  await expectReadable(source, entry.item.name, entry.item.version);
   await target.remove(entry.file, found);
   entry.found = Promise.resolve(undefined);
 }
 
-async function exportObject(job: ExportJob, entry: Entry, turn: CopyTurn): Promise<CopyResult> {
+async function exportObject(job: RunningExport, entry: Entry, turn: CopyTurn): Promise<CopyResult> {
   const { item, file, isRenamed } = entry;
   const { source, from, target, exported, progress, findings, dryRun, overwrite } = job;
   const { name, version, isDirectory } = item;
@@ -124,7 +136,9 @@ async function exportObject(job: ExportJob, entry: Entry, turn: CopyTurn): Promi
       progress.finish(object, outcome, 'to copy');
       return 'written';
     }
-    await turn.beforeWrite();
+    const replacesShard = turn.hasLastFile && !turn.isLastFile && found !== undefined;
+    if (replacesShard) await expectReadable(source, name, version);
+    if (replacesShard || turn.isLastFile) await turn.beforeWrite();
     const { state, resumedBytes } = await target.write(file, { source, path, name, version, replaces: found });
     exported.add(object.to, state);
     progress.finish(object, { ...outcome, resumedBytes });
@@ -135,7 +149,8 @@ async function exportObject(job: ExportJob, entry: Entry, turn: CopyTurn): Promi
     // `findChanges` reports objects that changed at the source during the export.
     const hasChanged = isSourceChanged(error) || isCopysetError(error, 'precondition_failed');
     if (error.code === 'already_exists') findings.add('conflict', object.to);
-    else if (!hasChanged) progress.fail({ ...object, bytes: version.bytes }, error);
+    else if (hasChanged) job.skipped.add(name);
+    else progress.fail({ ...object, bytes: version.bytes }, error);
     return 'failed';
   }
 }

@@ -3,7 +3,8 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { versionIdIn } from '../../clients/transfer/source.ts';
 import { printS3Location } from '../s3-location.ts';
 import { boundsOf, type Comparison, type ImportJob, pathOf, reportFailure } from './import-job.ts';
-import type { LastFiles } from './last-files.ts';
+
+type LastFiles = { folderOf(name: string): string | undefined; removeAround(name: string): Promise<void> };
 
 /**
  * The requests that delete an object: one for each version, or one for the current object if the source is unversioned.

@@ -12,7 +12,7 @@ import { isSourceChanged, originOf, type SourceVersion } from '../../clients/tra
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
 import { BucketTarget } from '../transfer/checkpoints/copy-target.ts';
-import { type Deletion, deleteGone, deleteOne, findGone } from './delete-gone.ts';
+import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
 import {
   bytesOf,
   type Comparison,
@@ -36,8 +36,6 @@ type RunningImport = ImportJob & {
   readonly deletions: Deletion[];
   /** The objects that were no longer as the source had listed them. */
   readonly skipped: Set<string>;
-  /** The last files that only the target has, and that were dealt with before their turn. */
-  readonly settled: Set<string>;
 };
 
 export async function importObjects(given: ImportJob, listing: ListingFile): Promise<void> {
@@ -45,12 +43,14 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
   const { bucket, key: prefix } = pathOf(given, '');
   const layouts = given.targetState === 'missing' ? [] : await transfer.client.checkpointLayouts(bucket, prefix);
   const lastFiles = new LastFiles(given, layouts);
-  const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set(), settled: new Set() };
+  const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set() };
   await listing.write(source.objects(), (object) => {
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
   if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
+  if (job.options.delete)
+    for await (const object of listBoth(job, listing)) if (object.versions.length === 0) lastFiles.noteListed(object);
   const runs = new BucketTarget(transfer.client, given.target, fileRoles(layouts));
   await copyInOrder(listBoth(job, listing), {
     layouts,
@@ -65,42 +65,33 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
       if (result === 'written') runs.noteWrite(turn);
       return result;
     },
-    remove: (object) => (object.versions.length > 0 ? lastFiles.remove(object) : deleteEarly(job, object)),
+    remove: (object) => lastFiles.remove(object),
     onDoubt: (text) => progress.note(text),
   });
   await deleteGone(job, job.deletions, lastFiles);
   if (job.options.dryRun) return;
   for await (const text of runs.conflicts()) progress.note(text);
-  await findChanges(job, listing);
-  for (const name of job.skipped) {
-    const message = 'the source still lists it, but did not send it or its last file as listed; check the source';
-    reportFailure(job, { name, versions: [] }, new CopysetError('conflict', message));
-  }
+  await findChanges(job, listing, (name, error) => reportFailure(job, { name, versions: [] }, error));
 }
 
-/** Compares a new listing of the source with the one that was imported. Removes changed objects from `skipped`. */
+/** Compares a new listing of the source with the one that was imported. A skipped object fails if it is the same. */
 export async function findChanges(
-  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped?: Set<string> },
+  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped: Set<string> },
   listing: ListingFile,
+  onFailure: (name: string, error: CopysetError) => void,
 ): Promise<void> {
   for await (const { name, left, right } of joinByName(listing.read(), source.objects())) {
     if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions)) continue;
-    skipped?.delete(name);
+    skipped.delete(name);
     const kind = left === undefined ? 'addedMeanwhile' : right === undefined ? 'deletedMeanwhile' : 'changedMeanwhile';
     findings.add(kind, source.urlOf(name));
   }
+  const message = 'the source still lists it, but did not send it or a file of its folder as listed; check the source';
+  for (const name of skipped) onFailure(name, new CopysetError('conflict', message));
 }
 
 function currentOf<Version extends SourceVersion>(versions: readonly Version[]): Version | undefined {
   return versions.at(-1)?.isDeleteMarker ? undefined : versions.at(-1);
-}
-
-/** Applies --delete to a last file whose shards are about to be replaced. */
-async function deleteEarly(job: RunningImport, object: Listed): Promise<void> {
-  if (job.cache) return;
-  job.settled.add(object.name);
-  const deletion = await findGone(job, await compare(job, object));
-  if (deletion !== undefined) await deleteOne(job, deletion);
 }
 
 async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn): Promise<CopyResult> {
@@ -111,8 +102,8 @@ async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn):
     progress.fail(directory, { code: 'access.denied', message: problem });
     return 'failed';
   }
-  if (versions.length === 0 && (job.cache || job.settled.delete(name))) return { keptAtMs: 0 };
   try {
+    if (versions.length === 0 && (job.cache || (await lastFiles.wasRemoved(name)))) return { keptAtMs: 0 };
     const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, turn);
     // The failure of a tag must not keep the content from being copied.
     if (!job.cache)
@@ -146,8 +137,10 @@ async function updateContent(job: RunningImport, object: Comparison, turn: CopyT
   if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, turn);
 
   const isDeleted = currentOf(versions) === undefined;
-  if (!isDeleted) await turn.beforeWrite();
-  if (job.cache || currentOf(held) !== undefined) await lastFiles.removeAround(name);
+  // A last file may be held back, and a shard may be unreadable. Each is checked before anything is removed for it.
+  if (!isDeleted && turn.isLastFile) await turn.beforeWrite();
+  if (job.cache || currentOf(held) !== undefined) await lastFiles.removeAround(name, versions);
+  if (!isDeleted && !turn.isLastFile) await turn.beforeWrite();
   const missing = isRewritten ? versions.slice(-1) : plan.missing;
   progress.skip(bytesOf(versions) - bytesOf(missing), missing.length === 0);
   if (missing.length === 0) await deleteVersions(job, object, plan.hiding);

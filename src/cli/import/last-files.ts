@@ -6,7 +6,8 @@ import type { CheckpointLayout } from '../../base/checkpoints/contract.ts';
 import { fileRoles } from '../../base/checkpoints/file-roles.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
-import type { SourceObject, SourceVersion } from '../../clients/transfer/source.ts';
+import type { ImportSource, SourceObject, SourceVersion } from '../../clients/transfer/source.ts';
+import { deleteOne, findGone } from './delete-gone.ts';
 import { type Comparison, compare, type ImportJob, listAgain, pathOf } from './import-job.ts';
 
 /** `importedAtMs` is the date of the newest file that an import has written below the folder. */
@@ -39,7 +40,7 @@ export class LastFiles {
     return key.endsWith('/') ? [] : ['', ...key.matchAll(/\//g).map(({ index }) => key.slice(0, index + 1))];
   }
 
-  /** Must be called for every object of the source before anything is changed. */
+  /** Must be called for every object of the source before anything is changed. A deleted one has no versions. */
   noteListed(object: SourceObject): void {
     const path = this.folderOf(object.name);
     if (path === undefined || this.#folders.size >= maxFolders) return;
@@ -55,17 +56,17 @@ export class LastFiles {
     }
   }
 
-  /** Removes the last files of the folders that contain this file. */
-  async removeAround(name: string): Promise<void> {
+  /** Removes the last files of the folders that contain this file. Fails if the source cannot send `versions`. */
+  async removeAround(name: string, versions: readonly SourceVersion[] = []): Promise<void> {
     const own = this.folderOf(name);
     for (const path of this.#foldersAround(name).filter((each) => each !== own))
-      for (const lastFile of this.#folders.get(path)?.lastFiles ?? []) await this.remove(lastFile);
+      for (const lastFile of this.#folders.get(path)?.lastFiles ?? []) await this.remove(lastFile, { name, versions });
   }
 
-  async remove(lastFile: SourceObject): Promise<void> {
+  async remove(lastFile: SourceObject, shard?: SourceObject): Promise<void> {
     const { name } = lastFile;
     if (this.#job.options.dryRun || this.#folderCompletedBy(name) === undefined) return;
-    if (!this.#removals.has(name)) this.#removals.set(name, this.#delete(lastFile));
+    if (!this.#removals.has(name)) this.#removals.set(name, this.#delete(lastFile, shard));
     await this.#removals.get(name);
   }
 
@@ -89,14 +90,22 @@ export class LastFiles {
     return path === undefined ? undefined : this.#folders.get(path);
   }
 
-  async #delete(lastFile: SourceObject): Promise<boolean> {
+  async #delete(lastFile: SourceObject, shard: SourceObject | undefined): Promise<boolean> {
     const job = this.#job;
-    const { path, held, plan } = await compare(job, await listAgain(job, lastFile), { isLastFile: true });
+    const isGone = lastFile.versions.length === 0;
+    const compared = await compare(job, await listAgain(job, lastFile), { isLastFile: !isGone });
+    if (isGone) {
+      const deletion = await findGone(job, compared);
+      if (deletion !== undefined) await deleteOne(job, deletion);
+      return true;
+    }
+    const { path, held, plan } = compared;
     const newest = held.at(-1);
     if (newest === undefined || newest.isDeleteMarker) return false;
     const isOwn = newest.origin !== '' && plan.conflict === undefined;
     if (!isOwn && !job.options.overwrite) return false;
-    await this.#expectReadable(lastFile);
+    for (const { name, versions } of shard ? [lastFile, shard] : [lastFile])
+      await expectReadable(job.source, name, versions.at(-1));
     try {
       await job.transfer.client.delete(path, { ifMatch: newest.etag });
       return true;
@@ -107,13 +116,11 @@ export class LastFiles {
       return unlessDenied(error) ?? false;
     }
   }
+}
 
-  /** If the source cannot replace a last file, the target may have the only copy. */
-  async #expectReadable({ name, versions }: SourceObject): Promise<void> {
-    const { source } = this.#job;
-    const version = versions.at(-1);
-    if (version === undefined || version.isDeleteMarker) return;
-    if (version.bytes === 0) await source.describe(name, version);
-    else await Array.fromAsync(source.read(name, version, { from: 0, to: 1 }));
-  }
+/** If the source cannot replace a file, the target may have the only whole copy of its checkpoint. */
+export async function expectReadable(source: ImportSource, name: string, version: SourceVersion | undefined) {
+  if (version === undefined || version.isDeleteMarker) return;
+  if (version.bytes === 0) await source.describe(name, version);
+  else await Array.fromAsync(source.read(name, version, { from: 0, to: 1 }));
 }

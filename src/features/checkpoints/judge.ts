@@ -47,6 +47,8 @@ export type Checkpoint = Sized & {
   readonly isTagged?: boolean;
   /** Whether the writer has announced the rule's last file, so that only an interruption explains its absence. */
   readonly expectsLastFile?: boolean;
+  /** Whether an import or an upload may have deleted its last file, or may have yet to copy it. */
+  readonly isCopied?: boolean;
   /** Whether object lock protects one of its files. */
   readonly isLocked: boolean;
   /** Whether it contains a checkpoint of another rule, or lies inside one. */

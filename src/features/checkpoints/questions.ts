@@ -203,6 +203,7 @@ async function progress(view: View, path: string): Promise<CheckpointProgress> {
   return {
     checkpoint: checkpoint && view.describe(checkpoint),
     lastFiles: [...new Set(rules.flatMap(({ lastFile }) => lastFile ?? []))],
+    isTagged: alone?.isTagged ?? false,
     requiredSites: Math.max(...rules.map((rule) => requiredSites(rule, bucket))),
     siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
     absentSite: view.absentSite,

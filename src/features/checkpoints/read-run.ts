@@ -10,6 +10,7 @@ import {
   type CheckpointRule,
   keepTag,
   lastFileName,
+  replacingMarker,
 } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import {
@@ -150,6 +151,7 @@ type Draft = PatternMatch & {
   hasShards?: boolean;
   acceptedBytes?: number;
   expectsLastFile?: boolean;
+  isCopied?: boolean;
   isUndone?: boolean;
   isTagged?: boolean;
   isLocked: boolean;
@@ -184,6 +186,7 @@ class Tally {
     draft.bytes += bytes;
     draft.isTagged ||= file.record.tags?.[keepTag] !== undefined;
     draft.isLocked ||= protectionOf(lock, { nowMs }) !== undefined;
+    draft.isCopied ||= isMarker ? key.endsWith(replacingMarker) : metadata['copyset-source'] !== undefined;
     if (isMarker) return;
     if (areAlike([bytes, replacedBytes])) draft.repeatedBytes = (draft.repeatedBytes ?? 0) + bytes;
     if (key !== `${draft.path}${rule.lastFile ?? ''}`) {

@@ -3,7 +3,9 @@
  * access to the files, so the ids of multipart uploads are kept in the browser's storage. An id is not a secret.
  */
 import { useSyncExternalStore } from 'react';
+import { replacingMarker } from '../../../../src/base/checkpoints/contract.ts';
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../../../src/base/checkpoints/copy-order.ts';
+import { parentFolder } from '../../../../src/base/checkpoints/file-roles.ts';
 import { readLayouts } from '../../../api/checkpoints.ts';
 import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
@@ -21,6 +23,8 @@ export type Upload = Destination & {
   readonly file?: File;
   uploadId?: string | undefined;
   mayReplace?: boolean;
+  /** The key of the marker that stands for this last file until it is uploaded. */
+  marker?: string;
   error?: unknown;
   stop?: AbortController;
   /** The next two fields are set when it is the upload's turn among the files that were chosen with it. */
@@ -99,15 +103,21 @@ export async function addUploads(folder: Destination, files: readonly ChosenFile
         else onEnd('failed');
       }),
     remove: async (last) => {
-      const { bucket, key } = last;
-      const parent = key.slice(0, key.lastIndexOf('/') + 1);
+      const parent = parentFolder(last.key);
       if (!isListed(last) || !added.some((each) => each.mayReplace && each.key.startsWith(parent))) return;
       // If the old last file stays, the newer shards make its checkpoint count as changed.
-      await requirePermission({ action: 's3:DeleteObject', bucket, key })
-        .then(() => s3('DELETE', { bucket, key }))
-        .catch(() => undefined);
+      await removeLastFile(last).catch(() => undefined);
     },
   });
+}
+
+/** Without the marker, a job would start from scratch if this is its only checkpoint and the upload fails. */
+async function removeLastFile(last: Upload): Promise<void> {
+  const { bucket, key } = last;
+  await requirePermission({ action: 's3:DeleteObject', bucket, key });
+  last.marker = parentFolder(key) + replacingMarker;
+  await s3('PUT', { bucket, key: last.marker, body: '' });
+  await s3('DELETE', { bucket, key });
 }
 
 function isListed(upload: Upload): boolean {
@@ -179,6 +189,8 @@ async function send(upload: Upload): Promise<void> {
       changed();
     },
   });
+  // A marker that stays does no harm beside a last file.
+  if (upload.marker !== undefined) await s3('DELETE', { bucket, key: upload.marker }).catch(() => undefined);
   localStorage.removeItem(idOf(upload));
   Object.assign(upload, { state: 'done', uploadId: undefined });
   upload.onEnd?.('written');

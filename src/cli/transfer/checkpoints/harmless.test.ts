@@ -84,3 +84,9 @@ test.each(['00N/meta.pt', 'writer-N.bin', 'timestep_N.pt'])('one more %s leaves 
   await box.putObjects({ [name.replace('N', '2')]: '' });
   expect(await box.run('sync', box.path(), box.url())).toMatchObject({ err: '', last: { objects: 1 } });
 });
+
+test('a run can be copied without its logs', async () => {
+  await box.writeFiles({ ...saved, 'run/step-1/rank0.log': 'text' });
+  expect((await box.run('cp', '-r', box.path('run'), box.url('run'), '--exclude', '*.log')).code).toBe(0);
+  expect(await box.objects()).toEqual(saved);
+});

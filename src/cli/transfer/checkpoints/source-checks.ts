@@ -90,6 +90,9 @@ async function findDoubts(client: S3Client, bucket: string, prefix: string): Pro
   return doubts;
 }
 
+/** No job needs logs or folder markers in order to resume. */
+const dispensable = /(\/|\.(log|out|err)|\.tfevents\.[^/]*)$/;
+
 type Checking = {
   readonly source: CopySource;
   readonly filter: NameFilter;
@@ -126,7 +129,7 @@ export class SourceChecks {
     let sum = 0n;
     for await (const file of source.list(folder)) {
       if (file.bytes !== undefined && filter.includes(file.name)) sum += summandOf(file);
-      else if (!force && !file.name.endsWith('/') && roleOf(prefix + file.name).last === undefined)
+      else if (!force && !dispensable.test(file.name) && roleOf(prefix + file.name).last === undefined)
         throw refusal(
           `it marks a checkpoint as complete, and ${file.name} was left out; add --force if no job needs that`,
         );

@@ -25,6 +25,7 @@ export function decide(evidence: Evidence): Decision {
   const doubts = [
     ...(chosen ? aboutOrder(chosen, evidence) : aboutStartingAnew(evidence)),
     ...doubtsAbout(chosen, evidence),
+    ...(chosen ? [] : aboutCopies(evidence)),
     ...aboutHigherSteps(chosen, evidence),
     ...(chosen ? aboutSize(chosen, evidence) : []),
   ].map((doubt) => ({ ...doubt, text: printLine(doubt.text) }));
@@ -87,6 +88,15 @@ function* aboutStartingAnew(evidence: Evidence): Generator<Doubt> {
   const finished = checkpoints.findLast(showsProgress);
   if (finished !== undefined)
     yield { text: `No checkpoint of ${urlOf(folder)} is complete. ${explain(finished, evidence)}`, forbids: true };
+}
+
+function* aboutCopies({ checkpoints, urlOf }: Evidence): Generator<Doubt> {
+  const copied = checkpoints.findLast(({ isCopied, state }) => isCopied && state === 'incomplete');
+  if (copied === undefined) return;
+  const text =
+    `${urlOf(copied.path)} lacks its last file, perhaps because an import or an upload has not ended. ` +
+    'Finish or repeat that, or delete the folder to start from scratch';
+  yield { text, forbids: true };
 }
 
 function* aboutHigherSteps(chosen: Checkpoint | undefined, evidence: Evidence): Generator<Doubt> {

@@ -110,13 +110,13 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     await linkTo(visit, 'a').waitFor();
     await click(visit, 'Replace');
     await visit.page.getByText('3 of 3 files uploaded').waitFor();
-    const written = requests.filter((line) => line.startsWith('PUT')).map((line) => line.split('/').at(-1));
-    expect(written).toEqual(['a', 'b', '.metadata']);
+    const written = requests.filter((line) => line.startsWith('PUT')).map((line) => line.split(prefix).at(-1));
+    expect(written).toEqual(['a', '.copyset-replacing/', 'b', '.metadata']);
 
     await click(visit, 'Delete folder');
     await visit.confirm('Delete', 'step-1');
     const { DeleteMarkers = [] } = await s3.listObjectVersions({ Bucket, Prefix: prefix });
-    const [last, ...shards] = DeleteMarkers.filter(({ IsLatest }) => IsLatest).map(({ LastModified }) =>
+    const [, last, ...shards] = DeleteMarkers.filter(({ IsLatest }) => IsLatest).map(({ LastModified }) =>
       Number(LastModified),
     );
     expect(shards).toHaveLength(2);
