@@ -78,7 +78,7 @@ def upload(
 
         def send_shards() -> None:
             # This lets the store tell an interrupted upload from a finished folder under a wrong rule.
-            metadata = {"copyset-last-file": quote(last_files[0])}
+            metadata = {"copyset-last-file": quote(last_files[0], safe="!*'()")}
             send_files(bucket, {key: file for key, file in own.items() if key != last_key}, metadata)
             if own_files() != found[group.rank]:
                 raise Error(f"{folder} has changed during the upload; upload it when the save has finished")

@@ -36,7 +36,7 @@ export type CheckpointState = 'complete' | 'incomplete' | 'changed' | 'undersize
 /** This metadata field of a last file holds the checkpoint's size in bytes, if a person has accepted that size. */
 export const acceptedBytesName = 'copyset-accepted-bytes';
 
-/** This metadata field of a shard names the last file that its writer is going to store. */
+/** This metadata field of a shard names the last file that is to follow, encoded as by `encodeURIComponent`. */
 export const lastFileName = 'copyset-last-file';
 
 /** An upload puts this folder marker beside the last file that it deletes, until it has stored the new one. */

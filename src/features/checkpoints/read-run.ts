@@ -190,7 +190,7 @@ class Tally {
     if (isMarker) return;
     if (areAlike([bytes, replacedBytes])) draft.repeatedBytes = (draft.repeatedBytes ?? 0) + bytes;
     if (key !== `${draft.path}${rule.lastFile ?? ''}`) {
-      draft.expectsLastFile ||= metadata[lastFileName] === rule.lastFile;
+      draft.expectsLastFile ||= metadata[lastFileName] === encodeURIComponent(rule.lastFile ?? '');
       draft.hasShards ||= bytes > 0;
       if (modifiedAtMs >= (draft.newestOtherFile?.modifiedAtMs ?? 0)) draft.newestOtherFile = { key, modifiedAtMs };
       return;

@@ -3,9 +3,8 @@
  * features/checkpoints applies the rules.
  */
 
-import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { utf8 } from '../../base/bytes.ts';
+import { equalBytes, utf8 } from '../../base/bytes.ts';
 import type { CheckpointRule, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import { matchKey, type PatternMatch, parsePattern, stepOf } from '../../base/checkpoints/pattern.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -104,7 +103,7 @@ export function replacedBytesOf(
 ): number | undefined {
   if (old === undefined || old.isDeleteMarker) return undefined;
   // Some kinds of encryption give each upload another ETag.
-  const isSame = etag === old.etag || (checksum !== undefined && isDeepStrictEqual(checksum, old.checksum));
+  const isSame = etag === old.etag || (checksum && old.checksum && equalBytes(checksum.digest, old.checksum.digest));
   return isSame && matchRules(bucket, key).some(({ match }) => match.path === key) ? old.replacedBytes : old.bytes;
 }
 

@@ -3,6 +3,7 @@ import type { CheckpointLayout } from '../../../src/base/checkpoints/contract.ts
 import { systemClock } from '../../../src/base/clock.ts';
 import { surveyRun } from '../../../src/features/checkpoints/resume/survey.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { bodyOf } from '../../support/bodies.ts';
 import { putVersions } from '../../support/many-records.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { checkpointPassesOf, putFiles, putRule } from './support.ts';
@@ -43,6 +44,13 @@ async function start(layout: CheckpointLayout, written: string) {
 const answerTo = async (layout: CheckpointLayout, written: string) => (await start(layout, written)).latest();
 
 describe('a run without a recognized checkpoint', () => {
+  test('starts anew after an interrupted upload, whatever the name of the last file', async () => {
+    const { store, latest } = await start({ ...folders, lastFile: 'rank=0/done' }, 'config.json');
+    const headers = { metadata: { 'copyset-last-file': 'rank%3D0%2Fdone' } };
+    await store.put('runs', 'r/step-1/.metadata', { headers, body: bodyOf(new Uint8Array(9)) });
+    expect(await latest()).toBe('none');
+  });
+
   test.each([
     [dcp('step_100', 'step_500'), folders, 'step_500/'],
     [dcp('checkpoints/step-100'), folders, 'checkpoints/step-100/'],

@@ -154,8 +154,8 @@ export class SignsOfLife implements BodySink {
   }
 }
 
-function after<T, R>(value: Awaitable<T>, next: (value: T) => Awaitable<R>): Awaitable<R> {
-  return value instanceof Promise ? value.then(next) : next(value);
+function after<T, R>(value: Awaitable<T>, use: (value: T) => Awaitable<R>): Awaitable<R> {
+  return value instanceof Promise ? value.then(use) : use(value);
 }
 
 /** Returns no bytes if the span has left the page cache, because reading it would then block the thread. */
