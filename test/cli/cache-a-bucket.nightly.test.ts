@@ -136,7 +136,7 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
     expect(Math.min(sent.minio, sent.site)).toBeGreaterThan(0.99);
     expect(sent.minio).toBeLessThan(1.05);
     expect(sent.site).toBeLessThan(1.2);
-    expect(proxy.asked.filter(({ target }) => !target.includes('list-type'))).toEqual([]);
+    expect(proxy.asked.filter(({ target }) => !/list-type|view=layouts/.test(target))).toEqual([]);
     await run(removeModel);
     expect(await Array.fromAsync(site.list('models'))).toMatchObject([{ objects: [] }]);
   });

@@ -57,6 +57,7 @@ export async function exportFiles(given: ExportJob, listing: ListingFile): Promi
     if (version !== undefined) progress.expect(version);
   };
   await listing.write(source.objects(), expect);
+  for (const text of (await source.warnings?.()) ?? []) progress.note(text);
   await copyInOrder<Entry>(withFileNames(currentObjects(listing), target.forbidden), {
     layouts: job.layouts,
     atOnce: parallel,

@@ -48,6 +48,7 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
+  for (const text of (await source.warnings?.()) ?? []) progress.note(text);
   if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
   if (job.options.delete)
     for await (const object of listBoth(job, listing)) if (object.versions.length === 0) lastFiles.noteListed(object);

@@ -74,3 +74,12 @@ test('an export fails if a listed object never arrives', async () => {
   };
   expect(await runExport()).toMatchObject({ code: 3, last: { failed: 1 } });
 });
+
+test.each(['import', 'export', 'sync'])('%s warns if the source calls a checkpoint changed', async (verb) => {
+  await source.client.changeCheckpointRules('bucket', { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } });
+  const copy = () => (verb === 'import' ? runImport() : source.run(verb, source.url('step-1/'), source.path()));
+  await source.putObjects(saved('old'));
+  expect((await copy()).err).not.toContain('warning');
+  await source.putObjects({ 'step-1/a.distcp': 'new' });
+  expect(await copy()).toMatchObject({ code: 0, err: expect.stringContaining('step-1/ was changed after its last') });
+});

@@ -14,7 +14,7 @@ import { syncDirectory } from '../target-directory.ts';
 import type { TransferProgress } from '../transfer-progress.ts';
 import { BucketTarget, directoryTarget } from './copy-target.ts';
 import type { MovedCheckpoints } from './moved-checkpoints.ts';
-import { type CopySource, SourceChecks } from './source-checks.ts';
+import { type CopySource, SourceChecks, warningsAbout } from './source-checks.ts';
 
 export type TransferResult = 'written' | 'unchanged' | 'failed';
 
@@ -37,6 +37,7 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
   const roleOf = fileRoles(layouts);
   const target = to.kind === 'remote' && client ? new BucketTarget(client, to, roleOf) : directoryTarget;
   const doubts = to.kind === 'remote' ? await source.doubts?.() : undefined;
+  if (to.kind === 'local') for (const text of await warningsAbout(source)) progress.note(text);
   // A download may exclude shards, because no rule judges a directory, and the source stays whole.
   const force = how.force || (to.kind === 'local' && moved === undefined);
   // A bucket keeps its old last file, because dates show a change there. Without that file, a job may start anew.

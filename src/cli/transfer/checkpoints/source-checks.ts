@@ -1,6 +1,7 @@
 /** Keeps a copy from making a complete checkpoint out of a source that is not one. */
 
 import { basename, join, resolve } from 'node:path';
+import type { CallOptions } from '../../../base/async/abort.ts';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
 import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
 import type { FileRole } from '../../../base/checkpoints/file-roles.ts';
@@ -24,7 +25,7 @@ export type CopySource = {
   /** Rejects if the file is unreadable. */
   readonly read?: (name: string) => Promise<unknown>;
   /** Returns, by name, why the store would not resume from some checkpoints. */
-  readonly doubts?: () => Promise<ReadonlyMap<string, string>>;
+  readonly doubts?: (options?: CallOptions) => Promise<ReadonlyMap<string, string>>;
 };
 
 type Ends = { readonly from: Location; readonly to: Location; readonly move: boolean };
@@ -53,7 +54,7 @@ export async function openCopySource({ from, to, move }: Ends, client: S3Client)
         yield* objects.map((object) => ({ ...object, name: object.key.slice(prefix.length) }));
     },
     read: async (name) => checksumOf('sha256', (await client.get({ bucket, key: prefix + name })).chunks),
-    ...(layouts.length > 0 && { doubts: () => findDoubts(client, bucket, prefix) }),
+    ...(layouts.length > 0 && { doubts: (options?: CallOptions) => findDoubts(client, bucket, prefix, options) }),
   };
 }
 
@@ -68,13 +69,35 @@ async function tryLayouts(client: S3Client, bucket: string, prefix: string): Pro
   }
 }
 
-async function findDoubts(client: S3Client, bucket: string, prefix: string): Promise<Map<string, string>> {
+const maxWarnings = 10;
+
+/** Words the doubts of a source for a copy that goes on despite them. */
+export async function warningsAbout({ doubts }: Pick<CopySource, 'doubts'>): Promise<string[]> {
+  using limit = deadline(systemClock, 10_000, 'the request for checkpoints');
+  try {
+    const texts = [...((await doubts?.({ signal: limit.signal }))?.values() ?? [])];
+    const warnings = texts.slice(-maxWarnings).map((text) => `warning: a copy may hide that ${text} in the source`);
+    if (texts.length > maxWarnings) warnings.push('warning: `copyset checkpoint ls` shows more of these in the source');
+    return warnings;
+  } catch (error) {
+    throwIfBug(error);
+    return ['warning: the source did not say whether its checkpoints are complete; check `copyset checkpoint ls`'];
+  }
+}
+
+/** A service other than Copyset has no rules, and so causes no warnings. */
+export async function warningsBelow(client: S3Client, bucket: string, prefix: string): Promise<string[]> {
+  if ((await tryLayouts(client, bucket, prefix)).length === 0) return [];
+  return await warningsAbout({ doubts: (options) => findDoubts(client, bucket, prefix, options) });
+}
+
+async function findDoubts(client: S3Client, bucket: string, prefix: string, options?: CallOptions) {
   const doubts = new Map<string, string>();
   const accept = (url: string) => `run \`copyset checkpoint accept ${shellWord(url)}\``;
   let newest = { run: '', url: '', step: 0, modifiedAtMs: 0 };
   let after: string | undefined;
   do {
-    const page = await client.listCheckpoints(bucket, { prefix, after });
+    const page = await client.listCheckpoints(bucket, { prefix, after }, options);
     for (const checkpoint of page.checkpoints) {
       const { url, run, step, state, modifiedAtMs } = checkpoint;
       const name = url.slice(`s3://${bucket}/${prefix}`.length);
