@@ -54,6 +54,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'cli/dlio.nightly.test.ts': [/^uv venv .* dlio\n/, /^export S3_ENDPOINT=/],
   'server/upgrade/under-load.nightly.test.ts': [/^npm run test:all -- test\/server\/upgrade/],
   'cli/move-from-minio.nightly.test.ts': [/^cat > (minio-key|photos-policy.json) /],
+  'cli/cache-a-bucket.nightly.test.ts': [/^copyset bucket create models\n/, /^copyset (import|warmup) \S+llama-v7 /],
   'cli/commands/minio.nightly.test.ts': [/^find \/mnt\/minio-disk /],
   'features/hub/guide.nightly.test.ts': ['eval "$(copyset hub token hub --export)"'],
   'api/s3/stock-clients/events.nightly.test.ts': [/^echo "whsec_/, /^aws s3api put-bucket-notification-configuration /],
