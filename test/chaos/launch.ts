@@ -37,7 +37,11 @@ export async function launch(plan: Plan, project = root, signal?: AbortSignal): 
   await mkdir(join(root, 'tmp/chaos'), { recursive: true });
   const folder = await mkdtemp(join(root, `tmp/chaos/${plan.seed}-`));
   await writeFile(join(folder, 'plan.json'), JSON.stringify(plan));
-  const args = [`--import=${join(project, 'bin/resolve-sources.mjs')}`, join(project, 'test/chaos/run.ts'), folder];
+  const args = [
+    `--import=${join(project, 'bin/resolve-sources.mjs')}`,
+    join(project, 'test/chaos/backends/real/main.ts'),
+    folder,
+  ];
   const timeout = (15 + plan.steps.length / 2) * 60_000;
   const child = spawn(process.execPath, args, { stdio: 'inherit', timeout });
   using _stopping = signal && addAbortListener(signal, () => child.kill());

@@ -1,30 +1,32 @@
 /**
- * One run of the whole-system test. It is a program of its own, because it moves into a network namespace for good.
+ * One run of the whole-system test. It is the same for real and for simulated machines.
  *
  * 1. It starts the deployment, and the tenants begin to send requests.
  * 2. It takes the steps of the plan. A fault lasts for a few steps, so faults and commands overlap.
  * 3. It ends all faults, and follows the advice of `status` until the deployment is healthy.
- * 4. It reads everything back, judges the history, and writes outcome.json.
+ * 4. It reads everything back, and judges the history.
  */
-import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
-import { Network } from '../store/cluster/machines/network.ts';
 import { until } from '../support/until.ts';
+import type { Network } from './backends/backend.ts';
 import { checkWatermarks, targetHostingSite } from './checks/assurances.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
-import { objectsOf } from './checks/reader.ts';
+import { sessionAt } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
 import { endExcuses, watchSplits } from './checks/splits.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { saveCheckpoints } from './clients/checkpoints.ts';
+import { commit, put } from './clients/objects.ts';
 import { runClients } from './clients/traffic.ts';
 import { beginTraining, continueTraining } from './clients/trainer.ts';
 import { askSite, Deployment, type Site } from './deployment/deployment.ts';
+import { hubBucket } from './deployment/plan.ts';
 import { setUp } from './deployment/setup.ts';
 import { isRunning, pickIfAny } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
@@ -33,15 +35,27 @@ import type { Plan, Step } from './plan.ts';
 import { now, type Outcome, Timeline } from './timeline.ts';
 import type { Disturbance, World } from './world.ts';
 
-async function run(plan: Plan, network: Network, timeline: Timeline): Promise<void> {
+/** Writes the logs to `folder`. The machines still run afterwards. A failure of the test itself is a finding, too. */
+export async function run(plan: Plan, network: Network, folder: string, signal?: AbortSignal): Promise<Outcome> {
+  const timeline = new Timeline(folder);
+  const startedMs = now();
+  const stopping = signal === undefined ? [] : [once(signal, 'abort').then(() => signal.throwIfAborted())];
+  await Promise.race([runPhases(plan, network, timeline), ...stopping]).catch((error: Error) =>
+    timeline.report('test', error.stack ?? String(error)),
+  );
+  return { findings: timeline.findings, counts: timeline.counts, seconds: (now() - startedMs) / 1000 };
+}
+
+async function runPhases(plan: Plan, network: Network, timeline: Timeline): Promise<void> {
   const { buckets } = plan.deployment;
-  const deployment = new Deployment(plan.deployment, network, timeline.folder);
+  const deployment = new Deployment(plan.deployment, network);
   await deployment.start();
   const history = new History();
   for (const { name, mode } of buckets) if (mode === 'multi-primary') history.multiPrimary.add(name);
   const accounts = await setUp(deployment);
   const world: World = {
     ...accounts,
+    plan,
     deployment,
     timeline,
     history,
@@ -57,8 +71,7 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
   const watching = watchCheckpoints(world, seededRandom(plan.seed), stopClients.signal);
   await beginTraining(world, seededRandom(plan.seed));
   const trainer = continueTraining(world, seededRandom(plan.seed), stopClients.signal);
-  const isInUse = () => buckets.every(({ name }) => objectsOf(world, name).length > 0);
-  await until('a write to every bucket', isInUse, { withinMs: 120_000 });
+  await writeToEveryBucket(world, seededRandom(plan.seed));
   timeline.say('The deployment is healthy, and the tenants have written to every bucket.');
   for (const step of plan.steps) if (timeline.findings.length === 0) await takeStep(world, step);
   await endDisturbances(world, Infinity);
@@ -79,7 +92,20 @@ async function run(plan: Plan, network: Network, timeline: Timeline): Promise<vo
   timeline.log('excuses', JSON.stringify(history.excuses));
 }
 
-async function takeStep(world: World, { kind, name, seed, number }: Step): Promise<void> {
+/** Light traffic would need minutes for that. The sizes fit the catalog, a small block, and one that a code splits. */
+async function writeToEveryBucket(world: World, random: Random): Promise<void> {
+  const { deployment, tenants } = world;
+  for (const { name, sites } of deployment.plan.buckets) {
+    for (const bytes of name === hubBucket ? [0] : [100, 30_000, 140_000]) {
+      const node = pick(random, deployment.site(pick(random, sites)).nodes);
+      const session = sessionAt(world, node, name, pick(random, tenants));
+      const write = () => (name === hubBucket ? commit(session, random) : put(session, random, bytes));
+      await until(`a write to ${name}`, write, { withinMs: 120_000, pollMs: 1_000 });
+    }
+  }
+}
+
+async function takeStep(world: World, { kind, name, variant = '', seed, number }: Step): Promise<void> {
   const random = seededRandom(seed);
   const lastsSteps = 1 + random.integer(8);
   const pauseMs = pick(random, kind === 'fault' ? [0, 2_000, 7_000, 12_000] : [0, 500, 3_000]);
@@ -88,7 +114,7 @@ async function takeStep(world: World, { kind, name, seed, number }: Step): Promi
   for (const host of world.deployment.hosts.filter(isRunning)) host.boot();
   await watchSplits(world);
   let disturbance: Disturbance | undefined;
-  if (kind === 'fault') disturbance = await beginFault(world, name, random);
+  if (kind === 'fault') disturbance = await beginFault(world, name, random, variant);
   if (kind === 'command') disturbance = await runCommand(world, name, random);
   if (kind === 'advice') await pasteAdvice(world, random);
   if (kind === 'assurance') await checkAssurances(world, random);
@@ -96,8 +122,13 @@ async function takeStep(world: World, { kind, name, seed, number }: Step): Promi
   await sleep(pauseMs);
 }
 
-async function beginFault(world: World, name: string, random: Random): Promise<Disturbance | undefined> {
-  const begun = await faults[name]?.begin(world, random);
+async function beginFault(
+  world: World,
+  name: string,
+  random: Random,
+  variant: string,
+): Promise<Disturbance | undefined> {
+  const begun = await faults[name]?.begin(world, random, variant);
   world.timeline.count(`fault: ${name}`, begun !== undefined);
   if (begun === undefined) return undefined;
   const record = (sentence: string) => {
@@ -129,25 +160,3 @@ async function checkAssurances(world: World, random: Random): Promise<void> {
   );
   if (cluster !== undefined) await checkSurvival(world, cluster, random);
 }
-
-/** Rejects on Ctrl-C, and when launch.ts gives up the run. */
-function untilStopped(): Promise<never> {
-  return new Promise((_, reject) => {
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
-      process.on(signal, () => reject(new Error(`the run got ${signal}`)));
-  });
-}
-
-const [folder = ''] = process.argv.slice(2);
-const plan = JSON.parse(await readFile(join(folder, 'plan.json'), 'utf8')) as Plan;
-const timeline = new Timeline(folder);
-{
-  await using network = await Network.create();
-  await Promise.race([run(plan, network, timeline), untilStopped()]).catch((error: Error) =>
-    timeline.report('test', error.stack ?? String(error)),
-  );
-  const outcome: Outcome = { findings: timeline.findings, counts: timeline.counts, seconds: process.uptime() };
-  await writeFile(join(folder, 'outcome.json'), JSON.stringify(outcome));
-}
-// Connections to machines that no longer exist would keep the process alive.
-process.exit();

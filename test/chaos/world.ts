@@ -1,8 +1,10 @@
 /** What the parts of a run share. */
+
 import type { History } from './checks/history.ts';
 import type { Deployment } from './deployment/deployment.ts';
 import type { Node } from './deployment/node.ts';
 import type { Accounts } from './deployment/setup.ts';
+import type { Plan } from './plan.ts';
 import type { Timeline } from './timeline.ts';
 
 /** A fault, or a setting of the operator, that lasts for a few steps. */
@@ -13,6 +15,7 @@ export type Disturbance = {
 };
 
 export type World = Accounts & {
+  readonly plan: Plan;
   readonly deployment: Deployment;
   readonly timeline: Timeline;
   readonly history: History;

@@ -1,9 +1,11 @@
 /**
  * After the faults, every machine of the edge must serve the tenants again, and hold no plaintext of encrypted objects.
  */
+import { readFile } from 'node:fs/promises';
+import { systemDisk } from '../backends/backend.ts';
 import { publishedPlan, sessionAtEdge, tenantOf } from '../clients/edge.ts';
 import { weightsBytes } from '../clients/trainer.ts';
-import { systemDisk } from '../deployment/host.ts';
+import { filesBelow } from '../deployment/files.ts';
 import type { Node } from '../deployment/node.ts';
 import { publishedBucket } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
@@ -32,10 +34,12 @@ async function checkReads(world: World, node: Node): Promise<void> {
 }
 
 async function checkNoPlaintext({ timeline }: World, { host }: Node): Promise<void> {
-  // Every object begins with these words.
-  const files = await host.shell(`grep -rlF 'property of ' ${systemDisk}/data ${host.logOf('copyset')} || :`);
   timeline.count('check: no plaintext at the edge');
-  if (files !== '') timeline.report('isolation', `${host.name} has the plaintext of encrypted objects in ${files}`);
+  for (const file of [...(await filesBelow(host.outerPath(systemDisk, 'data'))), host.logOf('copyset')]) {
+    // Every object begins with these words.
+    if ((await readFile(file).catch(() => undefined))?.includes('property of '))
+      timeline.report('isolation', `${host.name} has the plaintext of an encrypted object in ${file}.`);
+  }
 }
 
 /** A member may still skip another one that has failed, but its list must have all of them. */

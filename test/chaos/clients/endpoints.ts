@@ -2,8 +2,8 @@
 import { pick, type Random } from '../../../src/base/random.ts';
 import { type Ask, type S3Answer, S3Client } from '../../support/client.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
+import type { Host } from '../backends/backend.ts';
 import type { Site } from '../deployment/deployment.ts';
-import type { Host } from '../deployment/host.ts';
 import type { Node } from '../deployment/node.ts';
 
 type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
@@ -29,7 +29,7 @@ const patienceMs = 20_000;
 export function connect({ host, hasTls }: Endpoint, key: Key, timeoutMs = patienceMs): S3Client {
   return new S3Client({
     ...key,
-    endpoint: `${hasTls ? 'https' : 'http'}://${host.machine.address}:9000`,
+    endpoint: `${hasTls ? 'https' : 'http'}://${host.address}:9000`,
     ca: hasTls ? testCertificate.cert : undefined,
     wallMs: () => Date.now() + host.clockAheadMs,
     timeoutMs,

@@ -13,7 +13,9 @@ export const folders = ['a', 'b', 'c'];
 const minPartBytes = 5 * 2 ** 20;
 
 /** Most objects fit the catalog or one block, which a code splits from 128 KiB on. A few have several blocks. */
-function chooseBytes(random: Random): number {
+function chooseBytes({ world }: Session, random: Random): number {
+  if (world.plan.traffic === 'light')
+    return chance(random, 0.01) ? 1_100_000 : random.integer(pick(random, [200, 20_000, 40_000, 40_000, 200_000]));
   return random.integer(chance(random, 0.02) ? 2_500_000 : pick(random, [200, 20_000, 300_000]));
 }
 
@@ -25,7 +27,7 @@ export function beginWrite(session: Session, random: Random, content: Partial<St
     bucket: bucket.name,
     key,
     site: endpoint.site,
-    bytes: content.bytes ?? chooseBytes(random),
+    bytes: content.bytes ?? chooseBytes(session, random),
     label: content.label ?? key,
     write: { calledMs: now(), returnedMs: Infinity },
   };
@@ -63,7 +65,7 @@ export async function readBack(session: Session, object: StoredObject): Promise<
   return isPresent !== undefined;
 }
 
-export async function put(session: Session, random: Random, bytes = chooseBytes(random)): Promise<boolean> {
+export async function put(session: Session, random: Random, bytes = chooseBytes(session, random)): Promise<boolean> {
   const object = beginWrite(session, random, { bytes });
   const headers = chance(random, 0.3) ? ([['if-none-match', '*']] as const) : [];
   if (!endWrite(object, await session.s3('PUT', object.key, { body: contentOf(object), headers }))) return false;
@@ -72,7 +74,8 @@ export async function put(session: Session, random: Random, bytes = chooseBytes(
 }
 
 export const putInParts: Action = async (session, random) => {
-  const object = beginWrite(session, random, chance(random, 0.04) ? { bytes: minPartBytes + 1000 } : {});
+  const hasTwoParts = chance(random, session.world.plan.traffic === 'heavy' ? 0.04 : 0.01);
+  const object = beginWrite(session, random, hasTwoParts ? { bytes: minPartBytes + 1000 } : {});
   const upload = findText((await session.s3('POST', `${object.key}?uploads=`)).body.toString(), 'UploadId');
   if (upload === undefined) return false;
   const content = contentOf(object);

@@ -10,7 +10,7 @@ import { attack } from './hostile.ts';
 import { type Action, commit, copy, get, list, put, putInParts, remove } from './objects.ts';
 import { Session } from './session.ts';
 
-const meanPauseMs = 180;
+const meanPauseMs = { light: 700, heavy: 180 };
 /** The limit keeps a machine that hangs from collecting ever more requests. */
 const maxActionsPerHost = 12;
 
@@ -54,7 +54,7 @@ const objectMix: readonly Name[] = [
 export async function runClients(world: World, random: Random, signal: AbortSignal): Promise<void> {
   const running = new Map<Promise<unknown>, Session>();
   while (!signal.aborted) {
-    await sleep(random.integer(2 * meanPauseMs));
+    await sleep(random.integer(2 * meanPauseMs[world.plan.traffic]));
     const { name, session } = chooseAction(world, random);
     const { host, site } = session.endpoint;
     const waiting = [...running.values()].filter(({ endpoint }) => endpoint.host === host).length;

@@ -3,11 +3,6 @@ import { allCodes, codeFits, printCode } from '../../../src/base/erasure-code.ts
 import { pick, type Random } from '../../../src/base/random.ts';
 import { chance, type DeploymentPlan, localBucketOf, planDisk, type SitePlan } from './plan.ts';
 
-/** Six seeds with copies alternate with six that have codes, so that both meet every database. */
-export function hasCodes(seed: number): boolean {
-  return Math.floor(seed / 6) % 2 === 1;
-}
-
 /** The codes that the site can hold with the disks of its first day, such as `4+2`. */
 export function fittingCodes({ nodes }: SitePlan): string[] {
   const disksPerNode = nodes.map((disks) => disks.length);

@@ -1,15 +1,14 @@
 /** Installs and starts the machines of a plan. setup.ts then connects the sites and creates the buckets. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Network } from '../../store/cluster/machines/network.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { runHere } from '../../support/run-command.ts';
 import { SlowLink } from '../../support/slow-link.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 import { until } from '../../support/until.ts';
+import { configFile, type Host, type Network, systemDisk } from '../backends/backend.ts';
 import { installEtcd, installPostgres } from './databases.ts';
-import { Host, systemDisk } from './host.ts';
-import { copysetProgram, Node } from './node.ts';
+import { Node } from './node.ts';
 import { type DeploymentPlan, isManaged, type SitePlan } from './plan.ts';
 
 export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
@@ -32,12 +31,10 @@ export class Deployment {
   readonly sites: Site[] = [];
   /** All requests for volumes in S3 pass through this link. */
   readonly engineLink = new SlowLink({ bytesPerSecond: Infinity, delayMs: 0 });
-  readonly #logFolder: string;
 
-  constructor(plan: DeploymentPlan, network: Network, logFolder: string) {
+  constructor(plan: DeploymentPlan, network: Network) {
     this.plan = plan;
     this.network = network;
-    this.#logFolder = logFolder;
   }
 
   get nodes(): Node[] {
@@ -72,7 +69,7 @@ export class Deployment {
   }
 
   async addHost(name: string): Promise<Host> {
-    const host = new Host(await this.network.add(name), this.#logFolder);
+    const host = await this.network.add(name);
     await host.installDisk(systemDisk, 1500);
     this.hosts.push(host);
     return host;
@@ -85,13 +82,13 @@ export class Deployment {
       dir: host.path(systemDisk, 'data'),
       listen: '0.0.0.0:9000',
       'metrics-listen': '0.0.0.0:9101',
-      'site-listen': `${host.machine.address}:9200`,
-      'balancer-host': host.machine.address,
+      'site-listen': `${host.address}:9200`,
+      'balancer-host': host.address,
       'root-access-key-id': rootKey.accessKeyId,
       'root-secret-key-file': this.shared('secret'),
     };
-    await writeFile(host.outerPath('copyset.yaml'), JSON.stringify({ ...common, ...options }));
-    host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'serve', '--config', node.config]);
+    await writeFile(host.outerPath(configFile), JSON.stringify({ ...common, ...options }));
+    host.servers.set('copyset', { program: 'copyset', args: ['serve', '--config', node.config] });
     return node;
   }
 
@@ -101,7 +98,7 @@ export class Deployment {
     const engine = await this.installNode(host, '', { volumes: 1, 'keep-deleted': '10s', 'collect-period': '30s' });
     host.boot();
     await until('the S3 service to be ready', () => engine.isReady());
-    const hosts = { serverHost: host.machine.address, relayHost: this.network.ownAddress };
+    const hosts = { serverHost: host.address, relayHost: this.network.ownAddress };
     const endpoint = `http://${await this.engineLink.expose('far', 9000, hosts)}`;
     return await volumesIn({ ...rootKey, endpoint }, this.shared());
   }
@@ -156,7 +153,7 @@ async function foundSite(nodes: readonly Node[]): Promise<void> {
   let invitation: string | undefined;
   for (const node of nodes) {
     const verb = invitation === undefined ? 'init' : `join ${invitation}`;
-    const flags = `--node-listen ${node.host.machine.address}:9001 --no-start --json`;
+    const flags = `--node-listen ${node.host.address}:9001 --no-start --json`;
     const { code, out, err } = await node.paste(`copyset node ${verb} ${flags}`, 180_000);
     if (code !== 0) throw new Error(`copyset node ${verb} failed on ${node.name}: ${err}`);
     invitation ??= JSON.parse(out).invitation;

@@ -1,16 +1,7 @@
 /** A Copyset server on its machine, as an operator and a client reach it. */
-import { execFile } from 'node:child_process';
 import { type AdminClient, connectAdmin } from '../../../src/clients/admin/client.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { root } from '../../../tools/process.ts';
-import { type Host, systemDisk } from './host.ts';
-
-export const copysetProgram = [process.execPath, `${root}bin/copyset.mjs`];
-
-export type CommandResult = { readonly code: number | 'interrupted'; readonly out: string; readonly err: string };
-
-/** With these exit codes, `timeout` reports that it has ended the command. */
-const timeoutCodes = [124, 137];
+import { type CommandResult, configFile, type Host, systemDisk } from '../backends/backend.ts';
 
 export class Node {
   readonly host: Host;
@@ -26,7 +17,7 @@ export class Node {
   }
 
   get config(): string {
-    return this.host.path('copyset.yaml');
+    return this.host.path(configFile);
   }
 
   /** Returns undefined if the node does not answer. */
@@ -36,24 +27,13 @@ export class Node {
   }
 
   async isReady(): Promise<boolean> {
-    const asking = fetch(`http://${this.host.machine.address}:9101/readyz`, { signal: AbortSignal.timeout(2_000) });
+    const asking = fetch(`http://${this.host.address}:9101/readyz`, { signal: AbortSignal.timeout(2_000) });
     return (await asking.then((response) => response.text()).catch(() => undefined)) === 'ok\n';
   }
 
   /** Pastes a line that begins with `copyset` into a shell on the machine, and presses Ctrl-C after `timeoutMs`. */
   paste(line: string, timeoutMs: number): Promise<CommandResult> {
-    const { host } = this;
-    const timeout = ['timeout', '--signal=INT', '--kill-after=2', String(timeoutMs / 1000)];
-    const script = `cd ${host.path()}; exec "$@" ${line.replace(/^copyset /, '')} </dev/null`;
-    const command = ['sh', '-c', script, 'sh', ...timeout, ...host.withClock, ...copysetProgram];
-    const [program = '', ...args] = [...host.machine.under, ...command];
-    const env = { PATH: process.env.PATH, HOME: host.path(), COPYSET_CONFIG: this.config };
-    return new Promise((resolve) => {
-      execFile(program, args, { env, maxBuffer: 2 ** 26 }, (error, out, err) => {
-        const code = error === null ? 0 : error.code;
-        resolve({ code: typeof code === 'number' && !timeoutCodes.includes(code) ? code : 'interrupted', out, err });
-      });
-    });
+    return this.host.paste(line, timeoutMs);
   }
 }
 

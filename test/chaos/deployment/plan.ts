@@ -1,5 +1,7 @@
 /** Chooses the sites, machines and buckets of a run. */
-import { pick, type Random, seededRandom, shuffled } from '../../../src/base/random.ts';
+
+import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import type { Backend } from '../backends/backend.ts';
 
 export type SitePlan = {
   readonly name: string;
@@ -46,18 +48,6 @@ export type DeploymentPlan = {
 const serverShapes = [[1], [1, 1], [1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1]];
 const clusterShapes = [[3], [3], [3], [3], [3], [4], [3, 1], [3, 1], [3, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
 
-type Engines = Pick<SitePlan, 'catalog' | 'hasS3Volumes'>;
-
-const singleServer: Engines = { catalog: 'SQLite', hasS3Volumes: false };
-/** Consecutive seeds take turns, so that any six runs meet both databases with both kinds of volumes. */
-const turns: readonly Engines[] = [
-  singleServer,
-  { catalog: 'etcd', hasS3Volumes: false },
-  { catalog: 'PostgreSQL', hasS3Volumes: true },
-  singleServer,
-  { catalog: 'PostgreSQL', hasS3Volumes: false },
-  { catalog: 'etcd', hasS3Volumes: true },
-];
 const siteNames = ['east', 'west', 'north'];
 
 /** The edge and the target copy this bucket from the first site. */
@@ -77,54 +67,10 @@ export function isManaged({ catalog }: SitePlan): boolean {
   return catalog === 'managed etcd';
 }
 
-/** Half of the sites with etcd and disks run etcd themselves. A separate stream keeps all other plans the same. */
-function withManagedEtcd(sites: readonly SitePlan[], seed: number): SitePlan[] {
-  const random = seededRandom(seed + 2 ** 30);
-  return sites.map((site) =>
-    site.catalog === 'etcd' && !site.hasS3Volumes && random.float() >= 0.5
-      ? { ...site, catalog: 'managed etcd' }
-      : site,
-  );
-}
-
-/** A separate stream keeps the rest of each deployment the same. */
-function planServing(seed: number): Pick<DeploymentPlan, 'fleet' | 'differences'> {
-  const random = seededRandom(seed + 2 ** 28);
-  const fleet = {
-    members: 2 + random.integer(3),
-    budgetMiB: pick(random, [32, 256]),
-    encryptsBlocks: chance(random, 0.5),
-  };
-  const differences = pick(random, ['always', 'always', 'auto'] as const);
-  return pick(random, [{}, {}, { fleet }, { differences }, { fleet, differences }, { fleet, differences }]);
-}
-
-/** A separate stream keeps the rest of each deployment the same. A multi-primary bucket can have no rule. */
-function planTenants(
-  seed: number,
-  buckets: readonly BucketPlan[],
-): Pick<DeploymentPlan, 'checkpointBucket' | 'hasLimits'> {
-  const random = seededRandom(seed + 2 ** 26);
-  const hasLimits = chance(random, 0.5);
-  const bucket = buckets.find(
-    ({ name, mode }) => ![publishedBucket, hubBucket].includes(name) && mode !== 'multi-primary',
-  );
-  return { hasLimits, ...(chance(random, 0.6) && bucket !== undefined && { checkpointBucket: bucket.name }) };
-}
-
-export function planDeployment(random: Random, seed: number): DeploymentPlan {
-  const engines = turns[seed % turns.length] as Engines;
-  const clusters = [
-    engines,
-    pick(
-      random,
-      turns.filter((each) => each !== singleServer),
-    ),
-  ];
-  const shape = shuffled(random, pick(random, engines === singleServer ? serverShapes : clusterShapes));
-  const sites = shape.map((count, at) =>
-    planSite(random, siteNames[at] ?? '', count, count === 1 ? singleServer : (clusters.shift() as Engines)),
-  );
+/** The simulation has no TLS, threads or balancers, and its only shared catalog is an etcd that the test runs. */
+export function planDeployment(random: Random, backend: Backend): DeploymentPlan {
+  const shape = shuffled(random, pick(random, chance(random, 0.4) ? serverShapes : clusterShapes));
+  const sites = shape.map((count, at) => planSite(random, siteNames[at] ?? '', count, backend));
   const names = sites.map(({ name }) => name);
   const buckets = [
     planBucket(random, publishedBucket, names),
@@ -132,29 +78,46 @@ export function planDeployment(random: Random, seed: number): DeploymentPlan {
     planBucket(random, hubBucket, shuffled(random, names)),
     ...names.map((name) => planBucket(random, localBucketOf(name), [name])),
   ];
+  // Fleets and large files cost much CPU time, which the simulation would rather spend on faults.
+  const costlyShare = backend === 'real' ? 0.5 : 0.2;
   return {
-    sites: withManagedEtcd(sites, seed),
+    sites,
     buckets,
     mayForce: chance(random, 0.5),
-    ...planServing(seed),
-    ...planTenants(seed, buckets),
-    ...(chance(seededRandom(seed + 2 ** 24), 0.4) && { threads: 2 }),
+    hasLimits: chance(random, 0.5),
+    ...(chance(random, 0.6) && { checkpointBucket: bucketForCheckpoints(buckets) }),
+    ...(chance(random, costlyShare) && { fleet: planFleet(random) }),
+    ...(chance(random, costlyShare) && { differences: pick(random, ['always', 'always', 'auto'] as const) }),
+    ...(backend === 'real' && chance(random, 0.4) && { threads: 2 }),
   };
 }
 
-function planSite(random: Random, name: string, nodeCount: number, { catalog, hasS3Volumes }: Engines): SitePlan {
+/** A multi-primary bucket can have no rule. */
+function bucketForCheckpoints(buckets: readonly BucketPlan[]): string {
+  const fits = ({ name, mode }: BucketPlan) => ![publishedBucket, hubBucket].includes(name) && mode !== 'multi-primary';
+  return (buckets.find(fits) as BucketPlan).name;
+}
+
+function planFleet(random: Random): FleetPlan {
+  return { members: 2 + random.integer(3), budgetMiB: pick(random, [32, 256]), encryptsBlocks: chance(random, 0.5) };
+}
+
+function planSite(random: Random, name: string, nodeCount: number, backend: Backend): SitePlan {
   const isCluster = nodeCount > 1;
+  const isReal = backend === 'real';
+  const sharedCatalog = isReal ? pick(random, ['etcd', 'managed etcd', 'PostgreSQL'] as const) : 'etcd';
+  const hasS3Volumes = isCluster && sharedCatalog !== 'managed etcd' && chance(random, isReal ? 0.5 : 0.25);
   const planDisks = () => {
     const count = (isCluster ? 1 : 3) + random.integer(2);
     return Array.from({ length: hasS3Volumes ? 0 : count }, () => planDisk(random));
   };
   return {
     name,
-    catalog,
+    catalog: isCluster ? sharedCatalog : 'SQLite',
     nodes: Array.from({ length: nodeCount }, planDisks),
     hasS3Volumes,
-    hasTls: chance(random, 0.4),
-    balancer: pick(random, ['haproxy', 'nginx', undefined, undefined]),
+    hasTls: isReal && chance(random, 0.4),
+    balancer: isReal ? pick(random, ['haproxy', 'nginx', undefined, undefined]) : undefined,
   };
 }
 

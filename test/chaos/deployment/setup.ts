@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { S3Refusal } from '../../support/client.ts';
 import { runHere } from '../../support/run-command.ts';
 import { until } from '../../support/until.ts';
+import { systemDisk } from '../backends/backend.ts';
 import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
 import { type Deployment, rootKey, type Site } from './deployment.ts';
-import { systemDisk } from './host.ts';
-import { copysetProgram, Node, unfinishedChange } from './node.ts';
+import { Node, unfinishedChange } from './node.ts';
 import { type BucketPlan, hubBucket, publishedBucket } from './plan.ts';
 import { limitedTeam, ruleArguments } from './tenants.ts';
 
@@ -177,8 +177,8 @@ async function startBalancer(deployment: Deployment, site: Site): Promise<void> 
   if (balancer === 'nginx') {
     const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
     text = `user root; pid pid; daemon off; events {} http { access_log off; ${folders.join(' ')}\n${text}}`;
-    host.servers.set(balancer, ['nginx', '-e', 'stderr', '-p', host.path(), '-c', file]);
-  } else host.servers.set(balancer, ['haproxy', '-db', '-f', file]);
+    host.servers.set(balancer, { program: balancer, args: ['-e', 'stderr', '-p', host.path(), '-c', file] });
+  } else host.servers.set(balancer, { program: balancer, args: ['-db', '-f', file] });
   await writeFile(host.outerPath('balancer.conf'), text);
   host.boot();
   site.balancer = host;
@@ -195,7 +195,7 @@ async function startEdge(deployment: Deployment, upstream: Node): Promise<Accoun
     options.push('--budget', `${fleet?.budgetMiB ?? 256}MiB`);
     if (fleet !== undefined) options.push('--machine', host.name, '--member-listen', '0.0.0.0:9300');
     if (fleet?.encryptsBlocks) options.push('--encrypt-blocks', 'on');
-    host.servers.set('copyset', [...host.withClock, ...copysetProgram, 'edge', 'serve', ...options]);
+    host.servers.set('copyset', { program: 'copyset', args: ['edge', 'serve', ...options] });
     host.boot();
     nodes.push(new Node(host, 'edge'));
   }

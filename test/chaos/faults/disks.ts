@@ -1,7 +1,7 @@
 /** Faults of disks. Data is destroyed only if `status` says that the site survives that. */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { type Host, systemDisk } from '../backends/backend.ts';
 import { askSite } from '../deployment/deployment.ts';
-import { type Host, systemDisk } from '../deployment/host.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance, type DeploymentPlan } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
@@ -39,12 +39,8 @@ export const diskFaults: Record<string, Fault> = {
       const host = chooseNodeWithDisks(world, random)?.host;
       if (host === undefined) return undefined;
       const disk = pick(random, chance(random, 0.3) ? [...host.disks.keys()] : dataDisksOf(host));
-      // The allocation takes all free space before it fails.
-      await host.shell(`! fallocate -l 2G ${disk}/filler`);
-      const end = () =>
-        host
-          .shell(`rm -f ${disk}/filler; sync -f ${disk}`)
-          .then(() => `The disk ${disk} of ${host.name} has space again.`);
+      await host.fillDisk(disk);
+      const end = () => host.freeDisk(disk).then(() => `The disk ${disk} of ${host.name} has space again.`);
       return { text: `Another program fills the disk ${disk} of ${host.name}.`, end };
     },
   },

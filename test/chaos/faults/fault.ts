@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { Host } from '../deployment/host.ts';
+import type { Host } from '../backends/backend.ts';
 import type { DeploymentPlan } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
@@ -8,12 +8,21 @@ import type { World } from '../world.ts';
 /** A fault that has begun. `text` and the result of `end` are sentences for the timeline. */
 export type Begun = { readonly text: string; end?(): string | Promise<string> };
 
+/** The work that servers do in the background. */
+export type Job = 'backup' | 'collection' | 'repair' | 'scrub' | 'lifecycle' | 'replication';
+
 export type Fault = {
   /** Whether the fault can happen in such a deployment. By default it can. */
   fits?(plan: DeploymentPlan): boolean;
   readonly isSlowness?: boolean;
-  /** Returns undefined if the fault cannot happen now. */
-  begin(world: World, random: Random): Promise<Begun | undefined>;
+  /** The reason why the simulation cannot have this fault. */
+  readonly needsRealProcesses?: string;
+  /** The ways in which the fault can happen. A drill deals them all, and each must take effect. */
+  readonly variants?: readonly string[];
+  /** In a drill, the fault lasts until these jobs have run. */
+  readonly affects?: readonly Job[];
+  /** Returns undefined if the fault cannot happen now. `variant` is empty if the fault has none. */
+  begin(world: World, random: Random, variant: string): Promise<Begun | undefined>;
 };
 
 /** A lease ends after four seconds, and a link counts as unreachable after ten. */

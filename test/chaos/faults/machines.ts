@@ -1,7 +1,7 @@
 /** Faults of processes, links and clocks. None of them may lose data, however many happen at once. */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { type Host, partition } from '../backends/backend.ts';
 import { hostsOf } from '../deployment/deployment.ts';
-import type { Host } from '../deployment/host.ts';
 import { chance } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import { type Fault, isRunning, namesOf, pickIfAny } from './fault.ts';
@@ -57,10 +57,7 @@ function cut(how: 'cut' | 'dropPackets' | 'blockConnections', describe: (from: s
       const outside = candidates.filter((host) => !inside.includes(host));
       if (outside.length === 0) return undefined;
       const [from = [], to = []] = shuffled(random, [inside, outside]);
-      await network[how](
-        from.map(({ machine }) => machine),
-        to.map(({ machine }) => machine),
-      );
+      await (how === 'cut' ? partition(network, from, to) : network[how](from, to));
       const end = () => network.heal().then(() => 'All cuts of the network end.');
       return { text: describe(namesOf(from), namesOf(to)), end };
     },
@@ -102,11 +99,11 @@ export const machineFaults: Record<string, Fault> = {
   'slow link': {
     isSlowness: true,
     begin: async ({ deployment: { network, nodes } }, random) => {
-      const { machine } = pick(random, nodes).host;
+      const { host } = pick(random, nodes);
       const rate = pick(random, [0.2, 1, 4]);
-      await network.limit(machine, rate);
-      const end = () => network.limit(machine, 10_000).then(() => `The link of ${machine.name} is fast again.`);
-      return { text: `The link of ${machine.name} carries only ${rate} Mbit/s.`, end };
+      await network.limit(host, rate);
+      const end = () => network.limit(host, Infinity).then(() => `The link of ${host.name} is fast again.`);
+      return { text: `The link of ${host.name} carries only ${rate} Mbit/s.`, end };
     },
   },
   'slow engine': {

@@ -1,11 +1,11 @@
 /** Faults of the etcd that a site runs itself. A member loses its data only if `status` shows three healthy ones. */
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
 import { readSiteFile } from '../../../src/store/startup/site/site-file.ts';
+import { systemDisk } from '../backends/backend.ts';
 import { insist } from '../checks/reader.ts';
 import { askSite, hostsOf, type Site } from '../deployment/deployment.ts';
-import { systemDisk } from '../deployment/host.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance, type DeploymentPlan, isManaged } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
@@ -16,6 +16,7 @@ import { type Fault, isRunning, namesOf, pickIfAny, untilNoticed } from './fault
 const steps = ['remove', 'add', 'promote'];
 /** Other faults can hold up a change for as long as they last. */
 const stepPatienceMs = 120_000;
+const needsRealProcesses = 'Copyset starts etcd as a child process.';
 const recordPrefix = 'copyset/d';
 
 function fits({ sites }: DeploymentPlan): boolean {
@@ -78,6 +79,7 @@ function flipBits(path: string, random: Random): void {
 export const memberFaults: Record<string, Fault> = {
   'killed member of managed etcd': {
     fits,
+    needsRealProcesses,
     begin: async (world, random) => {
       const hosts = managedSites(world).flatMap(hostsOf).filter(isRunning);
       const host = pickIfAny(random, hosts);
@@ -87,6 +89,7 @@ export const memberFaults: Record<string, Fault> = {
   },
   'flipped bits in a member of managed etcd': {
     fits,
+    needsRealProcesses,
     begin: async (world, random) => {
       await untilNoticed(world);
       const site = pick(random, managedSites(world));
@@ -105,6 +108,7 @@ export const memberFaults: Record<string, Fault> = {
   },
   'kills during a change of members': {
     fits,
+    needsRealProcesses,
     begin: async (world, random) => {
       await untilNoticed(world);
       const site = pick(random, managedSites(world));
@@ -112,7 +116,8 @@ export const memberFaults: Record<string, Fault> = {
       if (node === undefined) return undefined;
       const untilStep = watchSteps(site);
       await node.host.kill();
-      await node.host.shell(`rm -r ${systemDisk}/data/etcd; sync -f ${systemDisk}`);
+      rmSync(node.host.outerPath(systemDisk, 'data', 'etcd'), { recursive: true });
+      await node.host.syncDisk(systemDisk);
       node.host.boot();
       world.timeline.say(`${node.name} reboots without the data of its member of etcd.`);
       for (const step of steps) {

@@ -1,12 +1,13 @@
 /**
  * Processes that start from an old copy of their data. The copy is made when the fault begins, and used when it ends.
  */
+import { readdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import { type Host, partition, type Server, systemDisk } from '../backends/backend.ts';
 import { etcdIdentity, installEtcd, installPostgres } from '../deployment/databases.ts';
 import type { Site } from '../deployment/deployment.ts';
-import { type Host, systemDisk } from '../deployment/host.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
@@ -29,7 +30,6 @@ async function startFromCopy(world: World, host: Host, folder: string, disks: re
   if (!isPossible) return `The copy of ${host.name} is not used.`;
   await host.kill();
   await host.restoreDisks(folder, disks);
-  await host.shell(`rm -f ${disks.map((disk) => `${disk}/filler`).join(' ')}`);
   host.boot();
   return `${host.name} starts with the old copy of ${disks.join(', ')}.`;
 }
@@ -37,16 +37,13 @@ async function startFromCopy(world: World, host: Host, folder: string, disks: re
 /** Returns undefined if the member does not answer. */
 async function saveEtcd(world: World, host: Host): Promise<string | undefined> {
   const file = newPath(world);
-  const saving = host.shell(`timeout 10 etcdctl --endpoints=${host.machine.address}:2379 snapshot save ${file}`);
-  return await saving.then(() => file).catch(() => undefined);
+  return (await host.saveEtcd(file)) ? file : undefined;
 }
 
 /** Makes the machine a cluster of its own, and returns its URL. */
 async function restoreEtcd(host: Host, snapshot: string): Promise<string> {
-  const identity = etcdIdentity(host, [host], 'restored').join(' ');
-  await host.shell(
-    `rm -rf ${systemDisk}/restored ${systemDisk}/filler; etcdutl snapshot restore ${snapshot} ${identity}`,
-  );
+  await host.freeDisk(systemDisk);
+  await host.restoreEtcd(snapshot, etcdIdentity(host, [host], 'restored'));
   return installEtcd([host], 'restored');
 }
 
@@ -66,16 +63,12 @@ async function rehearse(world: World, site: Site, copy: string): Promise<string>
   const { deployment } = world;
   const host = await deployment.addHost(`trial${Math.round(performance.now())}`);
   deployment.hosts.pop();
-  await deployment.network.cut(
-    [host.machine],
-    deployment.hosts.map(({ machine }) => machine),
-  );
+  await partition(deployment.network, [host], deployment.hosts);
   if (site.plan.catalog === 'PostgreSQL') await host.restoreDisks(copy, [systemDisk]);
   const catalog = site.plan.catalog === 'etcd' ? await restoreEtcd(host, copy) : await installPostgres(host);
   // The guide demands that a trial reaches neither the backups nor the targets. This one still reaches the volumes.
-  await host.shell(
-    `for each in ${deployment.shared('target*')} ${deployment.shared('backups-*')}; do mount -t tmpfs none $each; done`,
-  );
+  const forbidden = (await readdir(deployment.shared())).filter((name) => /^(target|backups-)/.test(name));
+  await host.hideFolders(forbidden.map((name) => deployment.shared(name)));
   const trial = await deployment.installNode(host, site.name, { ...site.options, catalog, 'collect-period': '1s' });
   const stopped = site.nodes.map((node) => node.host).filter(isRunning);
   for (const each of stopped) await each.kill();
@@ -145,7 +138,7 @@ export const oldCopyFaults: Record<string, Fault> = {
       await host.kill();
       await restoreEtcd(host, snapshot);
       // Under another name, the restored server is out of the reach of the other faults of the database.
-      host.servers.set('restored-etcd', host.servers.get('etcd') ?? []);
+      host.servers.set('restored-etcd', host.servers.get('etcd') as Server);
       host.servers.delete('etcd');
       host.boot();
       const end = async () => {

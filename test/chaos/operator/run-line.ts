@@ -1,7 +1,9 @@
 /** Runs a command line on a node, and records which documented limits apply from then on. */
+
 import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
+import type { CommandResult } from '../backends/backend.ts';
 import type { Excuse } from '../checks/limits.ts';
-import type { CommandResult, Node } from '../deployment/node.ts';
+import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 

@@ -2,16 +2,21 @@
  * A machine with disks, a clock, and servers that start when it boots. Each disk is an ext4 file system on a loop
  * device. It is mounted only in the machine's private mount namespace, and disappears with the machine.
  */
-import { spawn } from 'node:child_process';
+
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, fstatSync, openSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { type FakeTime, findFakeTime } from '../../store/clock/fake-clock.ts';
-import { type Machine, run } from '../../store/cluster/machines/machine.ts';
+import { findPostgres } from '../../../../src/store/startup/catalog/local-postgres.ts';
+import { root } from '../../../../tools/process.ts';
+import { type FakeTime, findFakeTime } from '../../../store/clock/fake-clock.ts';
+import { asUser } from '../../../store/cluster/machines/databases.ts';
+import { type Machine, run } from '../../../store/cluster/machines/machine.ts';
+import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
 
-/** The disk with the data directory and the files of a database. */
-export const systemDisk = 'system';
+/** With these exit codes, `timeout` reports that it has ended the command. */
+const timeoutCodes = [124, 137];
 
 /**
  * EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH drops all unsynced data. The kernel's xfstests use it likewise.
@@ -19,15 +24,13 @@ export const systemDisk = 'system';
 const shutdown = { request: 0x8004_587d, withoutFlush: 2 };
 const loopMajor = 7;
 
-export class Host {
+export class RealHost implements Host {
   readonly machine: Machine;
   readonly name: string;
-  state: 'running' | 'paused' | 'down' = 'down';
-  /** The command of each server, by the name of its log. */
-  readonly servers = new Map<string, readonly string[]>();
-  /** The size of each disk in MiB, by its name. */
+  readonly address: string;
+  state: Host['state'] = 'down';
+  readonly servers = new Map<string, Server>();
   readonly disks = new Map<string, number>();
-  /** The servers that have ended although nobody has stopped them. */
   readonly exits: { readonly server: string; readonly code: number | null }[] = [];
   clockAheadMs = 0;
   hadWrongClock = false;
@@ -37,16 +40,15 @@ export class Host {
   constructor(machine: Machine, logFolder: string) {
     this.machine = machine;
     this.name = machine.name;
+    this.address = machine.address;
     this.#logFolder = logFolder;
     this.setClock(0);
   }
 
-  /** The path of a file as the machine's programs see it. */
   path(...parts: string[]): string {
     return join(this.machine.local, ...parts);
   }
 
-  /** The path under which the test reaches the same file. */
   outerPath(...parts: string[]): string {
     return `/proc/${this.machine.pid}/root${this.path(...parts)}`;
   }
@@ -55,16 +57,22 @@ export class Host {
     return join(this.#logFolder, `${this.name}.${server}.log`);
   }
 
-  shell(script: string): Promise<string> {
+  #shell(script: string): Promise<string> {
     return run([...this.machine.under, 'sh', '-ec', `cd ${this.path()}; ${script}`]);
   }
 
-  /** Starts the servers that do not run. */
   boot(): void {
     this.state = 'running';
-    for (const [server, command] of this.servers) {
-      if (!this.#running.has(server)) void this.#serve(server, command);
+    for (const [name, server] of this.servers) {
+      if (!this.#running.has(name)) void this.#serve(name, this.#commandOf(server));
     }
+  }
+
+  #commandOf({ program, args }: Server): string[] {
+    if (program === 'copyset') return [...this.#withClock, process.execPath, `${root}bin/copyset.mjs`, ...args];
+    if (program !== 'postgres') return [program, ...args];
+    const script = `rm -f "$1/postmaster.pid"; exec ${findPostgres()?.postgres} -D "$@"`;
+    return [...asUser, 'sh', '-c', script, 'sh', ...args];
   }
 
   async #serve(server: string, command: readonly string[]): Promise<void> {
@@ -87,18 +95,18 @@ export class Host {
     } while (this.#running.size > 0);
   }
 
-  /** Kills one server, and leaves it out of later boots. Its name must end with that of its program. */
   async uninstall(server: string): Promise<void> {
+    const program = this.servers.get(server)?.program;
+    if (program === undefined) return;
     this.servers.delete(server);
-    do await this.killProgram(server.split('-').at(-1) ?? '');
+    do await this.killProgram(program);
     while (this.state === 'running' && this.#running.has(server));
   }
 
-  /** Returns whether the program was running. */
-  async killProgram(program: string): Promise<boolean> {
+  async killProgram(program: Server['program']): Promise<boolean> {
     // The machine has its own list of processes.
     const pids = `$(grep -lx ${program} /proc/[0-9]*/comm | cut -d/ -f3)`;
-    return (await this.shell(`for each in ${pids}; do echo $each; kill -KILL $each || :; done`)) !== '';
+    return (await this.#shell(`for each in ${pids}; do echo $each; kill -KILL $each || :; done`)) !== '';
   }
 
   pause(): void {
@@ -111,8 +119,22 @@ export class Host {
     this.machine.signal('SIGCONT');
   }
 
+  paste(line: string, timeoutMs: number): Promise<CommandResult> {
+    const timeout = ['timeout', '--signal=INT', '--kill-after=2', String(timeoutMs / 1000)];
+    const script = `cd ${this.path()}; exec "$@" ${line.replace(/^copyset /, '')} </dev/null`;
+    const command = ['sh', '-c', script, 'sh', ...timeout, ...this.#commandOf({ program: 'copyset', args: [] })];
+    const [program = '', ...args] = [...this.machine.under, ...command];
+    const env = { PATH: process.env.PATH, HOME: this.path(), COPYSET_CONFIG: this.path(configFile) };
+    return new Promise((resolve) => {
+      execFile(program, args, { env, maxBuffer: 2 ** 26 }, (error, out, err) => {
+        const code = error === null ? 0 : error.code;
+        resolve({ code: typeof code === 'number' && !timeoutCodes.includes(code) ? code : 'interrupted', out, err });
+      });
+    });
+  }
+
   /** The beginning of a command that runs a program with this machine's clock. */
-  get withClock(): string[] {
+  get #withClock(): string[] {
     return [
       'env',
       `LD_PRELOAD=${(findFakeTime() as FakeTime).library}`,
@@ -124,7 +146,6 @@ export class Host {
     ];
   }
 
-  /** Running programs notice the change within two seconds. */
   setClock(aheadMs: number): void {
     const file = join(this.machine.files, 'clock');
     writeFileSync(`${file}.new`, `${aheadMs < 0 ? '' : '+'}${aheadMs / 1000}\n`);
@@ -133,44 +154,75 @@ export class Host {
     this.hadWrongClock ||= aheadMs !== 0;
   }
 
-  /** Mounts an empty disk. A former disk with that name fails, also for the programs that have files open on it. */
   async installDisk(disk: string, sizeMiB: number): Promise<void> {
     if (this.disks.has(disk)) {
       this.#failDisk(disk);
-      await this.shell(`umount --lazy ${disk}; rm /dev/shm/${disk}`);
+      await this.#shell(`umount --lazy ${disk}; rm /dev/shm/${disk}`);
     }
     this.disks.set(disk, sizeMiB);
-    await this.shell(`mkdir -p ${disk}; mkfs.ext4 -q -m 0 -b 4096 -J size=4 /dev/shm/${disk} ${sizeMiB}M`);
+    await this.#shell(`mkdir -p ${disk}; mkfs.ext4 -q -m 0 -b 4096 -J size=4 /dev/shm/${disk} ${sizeMiB}M`);
     await this.#mount(disk);
   }
 
-  /** Kills all programs, and loses everything that they have not synced. */
   async cutPower(): Promise<void> {
     await this.kill();
     for (const disk of this.disks.keys()) this.#failDisk(disk);
     for (const disk of this.disks.keys()) {
-      await this.shell(`umount ${disk}`);
+      await this.#shell(`umount ${disk}`);
       await this.#mount(disk);
     }
   }
 
-  /** Copies the files of all disks into a new folder, as they are at one moment. */
   async saveDisks(folder: string): Promise<void> {
     this.pause();
-    await this.shell(`mkdir ${folder}; cp -a --sparse=always ${[...this.disks.keys()].join(' ')} ${folder}`);
+    await this.#shell(`mkdir ${folder}; cp -a --sparse=always ${[...this.disks.keys()].join(' ')} ${folder}`);
     this.resume();
   }
 
-  /** Replaces the content of these disks by a copy from `saveDisks`. The machine must be down. */
   async restoreDisks(folder: string, disks: readonly string[]): Promise<void> {
     for (const disk of disks) {
       await this.installDisk(disk, this.disks.get(disk) ?? 0);
-      await this.shell(`[ ! -d ${folder}/${disk} ] || cp -a ${folder}/${disk} .; sync -f ${disk}`);
+      await this.#shell(`[ ! -d ${folder}/${disk} ] || cp -a ${folder}/${disk} .`);
+      await this.freeDisk(disk);
     }
   }
 
+  async fillDisk(disk: string): Promise<void> {
+    // The allocation takes all free space before it fails.
+    await this.#shell(`! fallocate -l 2G ${disk}/filler`);
+  }
+
+  async freeDisk(disk: string): Promise<void> {
+    await this.#shell(`rm -f ${disk}/filler; sync -f ${disk}`);
+  }
+
+  async syncDisk(disk: string): Promise<void> {
+    await this.#shell(`sync -f ${disk}`);
+  }
+
+  async hideFolders(folders: readonly string[]): Promise<void> {
+    for (const folder of folders) await this.#shell(`mount -t tmpfs none ${folder}`);
+  }
+
+  saveEtcd(file: string): Promise<boolean> {
+    const saving = this.#shell(`timeout 10 etcdctl --endpoints=${this.address}:2379 snapshot save ${file}`);
+    return saving.then(() => true).catch(() => false);
+  }
+
+  async restoreEtcd(file: string, flags: readonly string[]): Promise<void> {
+    const directory = flags.find((flag) => flag.startsWith('--data-dir='))?.split('=')[1];
+    await this.#shell(`rm -rf ${directory}; etcdutl snapshot restore ${file} ${flags.join(' ')}`);
+  }
+
+  async createPostgres(directory: string): Promise<void> {
+    const initdb = `${asUser.join(' ')} ${findPostgres()?.initdb} --no-sync -U copyset -A trust`;
+    await this.#shell(`[ -d ${directory} ] || ${initdb} ${directory}
+      echo 'host all all all trust' >> ${directory}/pg_hba.conf
+      sync -f ${directory}`);
+  }
+
   async #mount(disk: string): Promise<void> {
-    await this.shell(`mount -o loop,noatime,noauto_da_alloc,noinit_itable,commit=300 /dev/shm/${disk} ${disk}`);
+    await this.#shell(`mount -o loop,noatime,noauto_da_alloc,noinit_itable,commit=300 /dev/shm/${disk} ${disk}`);
   }
 
   #failDisk(disk: string): void {

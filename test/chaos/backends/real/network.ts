@@ -1,0 +1,23 @@
+/** Machines in namespaces, on a bridge. */
+import type { Machine } from '../../../store/cluster/machines/machine.ts';
+import type { Network as Bridge } from '../../../store/cluster/machines/network.ts';
+import type { Host, Network } from '../backend.ts';
+import { RealHost } from './host.ts';
+
+const fullSpeedMegabits = 10_000;
+
+function machineOf(host: Host): Machine {
+  return (host as RealHost).machine;
+}
+
+export function realNetwork(bridge: Bridge, logFolder: string): Network {
+  return {
+    folder: bridge.folder,
+    ownAddress: bridge.ownAddress,
+    add: async (name) => new RealHost(await bridge.add(name), logFolder),
+    dropPackets: (from, to) => bridge.dropPackets(from.map(machineOf), to.map(machineOf)),
+    blockConnections: (from, to) => bridge.blockConnections(from.map(machineOf), to.map(machineOf)),
+    heal: () => bridge.heal(),
+    limit: (host, megabits) => bridge.limit(machineOf(host), Math.min(megabits, fullSpeedMegabits)),
+  };
+}
