@@ -30,6 +30,10 @@ export type Plan = {
   /** Light traffic has fewer requests and smaller objects. */
   readonly traffic: 'light' | 'heavy';
   readonly steps: readonly Step[];
+  /** The name, if the plan is a drill. */
+  readonly drill?: string;
+  /** The value of `--seed` from which the seeds of a drill are derived. */
+  readonly drillSeed?: number;
 };
 
 /** How many of twenty steps have each kind. */
@@ -43,7 +47,7 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
   const kinds = Object.entries(mix).flatMap(([kind, count]) => Array<Step['kind']>(count).fill(kind as Step['kind']));
   const possibleFaults = Object.entries(faults)
     .filter(([, fault]) => fault.fits?.(deployment) ?? true)
-    .filter(([, fault]) => backend === 'real' || fault.needsRealProcesses === undefined);
+    .filter(([, fault]) => (backend === 'real' ? fault.needsVirtualTime : fault.needsRealProcesses) === undefined);
   const topics = chooseTopics(random, deployment).map((topic) => dealer(random, Object.keys(topic)));
   const nextKind = dealer(random, kinds);
   const nextFault = dealer(random, possibleFaults);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { Host } from '../backends/backend.ts';
 import type { DeploymentPlan } from '../deployment/plan.ts';
+import type { DeploymentName } from '../drills/deployments.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 
@@ -17,6 +18,10 @@ export type Fault = {
   readonly isSlowness?: boolean;
   /** The reason why the simulation cannot have this fault. */
   readonly needsRealProcesses?: string;
+  /** The reason why real processes cannot have this fault. */
+  readonly needsVirtualTime?: string;
+  /** The deployments in which the fault means different things. By default, the smallest that fits has a drill. */
+  readonly drillsOn?: readonly DeploymentName[];
   /** The ways in which the fault can happen. A drill deals them all, and each must take effect. */
   readonly variants?: readonly string[];
   /** In a drill, the fault lasts until these jobs have run. */
