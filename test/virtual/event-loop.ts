@@ -9,6 +9,7 @@ import { Heap } from './heap.ts';
 /** The process to which an event belongs. */
 type Owner = {
   readonly id: number;
+  readonly machine: { readonly name: string };
   readonly isDead: boolean;
   deliver(event: ScheduledEvent): void;
 };
@@ -18,16 +19,28 @@ const eventsPerBatch = 256;
 let timeMs = 0;
 let scheduled = 0;
 let isRunning = false;
+let holds = 0;
+let tracer: ((line: string) => void) | undefined;
 
 const trace = createHash('sha256');
 /** The times, owners and numbers of the latest events, which are hashed together. */
 const recent = new Float64Array(3 * 1024);
 let happened = 0;
 
+/** The number of events so far and the time, for a watchdog in another thread. */
+export const progress = new Float64Array(new SharedArrayBuffer(16));
+
 export class ScheduledEvent {
   readonly atMs: number;
   readonly number = ++scheduled;
   readonly owner: Owner;
+  /** The code that has asked for the event, if events are traced. */
+  readonly origin =
+    tracer &&
+    new Error().stack
+      ?.match(/[^/]+:\d+(?=:\d+\)?$)/gm)
+      ?.slice(3)
+      .join(' ');
   act: (() => void) | undefined;
 
   constructor(ms: number, act: () => void, owner: Owner) {
@@ -50,13 +63,14 @@ export function enqueue(event: ScheduledEvent): void {
 
 /** Node runs all ticks and promises between two immediates, so each event is complete before the next one begins. */
 function runBatch(): void {
-  isRunning = queue.size > 0;
+  isRunning = queue.size > 0 && holds === 0;
   if (!isRunning) return;
   for (let turn = 0; turn < eventsPerBatch; turn++) setImmediate(runNext);
   setImmediate(runBatch);
 }
 
 function runNext(): void {
+  if (holds > 0) return;
   let event = queue.takeFirst();
   while (event !== undefined && (event.act === undefined || event.owner.isDead)) event = queue.takeFirst();
   if (event === undefined) return;
@@ -66,7 +80,26 @@ function runNext(): void {
   recent[at + 1] = event.owner.id;
   recent[at + 2] = event.number;
   if (at + 3 === recent.length) trace.update(recent);
+  progress[0] = happened;
+  progress[1] = timeMs;
+  tracer?.(`${timeMs.toFixed(3)} #${event.number} ${event.owner.machine.name}[${event.owner.id}] ${event.origin}\n`);
   event.owner.deliver(event);
+}
+
+/** No event happens until the returned function is called. */
+export function holdTime(): () => void {
+  holds++;
+  return () => {
+    holds--;
+    if (!isRunning) runBatch();
+  };
+}
+
+export const isTimeHeld = (): boolean => holds > 0;
+
+/** Describes each further event in a line. That makes a run several times slower. */
+export function traceEvents(write: (line: string) => void): void {
+  tracer = write;
 }
 
 /** The virtual time since the simulation began. It never goes back. */

@@ -7,6 +7,7 @@ import { isBuiltin, Module, registerHooks } from 'node:module';
 
 const scheme = 'simulated:';
 const platformUrl = new URL('.', import.meta.url).href;
+const getOriginal = process.getBuiltinModule.bind(process);
 const replacements = new Map<string, object>();
 
 const fullName = (specifier: string): string =>
@@ -15,11 +16,14 @@ const fullName = (specifier: string): string =>
 const isPlatform = (url: string): boolean =>
   url.startsWith(platformUrl) && !/\.(test|story)\./.test(url.slice(platformUrl.length));
 
-/** A module of Node keeps the exports that are not given. A package has only those that are given. */
+/**
+ * A module of Node keeps the exports that are not given. A package has only those that are given. `NAME?QUERY` replaces
+ * a module only for a file that was imported with the same query.
+ */
 export function replaceModule(specifier: string, exports: object): void {
   if (replacements.size === 0) installHooks();
   const name = fullName(specifier);
-  const earlier = replacements.get(name) ?? process.getBuiltinModule(name) ?? {};
+  const earlier = replacements.get(name) ?? getOriginal(name) ?? {};
   const properties = Object.getOwnPropertyDescriptors(earlier);
   replacements.set(name, Object.create(null, { ...properties, ...Object.getOwnPropertyDescriptors({ ...exports }) }));
 }
@@ -39,6 +43,7 @@ function installHooks(): void {
   Module.prototype.require = function (this: Module, id: string) {
     return replacements.get(fullName(id)) ?? requireOriginal.call(this, id);
   };
+  process.getBuiltinModule = (id: string) => replacements.get(fullName(id)) ?? getOriginal(id);
   registerHooks({
     resolve(specifier, context, next) {
       const { parentURL = '' } = context;
@@ -46,7 +51,8 @@ function installHooks(): void {
       if (specifier.startsWith('.') && specifier.endsWith('.ts')) {
         return { url: new URL(specifier, parentURL).href, format: 'module-typescript', shortCircuit: true };
       }
-      const name = fullName(specifier);
+      const own = specifier + (/\?.*/.exec(parentURL)?.[0] ?? '');
+      const name = replacements.has(own) ? own : fullName(specifier);
       if (!replacements.has(name) || isPlatform(parentURL)) return next(specifier, context);
       return { url: scheme + name, shortCircuit: true };
     },

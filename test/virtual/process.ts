@@ -23,6 +23,7 @@ export class VirtualProcess {
   readonly resources = new Set<{ release(): void }>();
   /** Has the listeners that the program has added with `process.on`. */
   readonly listeners = new EventEmitter();
+  workingDirectory = '/';
   isDead = false;
 
   readonly #end = Promise.withResolvers<number | null>();

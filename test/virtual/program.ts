@@ -1,0 +1,52 @@
+/** Runs `copyset` in simulated processes. Import this file only after `installPlatform`. */
+import { threadTime, threadTimeOf } from '../../src/base/async/thread-time.ts';
+import { runProgram } from '../../src/cli/program.ts';
+import type { Terminal } from '../../src/clients/terminal/terminal.ts';
+import { ThreadShares } from '../../src/store/disk/os/thread-shares.ts';
+import type { VirtualMachine } from './machine.ts';
+import { VirtualProcess } from './process.ts';
+import { random } from './random.ts';
+import { after, perProcess } from './scheduler.ts';
+
+type Options = {
+  readonly out: (text: string) => void;
+  /** By default, errors go to `out`. */
+  readonly err?: (text: string) => void;
+  readonly environment?: Terminal['environment'];
+  readonly workingDirectory?: string;
+};
+
+/** Node takes between this time and twice as long to load the program. */
+const loadMs = 200;
+
+/** Leads all calls of the methods of `shared` to an object that belongs to the calling process. */
+function separate<T extends object>(shared: T, create: () => T): void {
+  const own = perProcess(create);
+  const methods = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(own()));
+  for (const [name, { value }] of Object.entries(methods)) {
+    if (name !== 'constructor' && typeof value === 'function')
+      Reflect.set(shared, name, (...args: unknown[]) => value.apply(own(), args));
+  }
+}
+
+// All processes share the program's modules, and these two have queues, which a killed process would block for good.
+separate(threadTime, () => threadTimeOf({ monotonicMs: () => performance.now() }));
+separate(ThreadShares.prototype, () => new ThreadShares());
+
+/** `args` are the words after `copyset`. */
+export function startProgram(machine: VirtualMachine, args: readonly string[], options: Options): VirtualProcess {
+  const { out, err = out, environment, workingDirectory = '/' } = options;
+  const program = new VirtualProcess(machine, err);
+  program.workingDirectory = workingDirectory;
+  const terminal: Terminal = {
+    out,
+    err,
+    outBytes: async (bytes) => out(Buffer.from(bytes).toString()),
+    outIsTerminal: false,
+    errIsTerminal: false,
+    environment: { COPYSET_S3_FRONT: 'portable', ...environment },
+  };
+  const run = async () => program.exit(await runProgram(args, terminal));
+  after(loadMs * (1 + random()), () => void run().catch((error: unknown) => program.crash(error)), program);
+  return program;
+}
