@@ -1,0 +1,87 @@
+/** The links between the machines: which packets pass, and how long they travel. */
+import type { VirtualMachine } from '../machine.ts';
+import { random } from '../random.ts';
+import { nowMs } from '../scheduler.ts';
+
+type Machines = readonly VirtualMachine[];
+/** The receivers to which a rule applies, for each sender. */
+type Rules = Map<VirtualMachine, Set<VirtualMachine>>;
+/** All connections of a machine share its link. Each direction is busy until its own time. */
+type SlowLink = { readonly bytesPerMs: number; readonly busyUntilMs: { in: number; out: number } };
+
+const silenced: Rules = new Map();
+const blocked: Rules = new Map();
+const slowLinks = new Map<VirtualMachine, SlowLink>();
+const withoutPower = new Set<VirtualMachine>();
+
+/** Packets in the other direction still arrive, so a request can take effect although its answer is lost. */
+export function dropPackets(from: Machines, to: Machines): void {
+  addRules(silenced, from, to);
+}
+
+/** Like a wrong firewall rule: connections that `from` opens or has opened hang, and those that `to` opens work. */
+export function blockConnections(from: Machines, to: Machines): void {
+  addRules(blocked, from, to);
+}
+
+function addRules(rules: Rules, from: Machines, to: Machines): void {
+  for (const sender of from) rules.set(sender, new Set([...(rules.get(sender) ?? []), ...to]));
+}
+
+/** Ends the effects of `dropPackets` and `blockConnections`. */
+export function heal(): void {
+  silenced.clear();
+  blocked.clear();
+}
+
+/** Limits the machine's link in both directions. A gigabit or more counts as no limit. */
+export function limit(machine: VirtualMachine, megabitsPerSecond: number): void {
+  if (megabitsPerSecond >= 1000) slowLinks.delete(machine);
+  else slowLinks.set(machine, { bytesPerMs: megabitsPerSecond * 125, busyUntilMs: { in: 0, out: 0 } });
+}
+
+/**
+ * A machine without power neither answers nor refuses. Turn the power off before its processes end, so that their peers
+ * learn nothing until they send to the machine after its next start.
+ */
+export function setPower(machine: VirtualMachine, isOn: boolean): void {
+  if (isOn) withoutPower.delete(machine);
+  else withoutPower.add(machine);
+}
+
+export function hasPower(machine: VirtualMachine): boolean {
+  return !withoutPower.has(machine);
+}
+
+/** Whether a packet arrives. `isFromCaller` says that its sender has opened the connection. */
+export function passes(from: VirtualMachine, to: VirtualMachine, isFromCaller: boolean): boolean {
+  if (!hasPower(from) || !hasPower(to)) return false;
+  if (from === to) return true;
+  return !silenced.get(from)?.has(to) && !(isFromCaller && blocked.get(from)?.has(to));
+}
+
+/** Whether `from` can open a connection to `to`, and gets answers on it. */
+export function connects(from: VirtualMachine, to: VirtualMachine): boolean {
+  return passes(from, to, true) && passes(to, from, false);
+}
+
+/** The time until a message arrives that is sent now. On a slow link, the call also delays later messages. */
+export function travelMs(from: VirtualMachine, to: VirtualMachine, bytes = 0): number {
+  // A few messages are late, so that those of other connections overtake them.
+  const latencyMs = 0.2 + random() * (random() < 0.01 ? 30 : 1);
+  if (from === to) return latencyMs / 4;
+  return latencyMs + Math.max(occupy(from, 'out', bytes), occupy(to, 'in', bytes));
+}
+
+function occupy(machine: VirtualMachine, direction: 'in' | 'out', bytes: number): number {
+  const link = slowLinks.get(machine);
+  if (link === undefined) return 0;
+  link.busyUntilMs[direction] = Math.max(link.busyUntilMs[direction], nowMs()) + bytes / link.bytesPerMs;
+  return link.busyUntilMs[direction] - nowMs();
+}
+
+/** The bytes that a connection sends at once. On a slow link they take 10 ms, so that others get their turn. */
+export function burstBytes(from: VirtualMachine, to: VirtualMachine): number {
+  const rateOf = (machine: VirtualMachine) => slowLinks.get(machine)?.bytesPerMs ?? Number.POSITIVE_INFINITY;
+  return Math.min(65_536, Math.ceil(10 * Math.min(rateOf(from), rateOf(to))));
+}
