@@ -1,13 +1,14 @@
 /** Runs a plan in a process of its own. */
-import { spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { addAbortListener, once } from 'node:events';
-import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { root } from '../../tools/process.ts';
 import { whyNoNetwork } from '../store/cluster/machines/network.ts';
+import { spawnSimulation } from '../virtual/spawn.ts';
 import type { Plan } from './plan.ts';
 import type { Outcome } from './timeline.ts';
 
@@ -32,29 +33,28 @@ export function whyNoChaos(): string | undefined {
     .find(Boolean);
 }
 
+function startRun({ backend, steps }: Plan, project: string, folder: string): ChildProcess {
+  const args = [join(project, `test/chaos/backends/${backend}/main.ts`), folder];
+  if (backend === 'simulated') return spawnSimulation(args, project);
+  const timeout = (15 + steps.length / 2) * 60_000;
+  const resolver = `--import=${join(project, 'bin/resolve-sources.mjs')}`;
+  return spawn(process.execPath, [resolver, ...args], { stdio: 'inherit', timeout });
+}
+
 /** `project` is the directory of the program under test. After `signal`, the run still cleans up. */
 export async function launch(plan: Plan, project = root, signal?: AbortSignal): Promise<Result> {
   await mkdir(join(root, 'tmp/chaos'), { recursive: true });
   const folder = await mkdtemp(join(root, `tmp/chaos/${plan.seed}-`));
   await writeFile(join(folder, 'plan.json'), JSON.stringify(plan));
-  const args = [
-    `--import=${join(project, 'bin/resolve-sources.mjs')}`,
-    join(project, 'test/chaos/backends/real/main.ts'),
-    folder,
-  ];
-  const timeout = (15 + plan.steps.length / 2) * 60_000;
-  const child = spawn(process.execPath, args, { stdio: 'inherit', timeout });
+  const child = startRun(plan, project, folder);
   using _stopping = signal && addAbortListener(signal, () => child.kill());
-  const [code] = await once(child, 'exit');
+  const [code, killedBy] = await once(child, 'exit');
+  // A simulation can write the same logs again.
+  if (signal?.aborted && plan.backend === 'simulated') await rm(folder, { recursive: true });
   signal?.throwIfAborted();
-  const text = await readFile(join(folder, 'outcome.json'), 'utf8').catch(() => undefined);
-  if (text === undefined)
-    return {
-      folder,
-      counts: {},
-      seconds: 0,
-      findings: [{ promise: 'test', text: `The run ended with code ${code}.` }],
-    };
-  const outcome = JSON.parse(text) as Outcome;
-  return { ...outcome, folder };
+  const read = (name: string) => readFile(join(folder, name), 'utf8').catch(() => undefined);
+  const outcome = await read('outcome.json');
+  if (outcome !== undefined) return { ...(JSON.parse(outcome) as Outcome), folder };
+  const text = (await read('crash.txt')) ?? `The run ended with ${killedBy ?? `code ${code}`}.`;
+  return { folder, counts: {}, seconds: 0, findings: [{ promise: 'test', text }] };
 }

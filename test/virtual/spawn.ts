@@ -1,0 +1,13 @@
+/** Starts a Node for a simulation. It gets nothing of the user's environment, such as the language. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { join } from 'node:path';
+
+const flags = ['--disable-warning=ExperimentalWarning', '--min-semi-space-size=32', '--max-semi-space-size=32'];
+
+/** `args` begin with the script, which belongs to `project`. */
+export function spawnSimulation(args: readonly string[], project: string): ChildProcess {
+  const { NODE_OPTIONS, TEST_TRACE } = process.env;
+  // The cache knows files by their paths, so that of a temporary copy of the project should go away with the copy.
+  const env = { NODE_OPTIONS, TEST_TRACE, LC_ALL: 'C', NODE_COMPILE_CACHE: join(project, 'tmp/compile-cache') };
+  return spawn(process.execPath, [...flags, ...args], { stdio: ['ignore', 'inherit', 'inherit'], env });
+}

@@ -1,0 +1,51 @@
+/** Notices a simulation that gets nowhere. No limit is in wall time, so a busy machine cannot fail a run. */
+import { Worker } from 'node:worker_threads';
+import { progress, traceEvents } from './event-loop.ts';
+import { after, tester } from './scheduler.ts';
+
+const periodMs = 10_000;
+/** A program that polls in every turn of its event loop has twice as many. */
+const maxEventsInPeriod = 500_000;
+const shownEvents = 12;
+
+export type ThreadData = { readonly progress: Float64Array; readonly file: string; readonly maxCpuSeconds: number };
+
+/**
+ * Kills this process if it computes for that long within one virtual second, and writes its stack to the file. It also
+ * kills it when its parent has gone. Call this before `installPlatform`, because it starts a real thread.
+ */
+export function watchForEndlessLoop(file: string, maxCpuSeconds = 60): void {
+  const workerData: ThreadData = { progress, file, maxCpuSeconds };
+  new Worker(new URL('./watchdog-thread.ts', import.meta.url), { workerData, execArgv: [] }).unref();
+}
+
+type Stalls = {
+  /** Returns a number that changes whenever the test gets further. */
+  readonly position: () => number;
+  /** A leap does not count towards this time. */
+  readonly patienceMs: number;
+  readonly report: (problem: Error) => void;
+};
+
+/** Reports a test that waits for ever, and a program that repeats something without a pause. */
+export function watchForStalls({ position, patienceMs, report }: Stalls): void {
+  let [lastPosition, lastEvents, waitedMs] = [position(), 0, 0];
+  const check = () => {
+    const [events = 0] = progress;
+    const isSpinning = events - lastEvents > maxEventsInPeriod;
+    waitedMs = position() === lastPosition ? waitedMs + periodMs : 0;
+    [lastPosition, lastEvents] = [position(), events];
+    if (isSpinning) reportNextEvents(report);
+    else if (waitedMs < patienceMs) after(periodMs, check, tester);
+    else report(new Error(`The run hangs: it has got no further for ${patienceMs / 60_000} virtual minutes.`));
+  };
+  after(periodMs, check, tester);
+}
+
+function reportNextEvents(report: Stalls['report']): void {
+  const lines: string[] = [];
+  traceEvents((line) => {
+    if (lines.push(line) !== shownEvents) return;
+    report(new Error(`Something is repeated without a pause. The latest events are:\n${lines.join('')}`));
+  });
+}
