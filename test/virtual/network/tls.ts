@@ -24,6 +24,8 @@ class PskSocket extends Socket {
   readonly encrypted = true;
   readonly #handle: Handle;
   #hello = '';
+  /** The write that waits for the end of the handshake. */
+  #waiting: (() => void) | undefined;
 
   constructor(plain: Socket, options: ClientOptions | ServerOptions) {
     const handle = (plain as InnerSocket)._handle as Handle;
@@ -33,8 +35,10 @@ class PskSocket extends Socket {
     plain.on('error', (error) => this.destroy(error));
     plain.once('connect', () => this.emit('connect'));
     plain.once('close', () => this.destroy());
-    this.once('close', () => plain.destroy());
-    this.cork();
+    this.once('close', () => {
+      plain.destroy();
+      if (!this.isSessionReused()) this.#waiting?.();
+    });
     handle.handshake = () => this.#continueHandshake(options);
     handle.readStart();
     if (options.isServer) return;
@@ -45,6 +49,12 @@ class PskSocket extends Socket {
   /** Node.js reports the use of a pre-shared key in this way. */
   isSessionReused(): boolean {
     return this.#handle.handshake === undefined;
+  }
+
+  _writeGeneric(...args: Parameters<InnerSocket['_writeGeneric']>): void {
+    const write = () => (Socket.prototype as InnerSocket)._writeGeneric.apply(this, args);
+    if (this.isSessionReused()) write();
+    else this.#waiting = write;
   }
 
   #continueHandshake(options: ClientOptions | ServerOptions): void {
@@ -74,7 +84,7 @@ class PskSocket extends Socket {
 
   #succeed(event: string): void {
     this.#handle.handshake = undefined;
-    this.uncork();
+    this.#waiting?.();
     this.emit(event);
   }
 
