@@ -19,7 +19,7 @@ export class VirtualDisk {
   /** The number of calls that a fault has refused or held up. */
   disturbedCalls = 0;
   #fillerBytes = 0;
-  #delayMs = 0;
+  delayMs = 0;
   #errorRates: Partial<Record<Access, number>> = {};
   readonly #hungCalls: (() => void)[] = [];
 
@@ -50,7 +50,7 @@ export class VirtualDisk {
 
   /** Adds about this much time to each asynchronous call. */
   setDelay(ms: number): void {
-    this.#delayMs = ms;
+    this.delayMs = ms;
   }
 
   /** Sets the share of the calls of each kind that fail with EIO. */
@@ -102,12 +102,12 @@ export class VirtualDisk {
   /** Runs an asynchronous call of the current process. A few calls take much longer, so that others overtake them. */
   schedule(usualMs: number, act: () => void): void {
     const owner = current();
-    if (this.#delayMs > 0 || this.isHung) this.disturbedCalls += 1;
+    if (this.delayMs > 0 || this.isHung) this.disturbedCalls += 1;
     const attempt = () => {
       if (this.isHung) this.#hungCalls.push(() => after(usualMs * random(), attempt, owner));
       else act();
     };
-    const ms = this.#delayMs + (random() < 0.01 ? 20 * usualMs : usualMs);
+    const ms = this.delayMs + (random() < 0.01 ? 20 * usualMs : usualMs);
     after(ms * (0.5 + random()), attempt, owner);
   }
 }
