@@ -13,6 +13,7 @@ import { shrink } from './shrink.ts';
 type Options = Record<'seed' | 'minutes' | 'steps' | 'shrink', number> & {
   readonly only?: number[];
   readonly keepGoing?: boolean;
+  readonly simulated?: boolean;
   readonly keepLogs?: boolean;
   readonly plant?: number;
   readonly results?: string;
@@ -29,6 +30,7 @@ const options = new Command('npm run test:chaos --')
   .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 40)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
+  .option('--simulated', 'use simulated machines')
   .option('--keep-going', 'continue with the next seed after a failure')
   .option('--keep-logs', 'keep the logs of runs that pass, too')
   .option('--plant <N>', 'test a copy of the program with mistake N of test/planted/chaos.json', wholeNumber)
@@ -62,7 +64,7 @@ async function repeatWithFewerSteps(project: string, plan: Plan, { findings }: R
 }
 
 async function runSeed(project: string, seed: number): Promise<Result> {
-  const whole = planRun(seed, options.steps);
+  const whole = planRun(seed, options.steps, options.simulated ? 'simulated' : 'real');
   const plan = { ...whole, steps: whole.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
   console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
   const result = await runPlan(project, plan);
@@ -97,7 +99,7 @@ if (options.only?.some((number) => number < 1 || number > options.steps)) {
 // A file that cannot be written should fail before the first run.
 if (options.results !== undefined) await appendFile(options.results, '');
 if (mistake !== undefined) console.log(`The planted mistake is: ${mistake.name}`);
-const missing = whyNoChaos();
+const missing = options.simulated ? undefined : whyNoChaos();
 if (missing !== undefined) {
   console.error(`The whole-system test cannot run here: ${missing}`);
   process.exit(3);
