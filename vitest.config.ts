@@ -4,8 +4,15 @@ import { findTestFiles, hasLabel, isSystemTest } from './tools/test/selection.ts
 
 const isFullSize = process.env.TEST_SIZE === 'full';
 
+const setupFiles = {
+  quick: [],
+  virtual: ['test/virtual/stories/setup.ts'],
+  system: ['tools/test/system-setup.ts'],
+  alone: ['tools/test/system-setup.ts'],
+};
+
 /** Projects run one after another, by their `groupOrder`. */
-function project(name: string, groupOrder: number, include: string[], timeoutMinutes: number) {
+function project(name: keyof typeof setupFiles, groupOrder: number, include: string[], timeoutMinutes: number) {
   const timeoutMs = (isFullSize ? 60 : timeoutMinutes) * 60_000;
   return {
     name,
@@ -13,7 +20,7 @@ function project(name: string, groupOrder: number, include: string[], timeoutMin
     sequence: { groupOrder },
     pool: 'forks',
     execArgv: [`--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
-    setupFiles: ['tools/test/setup.ts', ...(name === 'quick' ? [] : ['tools/test/system-setup.ts'])],
+    setupFiles: ['tools/test/setup.ts', ...setupFiles[name]],
     testTimeout: timeoutMs,
     hookTimeout: timeoutMs,
     // The default of one second is too short on a busy machine.
@@ -25,6 +32,7 @@ function project(name: string, groupOrder: number, include: string[], timeoutMin
 
 const files = Object.groupBy(findTestFiles(), (path) => {
   if (!isSystemTest(path)) return 'quick';
+  if (hasLabel(path, 'virtual')) return 'virtual';
   return hasLabel(path, 'alone') ? 'alone' : 'system';
 });
 
@@ -36,6 +44,7 @@ export default defineConfig({
       { test: { ...project('quick', 1, files.quick ?? [], 1), isolate: false } },
       // The limit is well above that of `until`, so that a wait fails with its own error and is not repeated.
       { test: project('system', 2, files.system ?? [], 10) },
+      { test: project('virtual', 2, files.virtual ?? [], 10) },
       { test: { ...project('alone', 3, files.alone ?? [], 10), maxWorkers: 1 } },
     ],
   },

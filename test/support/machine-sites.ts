@@ -1,6 +1,5 @@
 /** Sites whose nodes and databases run on machines of their own, so that the network between them can fail. */
-import { mkdtemp, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
@@ -8,12 +7,21 @@ import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admi
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { launchSingleEtcd, launchSinglePostgres } from '../store/cluster/machines/databases.ts';
-import type { Machine } from '../store/cluster/machines/machine.ts';
-import { type Network, whyNoNetwork } from '../store/cluster/machines/network.ts';
+import type { AnyMachine } from '../store/cluster/machines/machine.ts';
+import { whyNoNetwork } from '../store/cluster/machines/network.ts';
 import { patiently } from '../store/cluster/machines/site.ts';
 import { S3Client, type S3Target } from './client.ts';
 import { CopysetProgram } from './dev-process.ts';
 import type { NamedSite } from './linked-sites.ts';
+
+/** A `VirtualNetwork`, or a real `Network` for a test that needs real processes. */
+export type SiteNetwork = {
+  add(name: string): Promise<AnyMachine>;
+  cut(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
+  removeRoutes(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
+  dropPackets(from: readonly AnyMachine[], to: readonly AnyMachine[]): Promise<void>;
+  heal(): Promise<void>;
+};
 
 export type SitePlan = {
   readonly name: string;
@@ -23,6 +31,8 @@ export type SitePlan = {
   readonly nodes?: 1 | 3;
   /** The URL of the arbiter. */
   readonly arbiter?: string;
+  /** More options for the configuration file of each node. */
+  readonly options?: object;
 };
 
 export const launchDatabase = { postgres: launchSinglePostgres, etcd: launchSingleEtcd };
@@ -31,19 +41,19 @@ export type Site = NamedSite & { readonly nodes: readonly SiteNode[] };
 
 const key = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
 
-/** Returns undefined if the sites can run here, otherwise the reason. */
+/** Returns undefined if sites can run on real machines, otherwise the reason. */
 export function whyNoSites(): string | undefined {
   return whyNoNetwork() ?? whyNoPostgres() ?? whyNoEtcd();
 }
 
 export class SiteNode {
-  readonly machine: Machine;
+  readonly machine: AnyMachine;
   readonly dir: string;
   readonly target: S3Target;
   readonly client: S3Client;
   readonly #programs: CopysetProgram[] = [];
 
-  constructor(machine: Machine) {
+  constructor(machine: AnyMachine) {
     this.machine = machine;
     this.dir = join(machine.files, 'data');
     this.target = { ...key, endpoint: `http://${machine.address}:9000` };
@@ -82,7 +92,7 @@ export class SiteNode {
 }
 
 /** Resolves when all nodes are ready. They end with the network. */
-export async function startSite(network: Network, plan: SitePlan): Promise<Site> {
+export async function startSite(network: SiteNetwork, plan: SitePlan): Promise<Site> {
   const { name, catalog: kind = 'sqlite', nodes: nodeCount = 1, arbiter } = plan;
   const catalog = kind === 'sqlite' ? undefined : launchDatabase[kind](await network.add(`${name}-catalog`));
   const nodes: SiteNode[] = [];
@@ -103,6 +113,7 @@ export async function startSite(network: Network, plan: SitePlan): Promise<Site>
       // Garbage collection must not take blocks that a replica still needs, however eager it is.
       'collect-period': '3s',
       'keep-deleted': '0ms',
+      ...plan.options,
     };
     await writeFile(join(machine.files, 'secret'), key.secretAccessKey);
     await writeFile(join(machine.files, 'copyset.yaml'), JSON.stringify(options));
@@ -112,7 +123,7 @@ export async function startSite(network: Network, plan: SitePlan): Promise<Site>
   return { name, dir: nodes[0]?.dir ?? '', nodes };
 }
 
-export function machinesOf(...sites: readonly Site[]): Machine[] {
+export function machinesOf(...sites: readonly Site[]): AnyMachine[] {
   return sites.flatMap(({ nodes }) => nodes.map(({ machine }) => machine));
 }
 
@@ -121,7 +132,7 @@ export function clientOf({ nodes }: Site): S3Client {
   return (nodes[0] as SiteNode).client;
 }
 
-/** Runs a test's steps, and expects that no node has logged a bug. If that fails, the logs are kept. */
+/** Runs a test's steps, and expects that no node has logged a bug. If that fails, it prints the logs. */
 export async function watchingLogs<T>(sites: readonly Site[], settings: object, steps: () => Promise<T>): Promise<T> {
   try {
     const result = await steps();
@@ -129,7 +140,9 @@ export async function watchingLogs<T>(sites: readonly Site[], settings: object, 
     expect(lines.filter((line) => line.includes('"code":"bug"'))).toEqual([]);
     return result;
   } catch (error) {
-    console.error(`The settings were ${JSON.stringify(settings)}, and the logs are in ${await keepLogs(sites)}.`);
+    console.error(`The settings were ${JSON.stringify(settings)}.`);
+    for (const { machine, log } of sites.flatMap(({ nodes }) => nodes))
+      console.error(`The end of the log of ${machine.name}:\n${log.slice(-4_000)}`);
     throw error;
   }
 }
@@ -145,12 +158,4 @@ export async function untilInSync(sites: readonly Site[], bucket: string): Promi
     };
     await expect.poll(behind, patiently).toEqual([]);
   }
-}
-
-/** Writes the logs into a temporary folder, and returns its path. */
-async function keepLogs(sites: readonly Site[]): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-logs-'));
-  for (const { machine, log } of sites.flatMap(({ nodes }) => nodes))
-    await writeFile(join(folder, `${machine.name}.log`), log);
-  return folder;
 }

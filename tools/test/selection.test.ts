@@ -17,9 +17,12 @@ test.each([
   expect(Object.entries(runs).flatMap(([name, includes]) => (includes(path) ? name : []))).toEqual(expected);
 });
 
-test.each(['a.long.test.ts', 'a.ci.nightly.test.ts', 'a.alone.test.ts'])('the name %s is refused', (path) => {
-  expect(() => selectFiles([path], 'all', [])).toThrow('does not say when it runs');
-});
+test.each(['a.long.test.ts', 'a.ci.nightly.test.ts', 'a.alone.test.ts', 'a.virtual.test.ts'])(
+  'the name %s is refused',
+  (path) => {
+    expect(() => selectFiles([path], 'all', [])).toThrow('does not say when it runs');
+  },
+);
 
 test('every filter must match a file of the run', () => {
   const some = ['one/a.test.ts', 'one/b.ci.test.ts', 'two/c.test.ts'];

@@ -7,8 +7,8 @@ import { basename } from 'node:path';
 import { root } from '../process.ts';
 
 /** The words that may stand between the subject of a file and `.test.ts`, in this order. */
-type Label = 'sampled' | 'alone' | 'release' | 'ci' | 'nightly';
-const validName = /^[^.]+(\.sampled)?((\.alone)?(\.release)?\.(ci|nightly))?\.test\.ts$/;
+type Label = 'sampled' | 'virtual' | 'alone' | 'release' | 'ci' | 'nightly';
+const validName = /^[^.]+(\.sampled)?((\.virtual|(\.alone)?(\.release)?)\.(ci|nightly))?\.test\.ts$/;
 
 export function hasLabel(path: string, label: Label): boolean {
   return basename(path).includes(`.${label}.`);

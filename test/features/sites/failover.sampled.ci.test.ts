@@ -1,6 +1,7 @@
 /** Failovers between two real sites. `COPYSET_SEED=N` varies the run, and `COPYSET_TRACE=1` prints each step. */
 import { expect, test } from 'vitest';
 import { seededRandom, shuffled } from '../../../src/base/random.ts';
+import { Network } from '../../store/cluster/machines/network.ts';
 import { whyNoSites } from '../../support/machine-sites.ts';
 import { seedsToRun } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
@@ -14,8 +15,9 @@ const faults = shuffled(seededRandom(seed), [...homeFaults, ...homeFaults, ...ha
 test.skipIf(missing !== undefined)(
   `the standby takes over from a home that is cut off, and loses nothing${missing ? `, skipped: ${missing}` : ''}`,
   async () => {
+    await using network = await Network.create();
     const sites = [{ name: 'a' }, { name: 'b' }];
-    const { violations } = await surviveFailovers({ seed, arbiter: 'etcd', sites, faults });
+    const { violations } = await surviveFailovers(network, { seed, arbiter: 'postgres', sites, faults });
     expect(violations).toEqual([]);
   },
 );

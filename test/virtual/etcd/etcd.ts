@@ -29,7 +29,9 @@ export function startEtcd(
     if (servers.has(address)) throw new Error(`Another etcd already listens on ${address}.`);
     const member = new Member(process, settings, new DataFile(directory));
     const startedMs = Date.now();
-    http.createServer((_request, response) => response.end(metricsOf(member, startedMs))).listen(Number(port));
+    const pageAt = (path?: string) =>
+      path === '/health' ? `{"health":"${member.hasJoined()}"}` : metricsOf(member, startedMs);
+    http.createServer(({ url }, response) => response.end(pageAt(url))).listen(Number(port));
     servers.set(address, {
       process,
       isReady: () => member.hasJoined(),

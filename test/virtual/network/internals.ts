@@ -1,4 +1,4 @@
-/** The undocumented parts of Node.js on which the simulated network relies. network.virtual.test.ts exercises them. */
+/** The undocumented parts of Node.js on which the simulated network relies. */
 import { Socket } from 'node:net';
 import { present } from '../../../src/base/assert.ts';
 

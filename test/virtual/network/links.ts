@@ -11,6 +11,7 @@ type SlowLink = { readonly bytesPerMs: number; readonly busyUntilMs: { in: numbe
 
 const silenced: Rules = new Map();
 const blocked: Rules = new Map();
+const unrouted: Rules = new Map();
 const slowLinks = new Map<VirtualMachine, SlowLink>();
 const withoutPower = new Set<VirtualMachine>();
 
@@ -24,14 +25,27 @@ export function blockConnections(from: Machines, to: Machines): void {
   addRules(blocked, from, to);
 }
 
+/** No packet passes between the two groups, and new connections fail at once. */
+export function removeRoutes(left: Machines, right: Machines): void {
+  for (const rules of [silenced, unrouted]) {
+    addRules(rules, left, right);
+    addRules(rules, right, left);
+  }
+}
+
+export function hasRoute(from: VirtualMachine, to: VirtualMachine): boolean {
+  return !unrouted.get(from)?.has(to);
+}
+
 function addRules(rules: Rules, from: Machines, to: Machines): void {
   for (const sender of from) rules.set(sender, new Set([...(rules.get(sender) ?? []), ...to]));
 }
 
-/** Ends the effects of `dropPackets` and `blockConnections`. */
+/** Ends the effects of `dropPackets`, `blockConnections` and `removeRoutes`. */
 export function heal(): void {
   silenced.clear();
   blocked.clear();
+  unrouted.clear();
 }
 
 /** Limits the machine's link in both directions. A gigabit or more counts as no limit. */

@@ -5,7 +5,7 @@ import { after, current, nowMs, type ScheduledEvent } from '../scheduler.ts';
 import { Endpoint } from './endpoint.ts';
 import { chooseBuffer, Handle } from './handle.ts';
 import { type InnerSocket, symbols, systemError } from './internals.ts';
-import { connects, travelMs } from './links.ts';
+import { connects, hasRoute, travelMs } from './links.ts';
 import { addressAt, type Listener, listenerAtPath, listenerAtPort } from './listener.ts';
 import { isLoopback, isWildcard, resolveName, sourceFor } from './names.ts';
 
@@ -77,6 +77,8 @@ function connectToHost(socket: InnerSocket, handle: Handle, { host, port, localA
     if (socket.destroyed) return;
     if (number === connectAttempts) {
       fail('ETIMEDOUT');
+    } else if (to !== undefined && !hasRoute(from, to)) {
+      fail('EHOSTUNREACH');
     } else if (to === undefined || !connects(from, to)) {
       after(1000 * 2 ** number, () => attempt(number + 1));
     } else {

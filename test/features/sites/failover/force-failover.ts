@@ -11,7 +11,6 @@
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom } from '../../../../src/base/random.ts';
 import type { FailoverStep } from '../../../../src/clients/admin/failover-service.ts';
-import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { findText, type S3Client } from '../../../support/client.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
@@ -19,12 +18,14 @@ import {
   clientOf,
   machinesOf,
   type Site,
+  type SiteNetwork,
   startSite,
   untilInSync,
   watchingLogs,
 } from '../../../support/machine-sites.ts';
 import { runHere } from '../../../support/run-command.ts';
 import { trace } from '../../../support/seeds.ts';
+import { VirtualNetwork } from '../../../virtual/stories/network.ts';
 
 const buckets = [
   { name: 'plain', isVersioned: false, isMultiPrimary: false },
@@ -69,7 +70,7 @@ class Writer {
 }
 
 export async function forceFailover(seed: number): Promise<void> {
-  await using network = await Network.create();
+  await using network = new VirtualNetwork();
   const [a, b] = await Promise.all([startSite(network, { name: 'a' }), startSite(network, { name: 'b' })]);
   await watchingLogs([a, b], { seed }, async () => {
     await replicateBuckets(a, b);
@@ -86,7 +87,7 @@ async function replicateBuckets(a: Site, b: Site): Promise<void> {
   }
 }
 
-async function failOverAndBack(network: Network, [a, b]: readonly [Site, Site], random: Random): Promise<void> {
+async function failOverAndBack(network: SiteNetwork, [a, b]: readonly [Site, Site], random: Random): Promise<void> {
   const names = buckets.map(({ name }) => name);
   const writers = buckets.map((bucket) => new Writer(a, bucket, random));
   const changeOldHome = (count: number) => Promise.all(writers.map((writer) => writer.change(count)));

@@ -1,19 +1,18 @@
 /** Sites whose buckets have a synchronous standby and fail over automatically, and the writes that probe them. */
 import { expect } from 'vitest';
-import type { Machine } from '../../../store/cluster/machines/machine.ts';
-import type { Network } from '../../../store/cluster/machines/network.ts';
+import type { AnyMachine } from '../../../store/cluster/machines/machine.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { recordedBuckets } from '../../../store/linearizability/recorded-clients.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
-import { clientOf, type Site, type SiteNode } from '../../../support/machine-sites.ts';
+import { clientOf, type Site, type SiteNetwork, type SiteNode } from '../../../support/machine-sites.ts';
 import { type SteadyWrite, SteadyWrites } from '../../../support/steady-writes.ts';
 
 /** All nodes together get one probe in this time, so that a larger group does not overload the machine. */
 const probeEveryMs = 200;
 
 export class Group {
-  readonly network: Network;
-  readonly arbiter: Machine;
+  readonly network: SiteNetwork;
+  readonly arbiter: AnyMachine;
   readonly sites: readonly Site[];
   /** The roles that all buckets should have now. */
   home: Site;
@@ -22,7 +21,7 @@ export class Group {
   readonly others: readonly Site[];
   readonly #probes = new Map<SiteNode, SteadyWrites>();
 
-  constructor(network: Network, arbiter: Machine, sites: readonly Site[]) {
+  constructor(network: SiteNetwork, arbiter: AnyMachine, sites: readonly Site[]) {
     this.network = network;
     this.arbiter = arbiter;
     this.sites = sites;

@@ -7,18 +7,18 @@
  * 3. The fault ends. The old home must become the standby by itself, and no acknowledged write may be missing.
  *
  * At the end, the history of the clients must be linearizable. They use buckets in all versioning states, with
- * conditions, copies and multipart uploads. The seed chooses the faults and the requests, but not the timing.
+ * conditions, copies and multipart uploads. The seed chooses the faults and the requests.
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
-import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { RecordedClients, type Verdict } from '../../../store/linearizability/recorded-clients.ts';
 import {
   launchDatabase,
   machinesOf,
   type Site,
+  type SiteNetwork,
   type SitePlan,
   startSite,
   watchingLogs,
@@ -61,8 +61,7 @@ const harmlessFaultMs = 12_000;
 const writesPerStep = 15;
 
 /** Returns the verdict of the linearizability checker. Rejects if another guarantee was broken. */
-export async function surviveFailovers(plan: Plan): Promise<Verdict> {
-  await using network = await Network.create();
+export async function surviveFailovers(network: SiteNetwork, plan: Plan): Promise<Verdict> {
   const arbiter = await network.add('arbiter');
   const url = launchDatabase[plan.arbiter](arbiter);
   const sites = await Promise.all(plan.sites.map((site) => startSite(network, { ...site, arbiter: url })));

@@ -1,17 +1,24 @@
 /**
  * Replicates a bucket to two sites, and kills Copyset processes while clients work and auditors check every assurance.
  * At the end, all sites must have exactly what the clients wrote. The seed chooses the settings, the victims and the
- * requests; the timing differs from run to run.
+ * requests.
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom, shuffled } from '../../../../src/base/random.ts';
-import { Network } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import { bytesOf } from '../../../support/load/content.ts';
-import { machinesOf, type Site, type SiteNode, startSite, watchingLogs } from '../../../support/machine-sites.ts';
+import {
+  machinesOf,
+  type Site,
+  type SiteNetwork,
+  type SiteNode,
+  startSite,
+  watchingLogs,
+} from '../../../support/machine-sites.ts';
 import { trace } from '../../../support/seeds.ts';
+import { VirtualNetwork } from '../../../virtual/stories/network.ts';
 import { type AuditCounts, Auditor } from './auditor.ts';
 import { bucket, Writers } from './writers.ts';
 
@@ -21,25 +28,26 @@ type Plan = {
 };
 
 type Group = {
-  readonly network: Network;
+  readonly network: SiteNetwork;
   readonly home: Site;
   readonly replicas: readonly Site[];
   readonly random: Random;
 };
 
-/** Each site is named after its catalog. One of them has three nodes. */
-const siteNames = ['sqlite', 'postgres', 'etcd'] as const;
+const plans = [
+  { name: 'sqlite' },
+  { name: 'one-node', catalog: 'etcd' },
+  { name: 'three-nodes', catalog: 'etcd', nodes: 3 },
+] as const;
 
-/** Returns the sums of both replicas' audits. Rejects if a guarantee was broken, and then keeps the logs. */
+/** Returns the sums of both replicas' audits. Rejects if a guarantee was broken. */
 export async function surviveKills({ seed, kills }: Plan): Promise<AuditCounts> {
   const random = seededRandom(seed);
   // Six consecutive seeds try each home with and without versioning.
-  const settings = { home: siteNames[seed % 3], versioning: seed % 2 === 1, large: pick(random, ['postgres', 'etcd']) };
+  const settings = { home: plans[seed % 3]?.name, versioning: seed % 2 === 1 };
   trace(`the sites start with ${JSON.stringify(settings)}`);
-  await using network = await Network.create();
-  const sites = await Promise.all(
-    siteNames.map((name) => startSite(network, { name, catalog: name, nodes: name === settings.large ? 3 : 1 })),
-  );
+  await using network = new VirtualNetwork();
+  const sites = await Promise.all(plans.map((plan) => startSite(network, plan)));
   const home = sites.find(({ name }) => name === settings.home) as Site;
   const group = { network, home, replicas: sites.filter((site) => site !== home), random };
   return await watchingLogs(sites, settings, async () => {

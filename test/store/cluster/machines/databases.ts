@@ -10,7 +10,7 @@ import { installIfPossible } from '../../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { until } from '../../../support/until.ts';
-import type { Machine } from './machine.ts';
+import type { AnyMachine, Machine } from './machine.ts';
 import type { Network } from './network.ts';
 
 export type Database = {
@@ -64,13 +64,13 @@ export const patroniPair: DatabaseKind = {
 };
 
 /** Starts an etcd of one member on the machine. Returns its URL before it answers. */
-export function launchSingleEtcd(machine: Machine): string {
+export function launchSingleEtcd(machine: AnyMachine): string {
   launchEtcd(machine, [machine]);
   return `etcd://${machine.address}:2379/copyset`;
 }
 
 /** Starts a PostgreSQL without a standby on the machine. Returns its URL before it answers. */
-export function launchSinglePostgres(machine: Machine): string {
+export function launchSinglePostgres(machine: AnyMachine): string {
   const { initdb = '', postgres = '' } = findPostgres() ?? {};
   const script = `"$1" --no-sync -U copyset -A trust "$3" && echo 'host all all all trust' >> "$3/pg_hba.conf" &&
     exec "$2" -D "$3" -h 0.0.0.0 -k ''`;
@@ -78,7 +78,7 @@ export function launchSinglePostgres(machine: Machine): string {
   return `postgres://copyset@${machine.address}:5432/postgres`;
 }
 
-function launchEtcd(machine: Machine, members: readonly Machine[]): void {
+function launchEtcd(machine: AnyMachine, members: readonly AnyMachine[]): void {
   const [clients, peers] = [`http://${machine.address}:2379`, `http://${machine.address}:2380`];
   const cluster = members.map(({ name, address }) => `${name}=http://${address}:2380`).join();
   machine.launch([

@@ -38,6 +38,9 @@ const maxLogChars = 20_000;
 
 type Identity = { readonly name: string; readonly address: string; readonly folder: string };
 
+/** A real machine, or a simulated one from test/virtual/stories. */
+export type AnyMachine = Omit<Machine, 'log' | 'pid' | 'programs' | 'stop'>;
+
 export class Machine {
   readonly name: string;
   /** Its IP address. */

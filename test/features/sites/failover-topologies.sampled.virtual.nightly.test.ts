@@ -1,0 +1,45 @@
+/**
+ * Automatic and forced failovers. `COPYSET_SEED=N` chooses other faults and requests, and
+ * `COPYSET_TRACE=1` prints each step. failover.sampled.ci.test.ts has a failover between real processes.
+ */
+import { expect, test } from 'vitest';
+import { seededRandom, shuffled } from '../../../src/base/random.ts';
+import { seedsToRun } from '../../support/seeds.ts';
+import { sized } from '../../support/size.ts';
+import { VirtualNetwork } from '../../virtual/stories/network.ts';
+import { forceFailover } from './failover/force-failover.ts';
+import { harmlessFaults, homeFaults, type Plan, surviveFailovers } from './failover/survive-failovers.ts';
+
+const [seed = 0] = seedsToRun(1, 1);
+const [a, b, c] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }];
+
+async function expectLinearizable({ faults, ...plan }: Omit<Plan, 'seed'>): Promise<void> {
+  await using network = new VirtualNetwork();
+  const { violations } = await surviveFailovers(network, {
+    ...plan,
+    seed,
+    faults: shuffled(seededRandom(seed), faults),
+  });
+  expect(violations).toEqual([]);
+}
+
+test('three sites stay linearizable during faults and failovers', async () => {
+  // The two faults that no other sample has come first.
+  const ordered = [...new Set(['routes removed', 'answers dropped', ...homeFaults] as const)];
+  const faults = [...harmlessFaults, ...ordered.slice(0, sized({ sample: 2, full: 5 }))];
+  await expectLinearizable({ arbiter: 'etcd', sites: [a, b, c], faults });
+});
+
+test('a site of three nodes stays linearizable as the home and as the standby', async () => {
+  // The site needs two failovers to have both roles.
+  const faults = homeFaults.slice(-sized({ sample: 2, full: 5 }));
+  await expectLinearizable({ arbiter: 'etcd', sites: [{ ...a, catalog: 'etcd', nodes: 3 }, b], faults });
+});
+
+test('the checker finds the stale reads of buckets with `reads: local`', async () => {
+  await using network = new VirtualNetwork();
+  const plan = { seed, arbiter: 'etcd', sites: [a, b], faults: ['packets dropped'], reads: 'local' } as const;
+  expect((await surviveFailovers(network, plan)).violations).not.toEqual([]);
+});
+
+test('after a forced failover, the old home sets aside exactly what the new home lacks', () => forceFailover(seed));
