@@ -15,7 +15,7 @@ import type { ServerCall } from './channel.ts';
 import { boundsOf, isWithin, versionAt, versionsFrom } from './database.ts';
 import { applyWrite } from './log.ts';
 import { type Member, noLeaderError } from './member.ts';
-import { checkTransaction, type Outcome, readRange, transact } from './transaction.ts';
+import { checkKey, checkTransaction, type Outcome, readRange, transact } from './transaction.ts';
 import { bytesField, GrpcError, notModelled, numberField, textOf } from './wire.ts';
 
 export const etcdVersion = '3.7.4';
@@ -65,6 +65,7 @@ async function read(member: Member, call: ServerCall): Promise<string> {
   switch (call.method) {
     case 'Range': {
       const request = fromBinary(RangeRequestSchema, call.message);
+      checkKey(request.key);
       if (!request.serializable) await member.catchUp(call);
       return readRange(member.database, request);
     }

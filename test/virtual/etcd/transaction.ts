@@ -45,17 +45,17 @@ function checkOperations({ compare, success, failure }: TxnRequest, maxOperation
   }
 }
 
-function checkKey(key: Uint8Array | undefined): void {
+export function checkKey(key: Uint8Array | undefined): void {
   if (!key?.length) throw new GrpcError('INVALID_ARGUMENT', 'etcdserver: key is not provided');
 }
 
-/** Refuses a key that is written twice. Like etcd, it overlooks a nested delete that follows a nested put. */
+/** Refuses a key that is written twice. Like etcd, it overlooks a delete without an end, or after a nested put. */
 function writesOf(operations: readonly RequestOp[]): { readonly puts: Set<string>; readonly deletes: Bounds[] } {
   const requests = operations.map(({ request }) => request);
   const deletes = requests.flatMap((request) => (request.case === 'requestDeleteRange' ? boundsOf(request.value) : []));
   const puts = new Set<string>();
   const addPut = (key: string) => {
-    if (puts.has(key) || deletes.some((bounds) => isWithin(bounds, key)))
+    if (puts.has(key) || deletes.some((bounds) => bounds.to !== undefined && isWithin(bounds, key)))
       throw new GrpcError('INVALID_ARGUMENT', 'etcdserver: duplicate key given in txn request');
     puts.add(key);
   };
