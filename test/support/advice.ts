@@ -9,6 +9,7 @@ import type { Advice, CatalogFinding } from '../../src/cli/doctor/recovery-advic
 import type { IssueCode } from '../../src/clients/admin/issue-codes.ts';
 import type { Issue } from '../../src/clients/admin/issues.ts';
 import { runWithText } from './run-command.ts';
+import { wordsOf } from './shell-words.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 /** The data directory of a running server or edge, or the variables of a shell in which `copyset` finds it. */
@@ -118,11 +119,10 @@ async function readCommand(found: Issue, text: string, where: { shell: Shell; pl
   return { line, variables: line === remedy.line ? variablesOf(elsewhere ?? shell) : variables };
 }
 
-/** A real shell splits the line into words. `copyset` then runs in this process, which saves its start. */
+/** `copyset` runs in this process, which saves its start. */
 async function paste({ line, variables, answer }: Step, fill: Following['fill'] = {}): Promise<string> {
   const filled = line.replace(/(?<=[ /])[A-Z_]{3,}(?=$|[ /])/g, (word) => fill[word] ?? word);
-  const { stdout } = await run('sh', ['-c', `printf '%s\\0' ${filled}`]);
-  const [program = '', ...args] = stdout.split('\0').slice(0, -1);
+  const [program = '', ...args] = wordsOf(filled);
   if (program !== 'copyset') return (await run(program, args, { env: { ...process.env, ...variables } })).stdout;
   const { code, out, err } = await copysetIn(variables, args, true, answer);
   expect(code, `${filled}\n${out}${err}`).toBe(0);

@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { connectAdmin } from '../../src/clients/admin/client.ts';
+import { type AdminClient, connectAdmin } from '../../src/clients/admin/client.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admin/replication-status.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
@@ -37,7 +37,7 @@ export type SitePlan = {
 
 export const launchDatabase = { postgres: launchSinglePostgres, etcd: launchSingleEtcd };
 
-export type Site = NamedSite & { readonly nodes: readonly SiteNode[] };
+export type Site = NamedSite & { readonly nodes: readonly [SiteNode, ...SiteNode[]] };
 
 const key = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
 
@@ -51,6 +51,7 @@ export class SiteNode {
   readonly dir: string;
   readonly target: S3Target;
   readonly client: S3Client;
+  readonly admin: AdminClient;
   readonly #programs: CopysetProgram[] = [];
 
   constructor(machine: AnyMachine) {
@@ -58,6 +59,7 @@ export class SiteNode {
     this.dir = join(machine.files, 'data');
     this.target = { ...key, endpoint: `http://${machine.address}:9000` };
     this.client = new S3Client(this.target);
+    this.admin = connectAdmin(this.dir);
   }
 
   /** The log of all its starts. */
@@ -78,9 +80,15 @@ export class SiteNode {
     await expect.poll(readiness, { ...patiently, interval: 100, message: `${name} must start` }).toBe('ok\n');
   }
 
+  /** Stops the process cleanly. */
+  async stop(): Promise<void> {
+    this.machine.signal('SIGTERM');
+    await this.#programs.at(-1)?.ended;
+  }
+
   /** Asks the node about its replicated buckets. The list is empty if it does not answer. */
   async replication(): Promise<readonly BucketReplicationStatus[]> {
-    const asking = connectAdmin(this.dir).status({}, { signal: AbortSignal.timeout(10_000) });
+    const asking = this.admin.status({}, { signal: AbortSignal.timeout(10_000) });
     return (await asking.catch(() => undefined))?.replication ?? [];
   }
 
@@ -120,7 +128,22 @@ export async function startSite(network: SiteNetwork, plan: SitePlan): Promise<S
     nodes.push(new SiteNode(machine));
   }
   await Promise.all(nodes.map((node) => node.start()));
-  return { name, dir: nodes[0]?.dir ?? '', nodes };
+  const [first, ...others] = nodes as [SiteNode, ...SiteNode[]];
+  return { name, dir: first.dir, nodes: [first, ...others] };
+}
+
+/** Starts an edge, or with `--member-listen` a member of a fleet. Its client has the root key. */
+export async function startEdge(machine: AnyMachine, token: string, ...flags: readonly string[]) {
+  const own = ['--dir', join(machine.local, 'edge'), '--listen', '0.0.0.0:9000', '--budget', '256MiB'];
+  await new CopysetProgram(['edge', 'serve', '--token', token, ...own, ...flags], machine).printed('\n');
+  const target = { ...key, endpoint: `http://${machine.address}:9000` };
+  return { machine, target, client: new S3Client(target), admin: connectAdmin(join(machine.files, 'edge')) };
+}
+
+/** Waits until every node says that all nodes are up, all copies exist, and nothing is wrong. */
+export async function untilSafe({ nodes }: Site): Promise<void> {
+  const safe = { safety: 'safe', problems: [], isRebalancing: false, nodes: nodes.map(() => ({ state: 'up' })) };
+  for (const { admin } of nodes) await expect.poll(() => admin.status(), patiently).toMatchObject(safe);
 }
 
 export function machinesOf(...sites: readonly Site[]): AnyMachine[] {
@@ -129,7 +152,7 @@ export function machinesOf(...sites: readonly Site[]): AnyMachine[] {
 
 /** Returns a client of the site's first node. */
 export function clientOf({ nodes }: Site): S3Client {
-  return (nodes[0] as SiteNode).client;
+  return nodes[0].client;
 }
 
 /** Runs a test's steps, and expects that no node has logged a bug. If that fails, it prints the logs. */

@@ -1,6 +1,7 @@
 /** A machine of test/virtual, with disks, a clock, and servers that start when it boots. */
 import { appendFileSync, cpSync, existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { wordsOf } from '../../../support/shell-words.ts';
 import { restoreSnapshot, saveSnapshot, startEtcd } from '../../../virtual/etcd/etcd.ts';
 import { coverFolder, mountDisk, type VirtualDisk } from '../../../virtual/files/disk.ts';
 import { newBootId, type VirtualMachine } from '../../../virtual/machine.ts';
@@ -9,7 +10,6 @@ import type { VirtualProcess } from '../../../virtual/process.ts';
 import { startProgram } from '../../../virtual/program.ts';
 import { after, sleep } from '../../../virtual/scheduler.ts';
 import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
-import { wordsOf } from './shell.ts';
 
 /** A command that has not ended this long after Ctrl-C is killed. */
 const killAfterMs = 2_000;

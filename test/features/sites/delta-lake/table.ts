@@ -8,7 +8,7 @@ import { kill } from '../../../../tools/engines/child.ts';
 import { awsEnvironment, type PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
 import { output } from '../../../api/s3/stock-clients/support/presence.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
-import { clientOf, type Site, type SiteNode } from '../../../support/machine-sites.ts';
+import { clientOf, type Site } from '../../../support/machine-sites.ts';
 import { trace } from '../../../support/seeds.ts';
 
 export const bucket = 'lake';
@@ -18,7 +18,7 @@ export type Snapshot = { readonly version: number; readonly rows: readonly strin
 
 const program = join(import.meta.dirname, 'table.py');
 
-const environmentOf = ({ nodes }: Site) => awsEnvironment((nodes[0] as SiteNode).target);
+const environmentOf = ({ nodes }: Site) => awsEnvironment(nodes[0].target);
 
 export async function createTable({ python }: PythonTool, site: Site): Promise<void> {
   await output(python, [program, 'create'], environmentOf(site));

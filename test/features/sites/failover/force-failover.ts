@@ -111,7 +111,7 @@ async function failOverAndBack(network: SiteNetwork, [a, b]: readonly [Site, Sit
 
   trace('a returns');
   await network.heal();
-  const homes = async () => (await a.nodes[0]?.replication())?.map(({ home }) => home);
+  const homes = async () => (await a.nodes[0].replication()).map(({ home }) => home);
   await expect.poll(homes, patiently).toEqual(names.map(() => b.name));
   for (const [at, { bucket, changes }] of writers.entries()) {
     const lost = lostChanges(bucket, changes, received[at] ?? []);
