@@ -1,19 +1,36 @@
 /** `npm run test:chaos`: the whole-system test. README.md in this folder explains it. */
+
 import { randomInt } from 'node:crypto';
 import { appendFile, rm } from 'node:fs/promises';
 import { Command, InvalidArgumentError } from 'commander';
 import { root } from '../../tools/process.ts';
 import { readFaults, withPlanted } from '../planted/fault.ts';
+import { Coverage } from './coverage.ts';
 import { describeDeployment } from './deployment/plan.ts';
+import { withSeed } from './drills/drill.ts';
+import { allDrills } from './drills/drills.ts';
 import { launch, type Result, whyNoChaos } from './launch.ts';
-import { type Plan, planRun } from './plan.ts';
-import { addCounts, describeCounts, describeFailure, idleKinds } from './report.ts';
+import { describeStep, type Plan, planRun } from './plan.ts';
+import {
+  addCounts,
+  describeCost,
+  describeCounts,
+  describeDrills,
+  describeFailure,
+  idleKinds,
+  type Run,
+  titleOf,
+} from './report.ts';
 import { shrink } from './shrink.ts';
 
-type Options = Record<'seed' | 'minutes' | 'steps' | 'shrink', number> & {
+type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
+  readonly simulated?: boolean;
+  readonly seed?: number;
+  readonly drills?: RegExp | true;
+  readonly list?: boolean;
+  readonly shrink?: number;
   readonly only?: number[];
   readonly keepGoing?: boolean;
-  readonly simulated?: boolean;
   readonly keepLogs?: boolean;
   readonly plant?: number;
   readonly results?: string;
@@ -24,14 +41,34 @@ function wholeNumber(text: string): number {
   return Number(text);
 }
 
+function pattern(text: string): RegExp {
+  try {
+    return new RegExp(text);
+  } catch {
+    throw new InvalidArgumentError('Give a regular expression.');
+  }
+}
+
+function refuse(message: string): never {
+  console.error(message);
+  process.exit(2);
+}
+
 const options = new Command('npm run test:chaos --')
-  .option('--seed <N>', 'the first seed; each further run uses the next one', wholeNumber, randomInt(1e9))
-  .option('--minutes <M>', 'begin new runs for this long; 0 makes one run', wholeNumber, 0)
-  .option('--steps <N>', 'the number of faults, commands and checks in a run', wholeNumber, 40)
+  .option('--simulated', 'use simulated machines and virtual time, instead of real processes')
+  .option('--seed <N>', 'the seed of the first run, by default a random one; for drills, 0', wholeNumber)
+  .option('--drills [PATTERN]', 'run the drills of this backend, or those whose names match', pattern)
+  .option('--minutes <M>', 'begin new runs for this long; 0 makes one run, or each drill once', wholeNumber, 0)
+  .option('--jobs <N>', 'the number of runs at the same time', wholeNumber, 1)
+  .option('--steps <N>', 'the number of faults, commands and checks in a random run', wholeNumber, 40)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
-  .option('--shrink <N>', 'how often to repeat a failed run with fewer steps', wholeNumber, 8)
-  .option('--simulated', 'use simulated machines')
-  .option('--keep-going', 'continue with the next seed after a failure')
+  .option('--list', 'print the steps instead of taking them')
+  .option(
+    '--shrink <N>',
+    'how often to repeat a failed run with fewer steps; for drills, never by default',
+    wholeNumber,
+  )
+  .option('--keep-going', 'continue after a run has failed')
   .option('--keep-logs', 'keep the logs of runs that pass, too')
   .option('--plant <N>', 'test a copy of the program with mistake N of test/planted/chaos.json', wholeNumber)
   .option('--results <FILE>', 'append the findings and counts of each run to this file, as a line of JSON')
@@ -39,6 +76,9 @@ const options = new Command('npm run test:chaos --')
   .parse()
   .opts<Options>();
 
+const backend = options.simulated ? 'simulated' : 'real';
+const maxShrinkTries = options.shrink ?? (options.drills ? 0 : { real: 8, simulated: 60 }[backend]);
+const coverage = new Coverage();
 const mistakes = await readFaults('chaos');
 const mistake = options.plant === undefined ? undefined : mistakes[options.plant - 1];
 
@@ -53,7 +93,7 @@ async function runPlan(project: string, plan: Plan): Promise<Result> {
 
 async function repeatWithFewerSteps(project: string, plan: Plan, { findings }: Result): Promise<void> {
   let text = 'No shorter run has failed in the same way.';
-  await shrink(plan.steps, options.shrink, async (steps) => {
+  await shrink(plan.steps, maxShrinkTries, async (steps) => {
     console.log(`Trying again with ${steps.length} of the ${plan.steps.length} steps.`);
     const result = await runPlan(project, { ...plan, steps });
     const isSame = result.findings.some(({ promise }) => promise === findings[0]?.promise);
@@ -63,56 +103,100 @@ async function repeatWithFewerSteps(project: string, plan: Plan, { findings }: R
   console.log(text);
 }
 
-async function runSeed(project: string, seed: number): Promise<Result> {
-  const whole = planRun(seed, options.steps, options.simulated ? 'simulated' : 'real');
-  const plan = { ...whole, steps: whole.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
-  console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
-  const result = await runPlan(project, plan);
-  if (options.results !== undefined) await appendFile(options.results, `${JSON.stringify({ seed, ...result })}\n`);
-  if (result.findings.length === 0) console.log(`Seed ${seed} has passed in ${Math.round(result.seconds)} s.`);
-  else {
-    console.log(await describeFailure(plan, result));
-    if (options.shrink > 0) await repeatWithFewerSteps(project, plan, result);
+function hasTimeLeft(): boolean {
+  return !options.list && process.uptime() < options.minutes * 60;
+}
+
+function* randomPlans(): Generator<Plan> {
+  for (const plan of coverage.series(options.seed ?? randomInt(1e9), (seed) => planRun(seed, options.steps, backend))) {
+    yield plan;
+    if (!hasTimeLeft()) return;
   }
-  return result;
+}
+
+/** While time is left, the drills repeat with the next seeds. */
+function* drillPlans(wanted: RegExp | true): Generator<Plan> {
+  const drills = allDrills().filter((each) => each.backend === backend && (wanted === true || wanted.test(each.drill)));
+  if (drills.length === 0)
+    refuse(`No ${backend} drill matches. Most drills need --simulated; --drills --list names them.`);
+  for (let round = 0; ; round++) {
+    for (const drill of drills) {
+      if (round > 0 && !hasTimeLeft()) return;
+      yield withSeed(drill, (options.seed ?? 0) + round);
+    }
+  }
+}
+
+function withChosenSteps(plan: Plan): Plan {
+  if (options.only?.some((number) => number < 1 || number > plan.steps.length))
+    refuse(`--only takes numbers from 1 to ${plan.steps.length}.`);
+  return { ...plan, steps: plan.steps.filter(({ number }) => options.only?.includes(number) ?? true) };
 }
 
 function hasFailed({ findings }: Result): boolean {
   return findings.length > 0;
 }
 
-async function runSeeds(project: string): Promise<Result[]> {
-  const results: Result[] = [];
-  do results.push(await runSeed(project, options.seed + results.length));
-  while (process.uptime() < options.minutes * 60 && (options.keepGoing || !results.some(hasFailed)));
-  return results;
+async function runAndPrint(project: string, plan: Plan): Promise<Run> {
+  const { seed, drill } = plan;
+  if (drill === undefined) console.log(`Seed ${seed}:\n  ${describeDeployment(plan.deployment).join('\n  ')}`);
+  const result = await runPlan(project, plan);
+  coverage.record(plan, result.counts);
+  const line = JSON.stringify({ seed: plan.drillSeed ?? seed, drill, ...result });
+  if (options.results !== undefined) await appendFile(options.results, `${line}\n`);
+  const cost = `${Math.round(result.seconds)} s, with ${Math.round(result.cpuSeconds ?? 0)} s of CPU time`;
+  console.log(hasFailed(result) ? await describeFailure(plan, result) : `${titleOf(plan)} has passed in ${cost}.`);
+  if (!hasFailed(result) && options.keepLogs) console.log(`The logs are in ${result.folder}.`);
+  if (result.digest !== undefined) console.log(`replay: ${result.digest}`);
+  if (hasFailed(result) && maxShrinkTries > 0) await repeatWithFewerSteps(project, plan, result);
+  return { ...result, plan };
 }
 
-if (options.plant !== undefined && mistake === undefined) {
-  console.error(`--plant takes a number from 1 to ${mistakes.length}.`);
-  process.exit(2);
+async function runAll(project: string): Promise<Run[]> {
+  const runs: Run[] = [];
+  const work = async () => {
+    // The workers share the iterator. One that leaves the loop closes it for all.
+    for (const plan of plans) {
+      runs.push(await runAndPrint(project, plan));
+      if (!options.keepGoing && runs.some(hasFailed)) break;
+    }
+  };
+  const workers = Array.from({ length: options.jobs }, work);
+  // After Ctrl-C, every run must have cleaned up.
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+  return runs;
 }
-if (options.only?.some((number) => number < 1 || number > options.steps)) {
-  console.error(`--only takes numbers from 1 to ${options.steps}.`);
-  process.exit(2);
+
+if (options.plant !== undefined && mistake === undefined)
+  refuse(`--plant takes a number from 1 to ${mistakes.length}.`);
+if (options.jobs === 0) refuse('--jobs must be at least 1.');
+const plans = (options.drills === undefined ? randomPlans() : drillPlans(options.drills)).map(withChosenSteps);
+if (options.list) {
+  for (const plan of plans)
+    console.log([titleOf(plan), ...plan.steps.map((step) => `  ${step.number}. ${describeStep(step)}`)].join('\n'));
+  process.exit(0);
 }
 // A file that cannot be written should fail before the first run.
 if (options.results !== undefined) await appendFile(options.results, '');
 if (mistake !== undefined) console.log(`The planted mistake is: ${mistake.name}`);
-const missing = options.simulated ? undefined : whyNoChaos();
+const missing = backend === 'real' ? whyNoChaos() : undefined;
 if (missing !== undefined) {
-  console.error(`The whole-system test cannot run here: ${missing}`);
+  console.error(`The whole-system test cannot run here: ${missing}. With --simulated, it needs only npm.`);
   process.exit(3);
 }
-const running = mistake === undefined ? runSeeds(root) : withPlanted(mistake.edits, runSeeds);
-const results = await running.catch((error: unknown) => {
+const running = mistake === undefined ? runAll(root) : withPlanted(mistake.edits, runAll);
+const runs = await running.catch((error: unknown) => {
   if (stop.signal.aborted) process.exit(130);
   throw error;
 });
-const failed = results.filter(hasFailed).length;
-const counts = addCounts(results.map((result) => result.counts));
-const idle = options.only === undefined ? idleKinds(counts) : [];
-console.log(`\n${describeCounts(counts)}\n`);
+const failed = runs.filter(hasFailed).length;
+const counts = addCounts(runs.map((run) => run.counts));
+// A drill demands an effect of each step itself.
+const idle = options.only === undefined && options.drills === undefined ? idleKinds(counts) : [];
+if (!(options.drills instanceof RegExp)) console.log(`\n${describeCounts(counts)}`);
+if (options.drills !== undefined) console.log(`\n${describeDrills(runs)}`);
+console.log(`\n${describeCost(runs)}`);
 if (idle.length > 0) console.log(`The test has failed, because no ${idle.join(' and no ')} has taken effect.`);
-console.log(`${results.length - failed} of ${results.length} runs have kept all promises.`);
+console.log(`${runs.length - failed} of ${runs.length} runs have kept all promises.`);
 process.exitCode = failed === 0 && idle.length === 0 ? 0 : 1;

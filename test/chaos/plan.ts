@@ -4,20 +4,33 @@
  * before all others have come. The commands are too many for that, so a run keeps to a few topics (Groce and others,
  * "Swarm testing", 2012).
  */
+
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
 import type { Backend } from './backends/backend.ts';
 import { addCodes } from './deployment/codes.ts';
 import { chance, type DeploymentPlan, isManaged, planDeployment } from './deployment/plan.ts';
+import type { Fault } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
+import { type Moment, moments } from './faults/moments.ts';
+import { anyNodes, type Place, placesIn } from './faults/places.ts';
 import { commandTopics } from './operator/commands.ts';
 
 export type Step = {
-  /** `advice` pastes a command from `status`, and `assurance` tests what `status` says. */
+  /** `advice` pastes a command from `status`, and `assurance` stops the nodes that `status` calls spare. */
   readonly kind: 'fault' | 'command' | 'advice' | 'assurance';
   /** The name of the fault or the command. */
   readonly name: string;
   /** One of the variants of the fault or the command, if it has any. */
   readonly variant?: string;
+  readonly place?: Place;
+  readonly moment?: Moment;
+  /**
+   * In a drill, a fault lasts until the jobs that it affects have run, unless it is `brief`. Before it ends, the
+   * operator may follow the advice of `status`, or the nodes may fail that `status` still calls spare.
+   */
+  readonly course?: 'brief' | 'advised' | 'with a second failure';
+  /** Which of several remedies the operator of a drill chooses afterwards, from 0. */
+  readonly remedy?: number;
   readonly seed: number;
   /** The position in the complete plan, from 1. */
   readonly number: number;
@@ -37,7 +50,7 @@ export type Plan = {
 };
 
 /** How many of twenty steps have each kind. */
-const mix = { fault: 7, command: 9, advice: 1, assurance: 3 } satisfies Record<Step['kind'], number>;
+const mix = { fault: 8, command: 8, advice: 2, assurance: 2 } satisfies Record<Step['kind'], number>;
 
 export function planRun(seed: number, stepCount: number, backend: Backend = 'real'): Plan {
   const random = seededRandom(seed);
@@ -56,8 +69,8 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
     // Even the shortest run begins with a fault and a command.
     const kind = (['fault', 'command'] as const)[at] ?? nextKind();
     if (kind !== 'fault') return { kind, name: kind === 'command' ? nextTopic()() : '' };
-    const [name, { variants }] = nextFault();
-    return { kind, name, ...(variants && { variant: pick(random, variants) }) };
+    const [name, fault] = nextFault();
+    return { kind, name, ...chooseManner(random, fault, deployment) };
   };
   const steps = Array.from({ length: stepCount }, (_, at) => ({
     ...chooseStep(at),
@@ -65,6 +78,20 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
     number: at + 1,
   }));
   return { seed, backend, deployment, traffic, steps };
+}
+
+function chooseManner(random: Random, { variants, places, isSudden }: Fault, deployment: DeploymentPlan) {
+  const weighted = placesIn(deployment, places).flatMap((place) => (anyNodes.includes(place) ? [place, place] : place));
+  return {
+    ...(variants && { variant: pick(random, variants) }),
+    ...(places && { place: pick(random, weighted) }),
+    ...(isSudden && { moment: chance(random, 0.6) ? 'requests' : pick(random, Object.keys(moments) as Moment[]) }),
+  };
+}
+
+export function describeStep({ kind, name, variant, place, moment, course, remedy }: Step): string {
+  const parts = [name || kind, variant, place, moment && `during ${moment}`, course, remedy && `remedy ${remedy + 1}`];
+  return parts.filter(Boolean).join(', ');
 }
 
 /** Returns a function that deals the cards in a random order, and shuffles them again when they run out. */

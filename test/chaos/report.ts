@@ -11,26 +11,37 @@ import { type Counts, promises } from './timeline.ts';
 
 const maxExamples = 3;
 
-export async function describeFailure(
-  { seed, deployment, steps }: Plan,
-  { findings, folder }: Result,
-): Promise<string> {
+export type Run = Result & { readonly plan: Plan };
+
+export function titleOf({ seed, drill }: Plan): string {
+  return drill === undefined ? `Seed ${seed}` : `The drill "${drill}"`;
+}
+
+function commandFor({ backend, seed, drill, drillSeed, steps }: Plan): string {
+  const last = steps.at(-1)?.number ?? 0;
+  const only = steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
+  const choice =
+    drill === undefined
+      ? `--seed ${seed} --steps ${last}`
+      : `--drills '^${drill.replace(/[^\w :,-]/g, '.')}$' --seed ${drillSeed}`;
+  return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}`;
+}
+
+export async function describeFailure(plan: Plan, { findings, folder }: Result): Promise<string> {
   const timeline = await readFile(join(folder, 'timeline.log'), 'utf8').catch(() => '');
   const broken = [...Map.groupBy(findings, ({ promise }) => promise)].flatMap(([promise, all]) => [
     `Broken promise: ${promises[promise]}`,
     ...all.slice(0, maxExamples).map(({ text }) => `  ${text}`),
     ...(all.length > maxExamples ? [`  findings.log has ${all.length - maxExamples} more.`] : []),
   ]);
-  const last = steps.at(-1)?.number ?? 0;
-  const only = steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
   return [
-    `Seed ${seed} has failed.`,
-    ...describeDeployment(deployment),
+    `${titleOf(plan)} has failed.`,
+    ...describeDeployment(plan.deployment),
     '',
     timeline,
     ...broken,
     `The logs are in ${folder}.`,
-    `To repeat the run: npm run test:chaos -- --seed ${seed} --steps ${last}${only}`,
+    `To repeat the run: ${commandFor(plan)}`,
   ].join('\n');
 }
 
@@ -60,4 +71,35 @@ export function describeCounts(counts: Counts): string {
     `Faults that never happened: ${unused('fault', faults)}.`,
     `Commands that never succeeded: ${unused('command', operatorCommands)}.`,
   ].join('\n\n');
+}
+
+/** Adds up how often the events took effect whose names begin with `kind`, and are in the table if one is given. */
+function effectiveOf(counts: Counts, kind: string, table?: object): number {
+  return Object.entries(counts)
+    .filter(([name]) => name.startsWith(kind) && (table === undefined || name.slice(kind.length) in table))
+    .reduce((sum, [, { effective }]) => sum + effective, 0);
+}
+
+export function describeDrills(runs: readonly Run[]): string {
+  const rows = runs.map(({ plan, findings, counts, seconds, cpuSeconds = 0 }) => [
+    plan.drill ?? '',
+    findings.length === 0 ? 'passed' : 'FAILED',
+    `${effectiveOf(counts, 'step of a drill')} of ${plan.steps.length}`,
+    ...['job: ', 'advice: ', 'excuse: '].map((kind) => String(effectiveOf(counts, kind))),
+    seconds.toFixed(0),
+    cpuSeconds.toFixed(0),
+  ]);
+  const head = ['drill', 'result', 'steps that took effect', 'jobs', 'remedies', 'excuses', 'seconds', 'CPU seconds'];
+  return markdownTable(head, rows.sort());
+}
+
+export function describeCost(runs: readonly Result[]): string {
+  const counts = addCounts(runs.map((run) => run.counts));
+  const minutes = runs.reduce((sum, { cpuSeconds = 0 }) => sum + cpuSeconds, 0) / 60;
+  if (minutes === 0) return 'No run has reported its CPU time.';
+  const [struck, succeeded] = [effectiveOf(counts, 'fault: ', faults), effectiveOf(counts, 'command: ')];
+  return (
+    `In ${minutes.toFixed(1)} CPU minutes, ${struck} faults and ${succeeded} commands took effect. ` +
+    `That is ${(struck / minutes).toFixed(1)} faults and ${(succeeded / minutes).toFixed(1)} commands per CPU minute.`
+  );
 }

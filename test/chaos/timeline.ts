@@ -18,7 +18,15 @@ export type Finding = { readonly promise: keyof typeof promises; readonly text: 
 /** How often something was tried and how often it took effect, by names such as `fault: power loss`. */
 export type Counts = Record<string, { tried: number; effective: number }>;
 
-export type Outcome = { readonly findings: Finding[]; readonly counts: Counts; readonly seconds: number };
+export type Outcome = {
+  readonly findings: Finding[];
+  readonly counts: Counts;
+  readonly seconds: number;
+  /** The CPU time of the test and all its servers and commands. */
+  readonly cpuSeconds?: number;
+  /** Two simulated runs with the same digest had the same events and logs. */
+  readonly digest?: string;
+};
 
 /** The true time in milliseconds since the epoch. It never goes back. */
 export function now(): number {

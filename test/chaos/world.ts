@@ -11,6 +11,8 @@ import type { Timeline } from './timeline.ts';
 export type Disturbance = {
   /** Whether it only slows things down. `status` makes no promise about speed. */
   readonly isSlowness?: boolean;
+  /** Whether its effect stays after its end, until the store or the operator has repaired it. */
+  readonly isPermanent?: boolean;
   end(): unknown;
 };
 

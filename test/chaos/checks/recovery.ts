@@ -1,11 +1,20 @@
-/** After the faults have ended, the operator does only what `status` says, until no node reports a problem. */
+/**
+ * After the faults have ended, the operator does only what `status` says, until no node reports a problem.
+ *
+ * After many faults, one remedy may have to wait for another, so the operator tries them all in turn. A drill has only
+ * one fault. There, a remedy must be accepted and must resolve its issue, and nothing else is tried meanwhile.
+ */
+
 import { setTimeout as sleep } from 'node:timers/promises';
+import { type Random, shuffled } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { Issue } from '../../../src/clients/admin/issues.ts';
+import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { type Node, unfinishedChange } from '../deployment/node.ts';
-import { applyRemedy, permittedRemedies } from '../operator/operator.ts';
+import { untilNoticed } from '../faults/fault.ts';
+import { applyRemedy, permittedRemedies } from '../operator/advice.ts';
 import { runLine } from '../operator/run-line.ts';
+import type { Step } from '../plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { insist } from './reader.ts';
@@ -14,62 +23,113 @@ import { insist } from './reader.ts';
 const patienceMs = 100_000;
 /** Most problems end by themselves, so the operator waits this long before each remedy. */
 const hesitationMs = 10_000;
+/** These remedies are for a site or a node that is gone for good, which none is. */
+const forLostMachines = /^copyset (site invite|node forget)/;
+/** These issues name several commands, which are not alternatives. */
+const sequences = ['backup.drill_failed', 'backup.prune_failed'];
+/** These warnings must end, by themselves or through their remedies. */
+const passingWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconnected|volume\.(failing|unbalanced))/;
 
 /** `id` stays the same while the numbers in `text` change. */
 type Obstacle = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
 
 /** Returns whether the deployment is healthy, and all links have delivered what was written before this call. */
-export async function recover(world: World): Promise<boolean> {
-  const { deployment, timeline } = world;
+export async function recover(world: World, step?: Step): Promise<boolean> {
+  const { deployment, plan } = world;
   for (const { node, line } of world.unfinished.splice(0)) {
     await insist(30_000, async () => (await node.isReady()) || undefined);
     await runLine(world, node, line);
   }
   const startedMs = now();
   const attempts = new Map<string, { count: number; dueMs: number }>();
-  let changedMs = startedMs;
-  for (;;) {
+  for (let changedMs = startedMs; ; await sleep(1_500)) {
     for (const host of deployment.hosts) host.boot();
     const statuses = await Promise.all(deployment.nodes.map((node) => node.status()));
     const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs));
     if (obstacles.length === 0) return true;
-    if (now() > Math.min(changedMs + patienceMs, startedMs + 3 * patienceMs)) {
-      for (const status of statuses) timeline.log('last-status', JSON.stringify(status));
-      for (const { node, text } of new Map(obstacles.map((each) => [each.id, each])).values())
-        timeline.report('advice', `${node.name} still says: ${text}`);
-      return false;
-    }
+    if (now() > Math.min(changedMs + patienceMs, startedMs + 3 * patienceMs)) return giveUp(world, statuses, obstacles);
     for (const { id } of obstacles.filter(({ id }) => !attempts.has(id))) {
       attempts.set(id, { count: 0, dueMs: now() + hesitationMs });
       changedMs = now();
     }
     const dueMsOf = ({ id }: Obstacle) => attempts.get(id)?.dueMs ?? 0;
     const [next] = obstacles
-      .filter((each) => each.issue && permittedRemedies(world, each.issue).length > 0 && dueMsOf(each) < now())
+      .filter((each) => each.issue && remediesFor(world, each.issue).length > 0 && dueMsOf(each) < now())
       .sort((left, right) => dueMsOf(left) - dueMsOf(right));
-    if (next?.issue !== undefined) {
-      const count = attempts.get(next.id)?.count ?? 0;
-      const remedies = permittedRemedies(world, next.issue);
-      const remedy = remedies[count % remedies.length];
-      if (remedy !== undefined) await applyRemedy(world, next.node, next.issue, remedy);
-      attempts.set(next.id, { count: count + 1, dueMs: now() + hesitationMs });
-    }
-    await sleep(1_500);
+    if (next?.issue === undefined) continue;
+    const { node, id, issue } = next;
+    const count = attempts.get(id)?.count ?? 0;
+    const remedies = remediesFor(world, issue);
+    const remedy = remedies[(plan.drill === undefined ? count : (step?.remedy ?? 0)) % remedies.length] as Remedy;
+    if (plan.drill === undefined) await applyRemedy(world, node, issue, remedy);
+    else if (!(await resolve(world, node, issue, sequences.includes(issue.code) ? remedies : [remedy]))) return false;
+    attempts.set(id, { count: count + 1, dueMs: now() + hesitationMs });
+  }
+}
+
+function remediesFor(world: World, issue: Issue): Remedy[] {
+  return permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
+}
+
+function giveUp({ timeline }: World, statuses: readonly unknown[], obstacles: readonly Obstacle[]): false {
+  for (const status of statuses) timeline.log('last-status', JSON.stringify(status));
+  for (const { node, text } of new Map(obstacles.map((each) => [each.id, each])).values())
+    timeline.report('advice', `${node.name} still says: ${text}`);
+  return false;
+}
+
+/** Runs the commands, and waits until the node no longer advises them for this issue. Returns whether that happens. */
+async function resolve(world: World, node: Node, issue: Issue, remedies: readonly Remedy[]): Promise<boolean> {
+  const fail = (what: string) => {
+    world.timeline.report('advice', `${node.name} says: [${issue.code}] ${issue.message} But ${what}`);
+    return false;
+  };
+  const line = remedies.at(-1)?.line ?? '';
+  // An issue that asks for several disks only changes its text with the first one.
+  const isSame = ({ code, commands, message }: Issue) =>
+    code === issue.code &&
+    commands.some((each) => each.line === line) &&
+    (!line.includes('volume add PATH') || message === issue.message);
+  const hasEnded = async () => (await node.status())?.issues.some(isSame) === false || undefined;
+  for (const remedy of remedies) {
+    const { code, out, err } = await applyRemedy(world, node, issue, remedy);
+    // The issue may have ended by itself just before the command.
+    if (code !== 0 && !(await hasEnded())) return fail(`\`${remedy.line}\` ends with ${code}: ${err || out}`);
+  }
+  return (await insist(patienceMs, hasEnded)) ?? fail(`it still says so after \`${line}\`.`);
+}
+
+/** While a site is out, the operator of one site does what `status` offers for going on without the other. */
+export async function adviseDuringOutage(world: World, random: Random): Promise<void> {
+  const goesOnAlone = ({ line }: Remedy) => /^copyset (failover|bucket replicate) .*--force/.test(line);
+  const offerAt = async (node: Node) =>
+    (await node.status())?.issues
+      .map((issue) => ({ issue, remedies: remediesFor(world, issue).filter(goesOnAlone) }))
+      .find(({ remedies }) => remedies.length > 0);
+  await untilNoticed(world);
+  const node = await insist(30_000, async () => {
+    for (const each of shuffled(random, world.deployment.nodes)) if (await offerAt(each)) return each;
+    return undefined;
+  });
+  world.timeline.count('fault: advice during an outage', node !== undefined);
+  for (let left = world.deployment.plan.buckets.length; node !== undefined && left > 0; left--) {
+    const offer = await offerAt(node);
+    if (offer === undefined || !(await resolve(world, node, offer.issue, offer.remedies.slice(0, 1)))) return;
   }
 }
 
 function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: number): Obstacle[] {
   const obstacle = (subject: string, text: string) => ({ node, id: `${node.site} ${subject}`, text });
   if (status === undefined) return [obstacle(node.name, 'nothing, because it does not answer.')];
-  const problems = (status.issues ?? []).filter(({ severity }) => severity === 'problem');
-  if (problems.length > 0)
-    return problems.map((issue) => ({
-      ...obstacle(`${issue.code} ${JSON.stringify(issue.about)}`, `[${issue.code}] ${issue.message}`),
-      issue,
-    }));
+  const obstacleOf = (issue: Issue) => ({
+    ...obstacle(`${issue.code} ${JSON.stringify(issue.about)}`, `[${issue.code}] ${issue.message}`),
+    issue,
+  });
+  const issues = (status.issues ?? []).filter(
+    ({ code, severity }) => severity === 'problem' || passingWarnings.test(code),
+  );
+  if (issues.length > 0) return issues.map(obstacleOf);
   if (status.safety !== 'safe') return [obstacle('safety', status.summary)];
-  const failingJob = status.issues?.find(({ code }) => code === 'job.failing');
-  if (failingJob !== undefined) return [obstacle('jobs', failingJob.message)];
   const change = unfinishedChange(status);
   if (change !== undefined) return [obstacle('members', change)];
   // After a clock was corrected, the schedule must replace such a backup by itself.

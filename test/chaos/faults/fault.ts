@@ -5,6 +5,7 @@ import type { DeploymentPlan } from '../deployment/plan.ts';
 import type { DeploymentName } from '../drills/deployments.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
+import type { Place } from './places.ts';
 
 /** A fault that has begun. `text` and the result of `end` are sentences for the timeline. */
 export type Begun = { readonly text: string; end?(): string | Promise<string> };
@@ -24,10 +25,18 @@ export type Fault = {
   readonly drillsOn?: readonly DeploymentName[];
   /** The ways in which the fault can happen. A drill deals them all, and each must take effect. */
   readonly variants?: readonly string[];
+  /** Where it can strike. `begin` gets the machines of one place. Without this field, it chooses them itself. */
+  readonly places?: readonly Place[];
+  /** Whether `begin` takes effect at once, so that the fault can strike at the moments of moments.ts. */
+  readonly isSudden?: boolean;
+  /** Whether a site that it strikes no longer answers the others, so that `status` advises to go on without it. */
+  readonly isOutage?: boolean;
+  /** The number of alternatives that `status` offers, if the fault needs an operator. A drill tries each. */
+  readonly remedies?: number;
   /** In a drill, the fault lasts until these jobs have run. */
   readonly affects?: readonly Job[];
   /** Returns undefined if the fault cannot happen now. `variant` is empty if the fault has none. */
-  begin(world: World, random: Random, variant: string): Promise<Begun | undefined>;
+  begin(world: World, random: Random, variant: string, hosts: readonly Host[]): Promise<Begun | undefined>;
 };
 
 /** A lease ends after four seconds, and a link counts as unreachable after ten. */

@@ -33,6 +33,7 @@ export const fleetFaults: Record<string, Fault> = {
   'frozen members of the fleet': { ...outage(outages.pause, chooseMembers), fits },
   'damaged cache of a member': {
     fits,
+    affects: ['repair'],
     begin: async (world, random) => {
       const host = pickIfAny(random, chooseMembers(world, random).filter(isRunning));
       if (host === undefined) return undefined;

@@ -1,20 +1,12 @@
 /** Faults of processes, links and clocks. None of them may lose data, however many happen at once. */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
 import { type Host, partition } from '../backends/backend.ts';
-import { hostsOf } from '../deployment/deployment.ts';
-import { chance } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import { type Fault, isRunning, namesOf, pickIfAny } from './fault.ts';
+import { anyNodes, anywhere } from './places.ts';
 
 const minuteMs = 60_000;
 const yearMs = 365 * 24 * 60 * minuteMs;
-
-/** Chooses a node, a whole site, or any machine, such as the edge or the arbiter. */
-function chooseHosts({ deployment }: World, random: Random): Host[] {
-  const draw = random.float();
-  if (draw < 0.55) return [pick(random, deployment.nodes).host];
-  return draw < 0.75 ? hostsOf(pick(random, deployment.sites)) : [pick(random, deployment.hosts)];
-}
 
 type Outage = {
   /** The names of the machines complete this sentence. */
@@ -29,10 +21,12 @@ export const outages = {
   powerLoss: { sentence: 'The power fails on', stop: (host) => host.cutPower(), start: (host) => host.boot() },
 } satisfies Record<string, Outage>;
 
-export function outage({ sentence, stop, start }: Outage, choose = chooseHosts): Fault {
+export function outage({ sentence, stop, start }: Outage, choose?: (world: World, random: Random) => Host[]): Fault {
   return {
-    begin: async (world, random) => {
-      const hosts = choose(world, random).filter(isRunning);
+    ...(choose === undefined && { places: anywhere, isSudden: true }),
+    affects: ['repair', 'replication'],
+    begin: async (world, random, _, placed) => {
+      const hosts = (choose?.(world, random) ?? placed).filter(isRunning);
       if (hosts.length === 0) return undefined;
       await Promise.all(hosts.map(async (host) => await stop(host)));
       const end = () => {
@@ -46,17 +40,15 @@ export function outage({ sentence, stop, start }: Outage, choose = chooseHosts):
 
 function cut(how: 'cut' | 'dropPackets' | 'blockConnections', describe: (from: string, to: string) => string): Fault {
   return {
-    begin: async (world, random) => {
-      const { network, hosts, nodes } = world.deployment;
-      const inside = chooseHosts(world, random);
-      const candidates = chance(random, 0.6)
-        ? hosts
-        : shuffled(random, nodes)
-            .slice(0, 2)
-            .map(({ host }) => host);
-      const outside = candidates.filter((host) => !inside.includes(host));
-      if (outside.length === 0) return undefined;
-      const [from = [], to = []] = shuffled(random, [inside, outside]);
+    places: anywhere,
+    variants: how === 'cut' ? ['from all', 'from one node'] : ['from all', 'to all', 'from one node', 'to one node'],
+    affects: ['repair', 'replication'],
+    begin: async ({ deployment: { network, hosts, nodes } }, random, variant, inside) => {
+      const others = hosts.filter((host) => !inside.includes(host));
+      const node = shuffled(random, nodes).find(({ host }) => others.includes(host));
+      const outside = variant.endsWith('all') || node === undefined ? others : [node.host];
+      if (inside.length === 0 || outside.length === 0) return undefined;
+      const [from, to] = variant.startsWith('from') ? [outside, inside] : [inside, outside];
       await (how === 'cut' ? partition(network, from, to) : network[how](from, to));
       const end = () => network.heal().then(() => 'All cuts of the network end.');
       return { text: describe(namesOf(from), namesOf(to)), end };
@@ -66,11 +58,14 @@ function cut(how: 'cut' | 'dropPackets' | 'blockConnections', describe: (from: s
 
 function wrongClock(unit: string, unitMs: number, amounts: readonly number[]): Fault {
   return {
-    begin: async (world, random) => {
-      const hosts = chooseHosts(world, random).filter((host) => host.servers.has('copyset') && host.clockAheadMs === 0);
+    places: [...anyNodes, 'edge'],
+    variants: ['ahead after a reboot', 'behind', 'ahead', 'behind after a reboot'],
+    affects: ['backup', 'lifecycle', 'collection', 'replication'],
+    begin: async (_, random, variant, placed) => {
+      const hosts = placed.filter((host) => host.servers.has('copyset') && host.clockAheadMs === 0);
       if (hosts.length === 0) return undefined;
-      const amount = pick(random, amounts);
-      const rebooted = chance(random, 0.5) ? hosts.filter(isRunning) : [];
+      const amount = pick(random, amounts) * (variant.startsWith('ahead') ? 1 : -1);
+      const rebooted = variant.endsWith('reboot') ? hosts.filter(isRunning) : [];
       for (const host of rebooted) await host.kill();
       for (const host of hosts) host.setClock(amount * unitMs);
       for (const host of rebooted) host.boot();
@@ -88,18 +83,36 @@ function wrongClock(unit: string, unitMs: number, amounts: readonly number[]): F
 }
 
 export const machineFaults: Record<string, Fault> = {
-  kill: outage(outages.kill),
-  pause: outage(outages.pause),
-  'power loss': outage(outages.powerLoss),
-  partition: cut('cut', (from, to) => `The network is cut between ${from} and ${to}.`),
-  'one-way loss of packets': cut('dropPackets', (from, to) => `Packets from ${from} to ${to} are lost.`),
-  'one-way firewall': cut('blockConnections', (from, to) => `A firewall blocks connections from ${from} to ${to}.`),
-  'clock wrong by minutes': wrongClock('minutes', minuteMs, [-20, -3, 3, 20]),
-  'clock wrong by years': wrongClock('years', yearMs, [-2, 2, 10]),
+  kill: { ...outage(outages.kill), isOutage: true, drillsOn: ['server', 'four nodes', 'two sites'] },
+  pause: { ...outage(outages.pause), drillsOn: ['cluster', 'cluster on S3', 'three sites'] },
+  'power loss': { ...outage(outages.powerLoss), drillsOn: ['server', 'coded server', 'coded cluster', 'three sites'] },
+  partition: {
+    ...cut('cut', (from, to) => `The network is cut between ${from} and ${to}.`),
+    isOutage: true,
+    drillsOn: ['cluster', 'two sites', 'three sites'],
+  },
+  'one-way loss of packets': {
+    ...cut('dropPackets', (from, to) => `Packets from ${from} to ${to} are lost.`),
+    isSudden: true,
+    drillsOn: ['cluster and replica'],
+  },
+  'one-way firewall': {
+    ...cut('blockConnections', (from, to) => `A firewall blocks connections from ${from} to ${to}.`),
+    drillsOn: ['coded cluster', 'three sites'],
+  },
+  'clock wrong by minutes': {
+    ...wrongClock('minutes', minuteMs, [3, 20]),
+    drillsOn: ['server with a rule and limits', 'two sites'],
+  },
+  'clock wrong by years': { ...wrongClock('years', yearMs, [2, 10]), drillsOn: ['server', 'cluster'] },
   'slow link': {
     isSlowness: true,
-    begin: async ({ deployment: { network, nodes } }, random) => {
-      const { host } = pick(random, nodes);
+    places: anyNodes,
+    affects: ['replication', 'collection'],
+    drillsOn: ['sites with a trainer', 'cluster'],
+    begin: async ({ deployment: { network } }, random, _, hosts) => {
+      const host = pickIfAny(random, hosts);
+      if (host === undefined) return undefined;
       const rate = pick(random, [0.2, 1, 4]);
       await network.limit(host, rate);
       const end = () => network.limit(host, Infinity).then(() => `The link of ${host.name} is fast again.`);
@@ -107,6 +120,7 @@ export const machineFaults: Record<string, Fault> = {
     },
   },
   'slow engine': {
+    affects: ['collection'],
     fits: ({ sites }) => sites.some(({ hasS3Volumes }) => hasS3Volumes),
     begin: async ({ deployment: { engineLink } }, random) => {
       const delayMs = pick(random, [100, 400, 800]);
@@ -119,6 +133,7 @@ export const machineFaults: Record<string, Fault> = {
     },
   },
   'lost member of the database': {
+    affects: ['repair'],
     fits: ({ sites }) => sites.some(({ catalog }) => catalog === 'PostgreSQL' || catalog === 'etcd'),
     begin: async ({ deployment }, random) => {
       const host = pickIfAny(random, deployment.sites.flatMap(({ database }) => database).filter(isRunning));

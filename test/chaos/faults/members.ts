@@ -1,11 +1,13 @@
 /** Faults of the etcd that a site runs itself. A member loses its data only if `status` shows three healthy ones. */
-import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
 import { readSiteFile } from '../../../src/store/startup/site/site-file.ts';
 import { systemDisk } from '../backends/backend.ts';
 import { insist } from '../checks/reader.ts';
 import { askSite, hostsOf, type Site } from '../deployment/deployment.ts';
+import { followLog } from '../deployment/logs.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance, type DeploymentPlan, isManaged } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
@@ -38,15 +40,12 @@ async function spareVoters(site: Site): Promise<Node[] | undefined> {
 
 /** Returns a function that waits until a coordinator logs a step, which it does just before it calls etcd. */
 function watchSteps({ nodes }: Site) {
-  const logs = nodes.map((node) => {
-    const path = node.host.logOf('copyset');
-    return { node, path, fromByte: statSync(path).size };
-  });
+  const logs = nodes.map((node) => ({ node, read: followLog(node) }));
   return async (step: string) => {
     const pattern = new RegExp(`Changing the members of etcd.*"step":"${step}","node":"(.*?)"`);
     for (const endMs = now() + stepPatienceMs; now() < endMs; await sleep(20)) {
-      for (const { node, path, fromByte } of logs) {
-        const subject = pattern.exec(readFileSync(path).toString('utf8', fromByte))?.[1];
+      for (const { node, read } of logs) {
+        const subject = pattern.exec(read())?.[1];
         if (subject !== undefined)
           return { coordinator: [node], subject: nodes.filter(({ name }) => name === subject) };
       }

@@ -1,6 +1,7 @@
 /**
  * Processes that start from an old copy of their data. The copy is made when the fault begins, and used when it ends.
  */
+
 import { readdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick } from '../../../src/base/random.ts';
@@ -13,6 +14,7 @@ import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { chooseExpendableDisks, chooseNodeWithDisks, hasDisks } from './disks.ts';
 import { type Fault, isRunning, pickIfAny } from './fault.ts';
+import { wholeSites } from './places.ts';
 
 function newPath({ deployment }: World): string {
   return deployment.shared(`copy-${now()}`);
@@ -85,6 +87,8 @@ async function rehearse(world: World, site: Site, copy: string): Promise<string>
 
 export const oldCopyFaults: Record<string, Fault> = {
   'old copy of disks': {
+    affects: ['collection'],
+    drillsOn: ['server', 'coded cluster'],
     fits: hasDisks,
     begin: async (world, random) => {
       const node = chooseNodeWithDisks(world, random);
@@ -95,6 +99,7 @@ export const oldCopyFaults: Record<string, Fault> = {
     },
   },
   'old copy of the edge': {
+    affects: ['collection'],
     begin: async (world, random) => {
       const { host } = pick(random, world.edge.nodes);
       if (!isRunning(host)) return undefined;
@@ -104,13 +109,15 @@ export const oldCopyFaults: Record<string, Fault> = {
   },
   // The remedies for this fault need --force.
   'old copy of a site': {
+    places: wholeSites,
+    affects: ['replication'],
+    drillsOn: ['two sites', 'three sites'],
     fits: ({ sites, mayForce }) => mayForce && sites.length > 1,
-    begin: async (world, random) => {
-      const servers = world.deployment.sites.filter(({ plan }) => plan.catalog === 'SQLite');
-      const node = pick(
-        random,
-        servers.flatMap(({ nodes }) => nodes),
-      );
+    begin: async (world, random, _, hosts) => {
+      const servers = world.deployment.sites
+        .filter(({ plan }) => plan.catalog === 'SQLite')
+        .flatMap(({ nodes }) => nodes);
+      const node = servers.find(({ host }) => hosts.includes(host)) ?? pick(random, servers);
       const before = await node.status();
       if (before === undefined) return undefined;
       const copiedMs = now();
@@ -124,6 +131,7 @@ export const oldCopyFaults: Record<string, Fault> = {
     },
   },
   'snapshot restored on a member of etcd': {
+    affects: ['repair', 'collection'],
     fits: ({ sites }) => sites.some(({ catalog }) => catalog === 'etcd'),
     begin: async (world, random) => {
       const { database } = pick(
@@ -151,6 +159,7 @@ export const oldCopyFaults: Record<string, Fault> = {
     },
   },
   'second store on a copy of the catalog': {
+    affects: ['repair'],
     fits: ({ sites }) => sites.some(({ hasS3Volumes }) => hasS3Volumes),
     begin: async (world, random) => {
       const site = pick(

@@ -1,11 +1,9 @@
 /** A tired operator, who runs commands on any node, at any time, twice, and interrupts them. */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
-import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { stopSpareNodes } from '../checks/survival.ts';
-import { addDisk, askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance } from '../deployment/plan.ts';
-import { isRunning, pickIfAny, untilNoticed } from '../faults/fault.ts';
+import { isRunning, untilNoticed } from '../faults/fault.ts';
 import type { Disturbance, World } from '../world.ts';
 import { choicesAt } from './choices.ts';
 import { operatorCommands } from './commands.ts';
@@ -48,37 +46,4 @@ export async function runCommand(world: World, name: string, random: Random): Pr
     if ((await runLine(world, node, undo.line)).code !== 0) world.unfinished.push(undo);
   };
   return results.every(({ code }) => code === 2) ? undefined : { end };
-}
-
-/** Pastes a command that `status` prints, without reading when it applies. */
-export async function pasteAdvice(world: World, random: Random): Promise<void> {
-  const asked = await askSite({ nodes: shuffled(random, world.deployment.nodes) });
-  const offers = (asked?.status.issues ?? []).flatMap((issue) =>
-    permittedRemedies(world, issue).map((remedy) => ({ issue, remedy })),
-  );
-  // These words accept a loss, which the operator does only after the faults have ended.
-  const offer = pickIfAny(
-    random,
-    offers.filter(({ remedy }) => !/--yes|--other-site-is-gone/.test(remedy.line)),
-  );
-  if (asked !== undefined && offer !== undefined) await applyRemedy(world, asked.node, offer.issue, offer.remedy);
-}
-
-/** Leaves out the remedies that give up a site, the edge or data for good, and those with values that nobody has. */
-export function permittedRemedies({ deployment }: World, { commands }: Issue): Remedy[] {
-  return commands.filter(({ line }) => {
-    if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH)[A-Z_]{3,}\b/.test(line)) return false;
-    const isForceKnown = /^copyset (fail|site take-over|backup create|bucket replicate \S+ --standby)/.test(line);
-    return !line.includes('--force') || (deployment.plan.mayForce && isForceKnown);
-  });
-}
-
-export async function applyRemedy(world: World, asked: Node, issue: Issue, remedy: Remedy): Promise<void> {
-  const { deployment, timeline } = world;
-  const isNamed = ({ name, site }: Node) => (remedy.node === undefined ? site === remedy.site : name === remedy.node);
-  const node = deployment.nodes.find(isNamed) ?? asked;
-  const line = /\bPATH\b/.test(remedy.line) ? remedy.line.replace('PATH', await addDisk(node.host)) : remedy.line;
-  timeline.say(`${asked.name} reports ${issue.code}, and the operator follows its advice.`);
-  timeline.log('commands', `${asked.name} says: ${issue.message}`);
-  timeline.count(`advice: ${issue.code}`, (await runLine(world, node, line, 20_000)).code === 0);
 }

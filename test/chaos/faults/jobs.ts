@@ -1,0 +1,103 @@
+/** Observes the background jobs from outside, so that a fault can last until they have met it. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { sessionAt } from '../checks/reader.ts';
+import { askSite, type Site } from '../deployment/deployment.ts';
+import { followLog } from '../deployment/logs.ts';
+import type { Node } from '../deployment/node.ts';
+import { localBucketOf } from '../deployment/plan.ts';
+import { now } from '../timeline.ts';
+import type { World } from '../world.ts';
+import { isRunning, type Job, untilNoticed } from './fault.ts';
+
+const pollMs = 3_000;
+
+/** Each function returns whether it has seen its job run. A fault may well keep a job from running. */
+const observers: Record<Job, (world: World, site: Site) => Promise<boolean>> = {
+  backup: (_, site) => untilChanged(site, 70_000, ({ backups }) => [backups?.backup.lastGoodMs, backups?.backup.error]),
+  // A new day begins a pass, but a server must not believe every date. After a start, it waits for 15 seconds.
+  lifecycle: (_, site) => untilChanged(site, 20_000, ({ lifecycle }) => lifecycle?.map((each) => each.upToDateAtMs)),
+  collection: async (world, site) => (await untilCollected(world, site)) !== undefined,
+  repair: (world, site) => untilNoticed(world).then(() => untilStatus(site, 75_000, hasRepaired)),
+  replication: (world, site) => untilNoticed(world).then(() => untilStatus(site, 20_000, hasReplicated)),
+  scrub: async (_, site) => {
+    const node = (await askSite(site))?.node;
+    if (node === undefined) return false;
+    const reports = Array.fromAsync(node.admin.scrub({ deep: true }, { signal: AbortSignal.timeout(60_000) }));
+    return (await reports.catch(() => [])).at(-1)?.state === 'done';
+  },
+};
+
+/** Waits for the jobs in each of the sites that has a running node. Returns those that were not seen to run. */
+export async function untilJobsHaveRun(
+  world: World,
+  jobs: readonly Job[],
+  sites: readonly Site[] = world.deployment.sites,
+): Promise<string[]> {
+  const running = sites.filter(({ nodes }) => nodes.some(({ host }) => isRunning(host)));
+  const possible = jobs.filter((job) => job !== 'replication' || world.deployment.sites.length > 1);
+  const observations = running.flatMap((site) =>
+    possible.map(async (job) => {
+      const hasRun = await observers[job](world, site);
+      world.timeline.count(`job: ${job}`, hasRun);
+      return hasRun ? [] : [`${job} in ${site.name}`];
+    }),
+  );
+  return (await Promise.all(observations)).flat();
+}
+
+async function untilStatus(site: Site, withinMs: number, isDone: (status: StoreStatus) => boolean): Promise<boolean> {
+  for (const endMs = now() + withinMs; now() < endMs; await sleep(pollMs)) {
+    // A node that is cut off cannot know what the others have done.
+    for (const node of site.nodes) {
+      const status = await node.status();
+      if (status !== undefined && isDone(status)) return true;
+      if (status !== undefined) break;
+    }
+  }
+  return false;
+}
+
+function untilChanged(site: Site, withinMs: number, traceOf: (status: StoreStatus) => unknown): Promise<boolean> {
+  const seen = new Set<string>();
+  return untilStatus(site, withinMs, (status) => seen.add(JSON.stringify(traceOf(status))).size > 1);
+}
+
+/** Whether the site has given up what it is going to give up, and has restored the copies that it can restore. */
+function hasRepaired({ nodes = [], volumes, jobs }: StoreStatus): boolean {
+  const absent = nodes.filter(({ state }) => state !== 'up').map(({ name }) => name);
+  const gone = volumes.filter(({ state, node = '' }) => state === 'gone' && !absent.includes(node));
+  return (
+    nodes.every(({ absence }) => absence?.lostInMs === undefined) &&
+    gone.every(({ isLost, isAwaited }) => isLost || isAwaited) &&
+    jobs.every(({ kind, waitsFor }) => kind !== 'repair' || waitsFor !== undefined)
+  );
+}
+
+/** Whether each link has delivered its changes or has given up, and no automatic failover is due. */
+function hasReplicated({ replication = [] }: StoreStatus): boolean {
+  const isFailoverDue = replication.some(
+    ({ failsOverAutomatically, issues }) =>
+      failsOverAutomatically && issues.some(({ code }) => code === 'replication.home_unreachable'),
+  );
+  return !isFailoverDue && linksOf(replication).every(({ state }) => state !== 'catching-up' && state !== 'scanning');
+}
+
+/** Writes and deletes an object that no check knows of. */
+export async function makeGarbage(world: World, node: Node): Promise<void> {
+  const session = sessionAt(world, node, localBucketOf(node.site));
+  await session.s3('PUT', 'garbage', { body: Buffer.alloc(40_000, String(now())) });
+  await session.s3('DELETE', 'garbage');
+}
+
+/** Waits until a pass has deleted blocks. Returns how long that pass took, or undefined if there was none. */
+export async function untilCollected(world: World, { nodes }: Site): Promise<number | undefined> {
+  const logs = nodes.map(followLog);
+  for (const node of nodes.filter(({ host }) => isRunning(host))) void makeGarbage(world, node);
+  for (const endMs = now() + 35_000; now() < endMs; await sleep(25)) {
+    const tookMs = /Garbage was collected.*"tookMs":(\d+)/.exec(logs.map((read) => read()).join())?.[1];
+    if (tookMs !== undefined) return Number(tookMs);
+  }
+  return undefined;
+}

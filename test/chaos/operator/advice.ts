@@ -1,0 +1,50 @@
+/** The operator follows the advice of `status`. */
+import { type Random, shuffled } from '../../../src/base/random.ts';
+import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
+import type { CommandResult } from '../backends/backend.ts';
+import { addDisk, askSite } from '../deployment/deployment.ts';
+import type { Node } from '../deployment/node.ts';
+import { pickIfAny } from '../faults/fault.ts';
+import type { World } from '../world.ts';
+import { runLine } from './run-line.ts';
+
+/** These commands only show something. */
+const query = /^copyset (status|conflicts|object lost|\w+ ls|(site verify|unreplicated|catalog accept-loss)$)/;
+const newDisk = /\b(NEW_)?PATH\b/;
+
+/** Pastes a command that `status` prints, without reading when it applies. */
+export async function pasteAdvice(world: World, random: Random): Promise<void> {
+  const asked = await askSite({ nodes: shuffled(random, world.deployment.nodes) });
+  const offers = (asked?.status.issues ?? []).flatMap((issue) =>
+    permittedRemedies(world, issue).map((remedy) => ({ issue, remedy })),
+  );
+  // These words accept a loss, which the operator does only after the faults have ended.
+  const offer = pickIfAny(
+    random,
+    offers.filter(({ remedy }) => !/--yes|--other-site-is-gone/.test(remedy.line)),
+  );
+  if (asked !== undefined && offer !== undefined) await applyRemedy(world, asked.node, offer.issue, offer.remedy);
+}
+
+/** Leaves out the remedies that give up a site, the edge or data for good, and those with values that nobody has. */
+export function permittedRemedies({ deployment }: World, { code, commands }: Issue): Remedy[] {
+  return commands.filter(({ line }) => {
+    if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH)[A-Z_]{3,}\b/.test(line))
+      return false;
+    if (query.test(line) && code !== 'replication.unverified') return false;
+    const isForceKnown = /^copyset (fail|site take-over|backup create|bucket replicate \S+ --standby)/.test(line);
+    return !line.includes('--force') || (deployment.plan.mayForce && isForceKnown);
+  });
+}
+
+export async function applyRemedy(world: World, asked: Node, issue: Issue, remedy: Remedy): Promise<CommandResult> {
+  const { deployment, timeline } = world;
+  const isNamed = ({ name, site }: Node) => (remedy.node === undefined ? site === remedy.site : name === remedy.node);
+  const node = deployment.nodes.find(isNamed) ?? asked;
+  const line = newDisk.test(remedy.line) ? remedy.line.replace(newDisk, await addDisk(node.host)) : remedy.line;
+  timeline.say(`${asked.name} reports ${issue.code}, and the operator follows its advice.`);
+  timeline.log('commands', `${asked.name} says: ${issue.message}`);
+  const result = await runLine(world, node, line, 60_000);
+  timeline.count(`advice: ${issue.code}, ${/^copyset ([a-z-]+( [a-z-]+(?= |$))?)/.exec(line)?.[1]}`, result.code === 0);
+  return result;
+}
