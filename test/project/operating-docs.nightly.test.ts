@@ -45,7 +45,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'store/cluster/dev-site.nightly.test.ts': ['npm start -- --nodes 3'],
   'features/sites/dev-sites.nightly.test.ts': [/^npm start -- --sites /],
   'store/cluster/node-commands.nightly.test.ts': [/^copyset node (drain|forget|replace) /],
-  'features/sites/stolen-node.nightly.test.ts': [/^copyset key replace-root --root-secret-key-file /],
+  'features/sites/stolen-node.virtual.nightly.test.ts': [/^copyset key replace-root --root-secret-key-file /],
   'cli/scheduling/commands.nightly.test.ts': [/^copyset (locate|shards) /],
   'features/targets/servers.nightly.test.ts': [/^copyset target /],
   'store/catalog/migrate.nightly.test.ts': [/^copyset catalog migrate /],

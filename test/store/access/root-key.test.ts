@@ -1,5 +1,6 @@
 /**
- * Mistakes of an operator who replaces the root key. test/features/sites/stolen-node.nightly.test.ts follows the guide.
+ * Mistakes of an operator who replaces the root key. test/features/sites/stolen-node.virtual.nightly.test.ts follows
+ * the guide.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -58,6 +58,7 @@ async function fetchAtOnce(input: string | URL | Request, init?: RequestInit): P
   const signal = init?.signal ?? undefined;
   const request = new Request(input, { ...init, signal: null });
   const sent = request.body === null ? undefined : await request.bytes();
+  if (sent !== undefined) request.headers.set('content-length', String(sent.length));
   const options = { method: request.method, headers: Object.fromEntries(request.headers), agent: false, signal };
   try {
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {

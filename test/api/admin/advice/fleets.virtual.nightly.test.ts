@@ -6,14 +6,14 @@ import { remedyByHand } from '../../../support/advice.ts';
 import { addFleet } from '../../../support/fleet-caller.ts';
 import { TestSite } from '../../../support/joined-sites.ts';
 import { runCommand } from '../../../support/run-command.ts';
-import { skipTime } from '../../../support/skip-time.ts';
+import { leap } from '../../../virtual/scheduler.ts';
 
 test('members that are skipped, share a name, fall silent, or are too many', async () => {
   await using site = await TestSite.start('main');
   await using fleet = await addFleet(site);
   await site.client().putObject({ Bucket: 'models', Key: 'llama', Body: 'weights' });
   const syncAfter = (ms: number, ...call: Parameters<typeof fleet.sync>) => {
-    skipTime(ms);
+    leap(ms);
     return fleet.sync(...call);
   };
   for (const [field, verb] of Object.entries({ unreachable: 'cannot reach', sentWrongBytes: 'got wrong bytes from' })) {

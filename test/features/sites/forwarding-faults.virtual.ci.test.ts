@@ -7,7 +7,7 @@ import { bucketRules } from '../../../src/api/s3/bucket-rules.ts';
 import type { RequestRecord } from '../../../src/api/s3/http/request-record.ts';
 import { forwardedS3, startS3 } from '../../../src/api/s3/server.ts';
 import { raceAbort } from '../../../src/base/async/abort.ts';
-import { systemClock } from '../../../src/base/clock.ts';
+import { systemClock as clock } from '../../../src/base/clock.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { answerForwarded, forwardToHomes } from '../../../src/features/sites/forward.ts';
@@ -16,12 +16,9 @@ import { listenForPeers } from '../../../src/features/sites/wire/listen.ts';
 import { storeCredentials } from '../../../src/store/access/credentials.ts';
 import { changeBucket } from '../../../src/store/catalog/buckets.ts';
 import type { BucketInfo, ObjectStore } from '../../../src/store/object/store.ts';
-import { hurriedClock } from '../../support/hurried-clock.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { elementTexts, errorCode, TestS3Api, testAccountId, testKey } from '../../support/s3-api.ts';
 import { TcpProxy } from '../../support/tcp-proxy.ts';
-
-const clock = hurriedClock();
 
 async function startSite(bucket: Partial<BucketInfo>) {
   const storage = await startMemoryStorage({ volumes: 3 });
@@ -48,7 +45,7 @@ async function startSite(bucket: Partial<BucketInfo>) {
     store,
     credentials,
     accountId: () => testAccountId,
-    clock: systemClock,
+    clock,
     log: record,
   };
   return Object.assign(site, { storage, api });
@@ -170,8 +167,7 @@ test('writes that wait for a silent home fail, and do not count as load against 
     await expect.poll(() => progress.forwarded).toBe(count + 2);
   }
   expect((await s3.get('/bucket')).status).toBe(200);
-  for (const { text } of await clock.expiring(5_000, Promise.all(writes)))
-    expect(text).toContain('home site a, which cannot be reached');
+  for (const { text } of await Promise.all(writes)) expect(text).toContain('home site a, which cannot be reached');
   link.heal();
   expect((await s3.put('/bucket/key', 'data')).status).toBe(200);
 });

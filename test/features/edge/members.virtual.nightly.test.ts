@@ -1,4 +1,4 @@
-/** The members of a fleet with real connections. shared-cache.test.ts has their reactions to faults. */
+/** The members of a fleet as whole servers. shared-cache.test.ts has their reactions to faults. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { nameBlock } from '../../../src/base/block-name.ts';

@@ -1,5 +1,5 @@
 /**
- * Verifies two real sites, and counts the bytes between them. The records of most objects are
+ * Verifies two sites, and counts the bytes between them. The records of most objects are
  * written directly into both catalogs.
  */
 import { randomBytes } from 'node:crypto';
@@ -22,10 +22,10 @@ import {
 } from '../../../src/store/catalog/records/version.ts';
 import { firstRecord, readRecord } from '../../../src/store/catalog/stored.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
-import type { TestSite } from '../../support/joined-sites.ts';
-import { startBehindProxy } from '../../support/proxied-site.ts';
+import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { sized } from '../../support/size.ts';
+import { SlowLink } from '../../support/slow-link.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
 
 const Bucket = 'runs';
@@ -109,18 +109,20 @@ async function damage({ directory }: TestSite, content: Buffer): Promise<void> {
 }
 
 test('equal sites exchange little, and ten differences are found and repaired', async () => {
-  await using running = new AsyncDisposableStack();
-  const both = [await startBehindProxy(running, 'a'), await startBehindProxy(running, 'b')] as const;
-  const [{ site: a }, { site: b }] = both;
-  const wireBytes = () =>
-    both.flatMap(({ proxy }) => proxy.recorded.flat()).reduce((sum, { length }) => sum + length, 0);
+  using link = new SlowLink({ bytesPerSecond: 1e9, delayMs: 1 });
+  await using a = await TestSite.start('a', {
+    siteListen: '127.0.0.1:9201',
+    siteAddress: await link.expose('near', 9201),
+  });
+  await using b = await TestSite.start('b', {
+    siteListen: '127.0.0.1:9202',
+    siteAddress: await link.expose('far', 9202),
+  });
+  const wireBytes = () => link.arrived.near + link.arrived.far;
   const verify = async (site: TestSite, ...flags: string[]) => {
-    const [before, startMs] = [wireBytes(), performance.now()];
+    const before = wireBytes();
     const { code, last } = await runCommand(['site', 'verify', ...flags, '--dir', site.directory]);
-    const [bytes, seconds] = [wireBytes() - before, Math.round((performance.now() - startMs) / 1000)];
-    const result = last as Verification;
-    console.log(`${result.state}: ${result.versions} versions, ${bytes} bytes, ${seconds} s`, result.error ?? '');
-    return { code, bytes, ...result };
+    return { code, bytes: wireBytes() - before, ...(last as Verification) };
   };
   const status = async (site: TestSite) => (await runWithText(['status', '--dir', site.directory])).out;
 

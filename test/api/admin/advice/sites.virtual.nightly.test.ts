@@ -6,13 +6,13 @@ import { expect, onTestFinished, test } from 'vitest';
 import { dayMs } from '../../../../src/base/units.ts';
 import { findBucket } from '../../../../src/store/catalog/buckets.ts';
 import { versionsOf } from '../../../../src/store/catalog/records/version.ts';
-import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { startEtcd } from '../../../../tools/engines/etcd.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../../support/advice.ts';
 import { startJoinedSites, TestSite } from '../../../support/joined-sites.ts';
 import { runHere } from '../../../support/run-command.ts';
-import { skipTime } from '../../../support/skip-time.ts';
 import { withCatalog } from '../../../support/stopped-catalog.ts';
 import { download, keysIn, TestEdge } from '../../../support/test-edge.ts';
+import { leap } from '../../../virtual/scheduler.ts';
 
 const Bucket = 'runs';
 const patiently = { timeout: 60_000, interval: 250 };
@@ -140,11 +140,11 @@ test('differences are repaired, deletes are undone, and an overdue verification 
   await expect.poll(() => keysIn(b.client(), Bucket), patiently).toHaveLength(1);
   await followAdvice('data.mass_deletion', b.directory, { choose: '--accept' });
 
-  skipTime(3 * dayMs);
+  leap(3 * dayMs);
   await followAdvice('replication.unverified', a.directory);
 });
 
-test.skipIf(whyNoEtcd() !== undefined)('the arbiter is corrected in one site after the other', async () => {
+test('the arbiter is corrected in one site after the other', async () => {
   const etcd = await startEtcd();
   onTestFinished(() => etcd.stop());
   const right = `etcd://${etcd.endpoint}/right`;
@@ -182,7 +182,7 @@ test('an edge gets its disk and its link back, is removed, and joins again', asy
 
   edge.link.cut('reset');
   await untilReported('edge.upstream_failed', edge.directory);
-  skipTime(5 * 60_000);
+  leap(5 * 60_000);
   await followAdvice('edge.disconnected', site.directory);
   edge.link.heal();
   await remedyByHand('edge.removed', edge.directory, () => edge.join(site.admin, { name: 'lyon', buckets: [Bucket] }));

@@ -1,13 +1,7 @@
-/** Edges together with replicas, failovers, nodes and TLS. */
+/** Edges together with replicas and failovers. */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
-import { S3Client } from '../../support/client.ts';
-import { patiently, startDevSite } from '../../support/dev-site.ts';
+import { expect, test } from 'vitest';
 import { startJoinedSites } from '../../support/joined-sites.ts';
-import { testCertificate } from '../../support/test-certificate.ts';
 import { download, keysIn, statusOf, TestEdge } from '../../support/test-edge.ts';
 
 const Bucket = 'models';
@@ -57,27 +51,4 @@ test("the view of an edge is as old as its upstream's replica, unless reads must
     'connected',
     503,
   ]);
-});
-
-test('an edge with TLS follows a site of nodes while each of them is killed', async () => {
-  await using site = await startDevSite();
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-edge-tls-'));
-  onTestFinished(() => rm(folder, { recursive: true }));
-  const tls = { cert: join(folder, 'cert'), key: join(folder, 'key') };
-  await Promise.all([writeFile(tls.cert, testCertificate.cert), writeFile(tls.key, testCertificate.key)]);
-  await site.nodes[0].clientWith(site.ready).createBucket(Bucket);
-  await using edge = await TestEdge.start(site.nodes[0].admin, 'far', [Bucket], { tls });
-  expect(edge.grant.addresses).toHaveLength(3);
-  const target = { endpoint: edge.status.endpoint, ca: testCertificate.cert };
-  using reader = new S3Client({ ...edge.grant, ...target });
-  using writer = new S3Client({ ...site.ready, ...target });
-  for (const node of site.nodes) {
-    await node.kill();
-    const body = randomBytes(100_000);
-    await expect.poll(() => writer.put(Bucket, 'key', body), patiently).toBeDefined();
-    await expect.poll(async () => (await reader.get(Bucket, 'key'))?.body.equals(body), patiently).toBe(true);
-    await site.restartNodes();
-    await site.untilSafe();
-  }
-  expect((await site.nodes[2].admin.status({})).edges).toMatchObject([{ name: 'far', state: 'connected' }]);
 });

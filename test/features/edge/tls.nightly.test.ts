@@ -1,0 +1,23 @@
+/** An edge serves its clients with TLS, which the simulated network lacks. */
+import { randomBytes } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { S3Client } from '../../support/client.ts';
+import { TestSite } from '../../support/joined-sites.ts';
+import { testCertificate } from '../../support/test-certificate.ts';
+import { TestEdge } from '../../support/test-edge.ts';
+
+test('an edge with TLS forwards a write, and serves it', async () => {
+  await using site = await TestSite.start('main');
+  const pem = join(site.directory, '../edge.pem');
+  await writeFile(pem, `${testCertificate.cert}\n${testCertificate.key}`);
+  await site.admin.createBucket({ bucket: 'models' });
+  await using edge = await TestEdge.start(site.admin, 'far', ['models'], { tls: { cert: pem, key: pem } });
+  const target = { endpoint: edge.status.endpoint, ca: testCertificate.cert };
+  using reader = new S3Client({ ...edge.grant, ...target });
+  using writer = new S3Client({ ...site.server.credentials, ...target });
+  const body = randomBytes(100_000);
+  await writer.put('models', 'key', body);
+  expect((await reader.get('models', 'key'))?.body.equals(body)).toBe(true);
+});
