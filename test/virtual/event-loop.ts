@@ -4,6 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers';
+import { basename } from 'node:path';
+import { getCallSites } from 'node:util';
 import { Heap } from './heap.ts';
 
 /** The process to which an event belongs. */
@@ -30,17 +32,18 @@ let happened = 0;
 /** The number of events so far and the time, for a watchdog in another thread. */
 export const progress = new Float64Array(new SharedArrayBuffer(16));
 
+function callers(): string {
+  const sites = getCallSites(24).filter(({ scriptName }) => scriptName !== '' && !scriptName.startsWith('node:'));
+  const places = sites.map(({ scriptName, lineNumber }) => `${basename(scriptName)}:${lineNumber}`);
+  return places.filter((place) => !/^(event-loop|scheduler|process|time)\.ts/.test(place)).join(' ');
+}
+
 export class ScheduledEvent {
   readonly atMs: number;
   readonly number = ++scheduled;
   readonly owner: Owner;
   /** The code that has asked for the event, if events are traced. */
-  readonly origin =
-    tracer &&
-    new Error().stack
-      ?.match(/[^/]+:\d+(?=:\d+\)?$)/gm)
-      ?.slice(3)
-      .join(' ');
+  readonly origin = tracer === undefined ? '' : callers();
   act: (() => void) | undefined;
 
   constructor(ms: number, act: () => void, owner: Owner) {
