@@ -77,7 +77,7 @@ const options = new Command('npm run test:chaos --')
   .opts<Options>();
 
 const backend = options.simulated ? 'simulated' : 'real';
-const maxShrinkTries = options.shrink ?? (options.drills ? 0 : { real: 8, simulated: 60 }[backend]);
+const maxShrinkTries = options.shrink ?? (options.drills ? 0 : { real: 8, simulated: 30 }[backend]);
 const coverage = new Coverage();
 const mistakes = await readFaults('chaos');
 const mistake = options.plant === undefined ? undefined : mistakes[options.plant - 1];
@@ -91,16 +91,21 @@ async function runPlan(project: string, plan: Plan): Promise<Result> {
   return result;
 }
 
+/** Keeps only the logs of the shortest run that breaks the same promise, and of runs that break another one. */
 async function repeatWithFewerSteps(project: string, plan: Plan, { findings }: Result): Promise<void> {
-  let text = 'No shorter run has failed in the same way.';
-  await shrink(plan.steps, maxShrinkTries, async (steps) => {
-    console.log(`Trying again with ${steps.length} of the ${plan.steps.length} steps.`);
-    const result = await runPlan(project, { ...plan, steps });
+  const failures: Result[] = [];
+  const steps = await shrink(plan.steps, maxShrinkTries, async (fewer) => {
+    console.log(`Trying again with the steps ${fewer.map(({ number }) => number).join()}.`);
+    const result = await runPlan(project, { ...plan, steps: fewer });
     const isSame = result.findings.some(({ promise }) => promise === findings[0]?.promise);
-    if (isSame) text = await describeFailure({ ...plan, steps }, result);
+    if (isSame) for (const { folder } of failures.splice(0, 1, result)) await rm(folder, { recursive: true });
+    else if (hasFailed(result)) console.log(`That run has broken another promise. Its logs are in ${result.folder}.`);
     return isSame;
   });
-  console.log(text);
+  const [shortest] = failures;
+  if (shortest === undefined) console.log('No shorter run has failed in the same way.');
+  else console.log(await describeFailure({ ...plan, steps }, shortest, options.plant));
+  if (shortest?.digest !== undefined) console.log(`That run prints the digest ${shortest.digest}.`);
 }
 
 function hasTimeLeft(): boolean {
@@ -145,7 +150,9 @@ async function runAndPrint(project: string, plan: Plan): Promise<Run> {
   const line = JSON.stringify({ seed: plan.drillSeed ?? seed, drill, ...result });
   if (options.results !== undefined) await appendFile(options.results, `${line}\n`);
   const cost = `${Math.round(result.seconds)} s, with ${Math.round(result.cpuSeconds ?? 0)} s of CPU time`;
-  console.log(hasFailed(result) ? await describeFailure(plan, result) : `${titleOf(plan)} has passed in ${cost}.`);
+  console.log(
+    hasFailed(result) ? await describeFailure(plan, result, options.plant) : `${titleOf(plan)} has passed in ${cost}.`,
+  );
   if (!hasFailed(result) && options.keepLogs) console.log(`The logs are in ${result.folder}.`);
   if (result.digest !== undefined) console.log(`replay: ${result.digest}`);
   if (hasFailed(result) && maxShrinkTries > 0) await repeatWithFewerSteps(project, plan, result);

@@ -19,7 +19,8 @@ export function titleOf({ seed, drill }: Plan): string {
 
 function commandFor({ backend, seed, drill, drillSeed, steps }: Plan): string {
   const last = steps.at(-1)?.number ?? 0;
-  const only = steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
+  const only =
+    drill === undefined && steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
   const choice =
     drill === undefined
       ? `--seed ${seed} --steps ${last}`
@@ -27,7 +28,7 @@ function commandFor({ backend, seed, drill, drillSeed, steps }: Plan): string {
   return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}`;
 }
 
-export async function describeFailure(plan: Plan, { findings, folder }: Result): Promise<string> {
+export async function describeFailure(plan: Plan, { findings, folder }: Result, plant?: number): Promise<string> {
   const timeline = await readFile(join(folder, 'timeline.log'), 'utf8').catch(() => '');
   const broken = [...Map.groupBy(findings, ({ promise }) => promise)].flatMap(([promise, all]) => [
     `Broken promise: ${promises[promise]}`,
@@ -41,7 +42,7 @@ export async function describeFailure(plan: Plan, { findings, folder }: Result):
     timeline,
     ...broken,
     `The logs are in ${folder}.`,
-    `To repeat the run: ${commandFor(plan)}`,
+    `To repeat the run: ${commandFor(plan)}${plant === undefined ? '' : ` --plant ${plant}`}`,
   ].join('\n');
 }
 

@@ -3,8 +3,8 @@
  * event to the next. Other files use it through scheduler.ts.
  */
 import { createHash } from 'node:crypto';
-import { setImmediate } from 'node:timers';
 import { basename } from 'node:path';
+import { setImmediate } from 'node:timers';
 import { getCallSites } from 'node:util';
 import { Heap } from './heap.ts';
 

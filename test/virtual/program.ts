@@ -29,13 +29,26 @@ function separate<T extends object>(shared: T, create: () => T): void {
   }
 }
 
+/**
+ * Computing takes no virtual time, so a long loop would never pause, and nothing could change its data meanwhile. The
+ * stopwatch that decides on these pauses therefore jumps now and then, as during a garbage collection.
+ */
+function hurryingStopwatch(): { monotonicMs: () => number } {
+  let aheadMs = 0;
+  const monotonicMs = () => {
+    if (random() < 0.02) aheadMs += 10;
+    return performance.now() + aheadMs;
+  };
+  return { monotonicMs };
+}
+
 // All processes share the program's modules, and these two have queues, which a killed process would block for good.
-separate(threadTime, () => threadTimeOf({ monotonicMs: () => performance.now() }));
+separate(threadTime, () => threadTimeOf(hurryingStopwatch()));
 separate(ThreadShares.prototype, () => new ThreadShares());
 
 /** `args` are the words after `copyset`. */
 export function startProgram(machine: VirtualMachine, args: readonly string[], options: Options): VirtualProcess {
-  const { out, err = out, environment, workingDirectory = '/' } = options;
+  const { out, err = out, environment = {}, workingDirectory = '/' } = options;
   const program = new VirtualProcess(machine, err);
   program.workingDirectory = workingDirectory;
   const terminal: Terminal = {
@@ -44,7 +57,7 @@ export function startProgram(machine: VirtualMachine, args: readonly string[], o
     outBytes: async (bytes) => out(Buffer.from(bytes).toString()),
     outIsTerminal: false,
     errIsTerminal: false,
-    environment: { COPYSET_S3_FRONT: 'portable', ...environment },
+    environment,
   };
   const run = async () => program.exit(await runProgram(args, terminal));
   after(loadMs * (1 + random()), () => void run().catch((error: unknown) => program.crash(error)), program);
