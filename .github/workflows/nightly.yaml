@@ -36,8 +36,11 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      # The simulated drills are part of test:all.
+      - run: npm run test:chaos -- --drills --keep-going --results results.jsonl
       # The first seed is random. A failed run prints the command that repeats it.
-      - run: npm run test:chaos -- --minutes 120 --keep-going --shrink 0 --results results.jsonl
+      - run: npm run test:chaos -- --minutes 40 --keep-going --shrink 0 --results results.jsonl
+      - run: npm run test:chaos -- --simulated --minutes 60 --jobs 4 --keep-going --shrink 0 --results results.jsonl
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -4,7 +4,7 @@ import { pick, type Random, seededRandom, shuffled } from '../../src/base/random
 import { adviseDuringOutage, recover } from './checks/recovery.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { startBurst } from './clients/bursts.ts';
-import { isRunning } from './faults/fault.ts';
+import { isRunning, untilNoticed } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
 import { untilJobsHaveRun } from './faults/jobs.ts';
 import { strike } from './faults/strike.ts';
@@ -70,13 +70,22 @@ async function begin(world: World, step: Step, random: Random): Promise<Disturba
 }
 
 /** Lets the fault of a drill last for as long as its step says. */
-async function endure(world: World, step: Step, { isPermanent }: Disturbance, random: Random): Promise<void> {
-  if (step.course === 'brief') return await sleep(pick(random, [0, 1_000, 5_000]));
+async function endure(world: World, step: Step, { hosts = [] }: Disturbance, random: Random): Promise<void> {
+  if (step.course === 'brief') return await sleep(pick(random, [1_000, 6_000]));
   const running = () => world.deployment.nodes.filter(({ host }) => isRunning(host));
   const change = () => Promise.race([Promise.all(startBurst(world, running(), random)), sleep(3_000)]);
   await change();
+  // Without any node there are no jobs, but leases should still expire.
+  if (running().length === 0) await untilNoticed(world);
   await untilJobsHaveRun(world, faults[step.name]?.affects ?? []);
-  if (step.course === 'advised' && !isPermanent) await adviseDuringOutage(world, random);
+  if (step.course === 'advised')
+    await adviseDuringOutage(
+      world,
+      shuffled(
+        random,
+        running().filter(({ host }) => !hosts.includes(host)),
+      ),
+    );
   await change();
   if (step.course === 'with a second failure') await checkSomeCluster(world, random);
 }

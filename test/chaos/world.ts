@@ -1,5 +1,6 @@
 /** What the parts of a run share. */
 
+import type { Host } from './backends/backend.ts';
 import type { History } from './checks/history.ts';
 import type { Deployment } from './deployment/deployment.ts';
 import type { Node } from './deployment/node.ts';
@@ -11,8 +12,8 @@ import type { Timeline } from './timeline.ts';
 export type Disturbance = {
   /** Whether it only slows things down. `status` makes no promise about speed. */
   readonly isSlowness?: boolean;
-  /** Whether its effect stays after its end, until the store or the operator has repaired it. */
-  readonly isPermanent?: boolean;
+  /** The machines of the place that a fault has struck. */
+  readonly hosts?: readonly Host[];
   end(): unknown;
 };
 

@@ -6,7 +6,6 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Random, shuffled } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
@@ -48,8 +47,8 @@ export async function recover(world: World, step?: Step): Promise<boolean> {
     const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs));
     if (obstacles.length === 0) return true;
     if (now() > Math.min(changedMs + patienceMs, startedMs + 3 * patienceMs)) return giveUp(world, statuses, obstacles);
-    for (const { id } of obstacles.filter(({ id }) => !attempts.has(id))) {
-      attempts.set(id, { count: 0, dueMs: now() + hesitationMs });
+    for (const { id, issue } of obstacles.filter(({ id }) => !attempts.has(id))) {
+      attempts.set(id, { count: 0, dueMs: now() + (issue?.code === 'site.failed_over' ? 3_000 : hesitationMs) });
       changedMs = now();
     }
     const dueMsOf = ({ id }: Obstacle) => attempts.get(id)?.dueMs ?? 0;
@@ -99,8 +98,8 @@ async function resolve(world: World, node: Node, issue: Issue, remedies: readonl
   return (await insist(patienceMs, hasEnded)) ?? fail(`it still says so after \`${line}\`.`);
 }
 
-/** While a site is out, the operator of one site does what `status` offers for going on without the other. */
-export async function adviseDuringOutage(world: World, random: Random): Promise<void> {
+/** While a site is out, the operator does what `status` offers on one of the nodes `outside` it. */
+export async function adviseDuringOutage(world: World, outside: readonly Node[]): Promise<void> {
   const goesOnAlone = ({ line }: Remedy) => /^copyset (failover|bucket replicate) .*--force/.test(line);
   const offerAt = async (node: Node) =>
     (await node.status())?.issues
@@ -108,7 +107,7 @@ export async function adviseDuringOutage(world: World, random: Random): Promise<
       .find(({ remedies }) => remedies.length > 0);
   await untilNoticed(world);
   const node = await insist(30_000, async () => {
-    for (const each of shuffled(random, world.deployment.nodes)) if (await offerAt(each)) return each;
+    for (const each of outside) if (await offerAt(each)) return each;
     return undefined;
   });
   world.timeline.count('fault: advice during an outage', node !== undefined);

@@ -9,6 +9,16 @@ function assuranceDrill(): Drill {
   return planDrill({ name: 'spare nodes: coded cluster', deployment: deployments['coded cluster'], steps });
 }
 
+/** The simulation is a model. This drill shows that real disks and connections behave like it where it matters most. */
+function realFailoverDrill(): Drill {
+  return planDrill({
+    name: 'failover after a real power loss: three sites',
+    deployment: deployments['three sites'],
+    steps: [{ kind: 'fault', name: 'power loss', place: 'home', moment: 'requests' }],
+    needsRealProcesses: 'It compares the simulation with real machines.',
+  });
+}
+
 export function allDrills(): Drill[] {
-  return [...faultDrills(), assuranceDrill()];
+  return [...faultDrills(), assuranceDrill(), realFailoverDrill()];
 }

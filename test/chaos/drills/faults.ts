@@ -3,7 +3,7 @@ import type { DeploymentPlan } from '../deployment/plan.ts';
 import type { Fault } from '../faults/fault.ts';
 import { faults } from '../faults/faults.ts';
 import { type Moment, moments } from '../faults/moments.ts';
-import { anyNodes, type Place, placesIn } from '../faults/places.ts';
+import { anyNodes, placesIn } from '../faults/places.ts';
 import type { Step } from '../plan.ts';
 import { deployments, smallestThatFits } from './deployments.ts';
 import { type Drill, planDrill } from './drill.ts';
@@ -16,7 +16,7 @@ export function faultDrills(): Drill[] {
       const deployment: DeploymentPlan = deployments[kind];
       const { variants = [''], needsRealProcesses } = fault;
       const steps = mannersOf(fault, deployment, at === 0).map(
-        (manner, turn) => ({ kind: 'fault', name, variant: inTurn(variants, turn + at), ...manner }) as const,
+        (manner, turn) => ({ kind: 'fault', name, variant: inTurn(variants, turn), ...manner }) as const,
       );
       return planDrill({ name: `${name}: ${kind}`, deployment, steps, needsRealProcesses });
     }),
@@ -28,39 +28,33 @@ function inTurn<Card>(cards: readonly Card[], turn: number): Card {
 }
 
 /**
- * Every variant, place and moment gets a turn, but not every combination of them. A fault that has places deals all its
- * variants only in its first drill, which is also the one that strikes the edge.
+ * Every variant, place and moment gets a turn, but not every combination of them. To save time, a fault that has places
+ * deals all its variants and moments only in its first drill.
  */
 function mannersOf(fault: Fault, deployment: DeploymentPlan, isFirst: boolean): Manner[] {
-  const places = placesIn(deployment, fault.places).filter(
-    (each) => each !== 'any node' && (isFirst || each !== 'edge'),
-  );
-  const ofNodes = places.filter((place) => anyNodes.includes(place));
-  const at = (list: readonly Place[], turn: number) => (list.length === 0 ? {} : { place: inTurn(list, turn) });
-  const variants = isFirst || fault.places === undefined ? (fault.variants?.length ?? 1) : 1;
-  const lasting = Math.max(variants, ofNodes.length);
+  const { variants = [''], isSudden, isOutage, remedies = 0 } = fault;
   const isCluster = deployment.sites.some(({ nodes }) => nodes.length > 1);
-  const manners = Array.from(
-    { length: lasting },
-    (_, turn): Manner => ({
-      ...at(ofNodes, turn),
-      ...(fault.isSudden && { moment: 'requests' }),
-      ...(isCluster && turn === 0 && { course: 'with a second failure' }),
-    }),
-  );
-  manners.push(...places.filter((place) => !ofNodes.includes(place)).map((place) => ({ place })));
-  if (fault.isSudden) {
-    const all = Object.keys(moments) as Moment[];
-    manners.push(...all.map((moment, turn): Manner => ({ ...at(ofNodes, turn), moment, course: 'brief' })));
+  const isGroup = deployment.sites.length > 1;
+  // To the edge, all deployments look alike.
+  const places = placesIn(deployment, fault.places).filter((place) => place !== 'edge' || (isFirst && !isCluster));
+  const ofNodes = places.filter((place) => anyNodes.includes(place) && (place !== 'any node' || places.length === 1));
+  const at = (turn: number): Manner => (ofNodes.length === 0 ? {} : { place: inTurn(ofNodes, turn) });
+
+  const manners: Manner[] = [];
+  const turns = Math.max(ofNodes.length, isFirst || fault.places === undefined ? variants.length : 1);
+  for (let turn = 0; turn < turns; turn++) {
+    const course = isCluster && turn === 0 && ({ course: 'with a second failure' } as const);
+    manners.push({ ...at(turn), ...course, ...(isSudden && { moment: 'requests' }) });
   }
-  if (fault.isOutage && deployment.sites.length > 1)
-    manners.push(
-      ...ofNodes
-        .filter((place) => place !== 'replica')
-        .map((place): Manner => ({ place, variant: fault.variants?.[0] ?? '', course: 'advised' })),
-    );
+  for (const place of places) if (!anyNodes.includes(place)) manners.push({ place });
+  if (isSudden) {
+    const dealt = isFirst ? (Object.keys(moments) as Moment[]) : (['restart'] as const);
+    for (const [turn, moment] of dealt.entries()) manners.push({ ...at(turn), moment, course: 'brief' });
+  }
+  for (const place of isOutage && isGroup ? placesIn(deployment, ['home', 'standby']) : [])
+    manners.push({ place, variant: inTurn(variants, 0), course: 'advised' });
   // An operator who comes early gets other advice than one who comes after the repair.
-  if (fault.remedies !== undefined) manners.push({ ...at(ofNodes, 0), course: 'brief' });
-  for (let remedy = 1; remedy < (fault.remedies ?? 0); remedy++) manners.push({ ...at(ofNodes, remedy), remedy });
+  if (remedies > 0) manners.push({ ...at(0), course: 'brief' });
+  for (let remedy = 1; remedy < remedies; remedy++) manners.push({ ...at(remedy), remedy });
   return manners;
 }

@@ -20,7 +20,8 @@ const observers: Record<Job, (world: World, site: Site) => Promise<boolean>> = {
   lifecycle: (_, site) => untilChanged(site, 20_000, ({ lifecycle }) => lifecycle?.map((each) => each.upToDateAtMs)),
   collection: async (world, site) => (await untilCollected(world, site)) !== undefined,
   repair: (world, site) => untilNoticed(world).then(() => untilStatus(site, 75_000, hasRepaired)),
-  replication: (world, site) => untilNoticed(world).then(() => untilStatus(site, 20_000, hasReplicated)),
+  replication: (world, site) =>
+    untilNoticed(world).then(() => untilStatus(site, 12_000, (status) => hasReplicated(site, status))),
   scrub: async (_, site) => {
     const node = (await askSite(site))?.node;
     if (node === undefined) return false;
@@ -49,12 +50,8 @@ export async function untilJobsHaveRun(
 
 async function untilStatus(site: Site, withinMs: number, isDone: (status: StoreStatus) => boolean): Promise<boolean> {
   for (const endMs = now() + withinMs; now() < endMs; await sleep(pollMs)) {
-    // A node that is cut off cannot know what the others have done.
-    for (const node of site.nodes) {
-      const status = await node.status();
-      if (status !== undefined && isDone(status)) return true;
-      if (status !== undefined) break;
-    }
+    const answer = await askSite(site);
+    if (answer !== undefined && isDone(answer.status)) return true;
   }
   return false;
 }
@@ -76,16 +73,18 @@ function hasRepaired({ nodes = [], volumes, jobs }: StoreStatus): boolean {
 }
 
 /** Whether each link has delivered its changes or has given up, and no automatic failover is due. */
-function hasReplicated({ replication = [] }: StoreStatus): boolean {
+function hasReplicated({ name }: Site, { replication = [] }: StoreStatus): boolean {
   const isFailoverDue = replication.some(
-    ({ failsOverAutomatically, issues }) =>
-      failsOverAutomatically && issues.some(({ code }) => code === 'replication.home_unreachable'),
+    ({ failsOverAutomatically, standby, issues }) =>
+      failsOverAutomatically &&
+      standby?.site === name &&
+      issues.some(({ code }) => code === 'replication.home_unreachable'),
   );
   return !isFailoverDue && linksOf(replication).every(({ state }) => state !== 'catching-up' && state !== 'scanning');
 }
 
 /** Writes and deletes an object that no check knows of. */
-export async function makeGarbage(world: World, node: Node): Promise<void> {
+async function makeGarbage(world: World, node: Node): Promise<void> {
   const session = sessionAt(world, node, localBucketOf(node.site));
   await session.s3('PUT', 'garbage', { body: Buffer.alloc(40_000, String(now())) });
   await session.s3('DELETE', 'garbage');

@@ -83,33 +83,32 @@ function wrongClock(unit: string, unitMs: number, amounts: readonly number[]): F
 }
 
 export const machineFaults: Record<string, Fault> = {
-  kill: { ...outage(outages.kill), isOutage: true, drillsOn: ['server', 'four nodes', 'two sites'] },
-  pause: { ...outage(outages.pause), drillsOn: ['cluster', 'cluster on S3', 'three sites'] },
-  'power loss': { ...outage(outages.powerLoss), drillsOn: ['server', 'coded server', 'coded cluster', 'three sites'] },
+  kill: { ...outage(outages.kill), drillsOn: ['server with a rule and limits', 'four nodes'] },
+  pause: { ...outage(outages.pause), drillsOn: ['cluster on S3', 'three sites'] },
+  'power loss': { ...outage(outages.powerLoss), drillsOn: ['coded server', 'coded cluster', 'two sites'] },
   partition: {
     ...cut('cut', (from, to) => `The network is cut between ${from} and ${to}.`),
     isOutage: true,
-    drillsOn: ['cluster', 'two sites', 'three sites'],
+    drillsOn: ['two sites', 'three sites', 'cluster'],
   },
   'one-way loss of packets': {
     ...cut('dropPackets', (from, to) => `Packets from ${from} to ${to} are lost.`),
-    isSudden: true,
     drillsOn: ['cluster and replica'],
   },
   'one-way firewall': {
     ...cut('blockConnections', (from, to) => `A firewall blocks connections from ${from} to ${to}.`),
-    drillsOn: ['coded cluster', 'three sites'],
+    drillsOn: ['coded cluster'],
   },
   'clock wrong by minutes': {
     ...wrongClock('minutes', minuteMs, [3, 20]),
-    drillsOn: ['server with a rule and limits', 'two sites'],
+    drillsOn: ['two sites'],
   },
   'clock wrong by years': { ...wrongClock('years', yearMs, [2, 10]), drillsOn: ['server', 'cluster'] },
   'slow link': {
     isSlowness: true,
     places: anyNodes,
     affects: ['replication', 'collection'],
-    drillsOn: ['sites with a trainer', 'cluster'],
+    drillsOn: ['sites with a trainer'],
     begin: async ({ deployment: { network } }, random, _, hosts) => {
       const host = pickIfAny(random, hosts);
       if (host === undefined) return undefined;

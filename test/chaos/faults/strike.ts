@@ -31,5 +31,5 @@ export async function strike(world: World, step: Step, random: Random): Promise<
   const end = async () => {
     if (begun.end !== undefined) record(await begun.end());
   };
-  return { isSlowness: fault.isSlowness ?? false, isPermanent: begun.end === undefined, end };
+  return { isSlowness: fault.isSlowness ?? false, hosts, end };
 }
