@@ -1,0 +1,23 @@
+import { rm } from 'node:fs/promises';
+import { expect, test } from 'vitest';
+import { deployments } from './drills/deployments.ts';
+import { launch } from './launch.ts';
+import type { Plan } from './plan.ts';
+import { idleKinds } from './report.ts';
+
+test('a simulated server keeps its promises through a command and a power loss', { timeout: 300_000 }, async ({ signal }) => {
+  const plan: Plan = {
+    seed: 1,
+    backend: 'simulated',
+    deployment: deployments.server,
+    traffic: 'light',
+    steps: [
+      { kind: 'command', name: 'status', seed: 2, number: 1 },
+      { kind: 'fault', name: 'power loss', seed: 1, number: 2 },
+    ],
+  };
+  const result = await launch(plan, undefined, signal);
+  expect(result.findings, `The logs are in ${result.folder}.`).toEqual([]);
+  await rm(result.folder, { recursive: true });
+  expect(idleKinds(result.counts)).toEqual([]);
+});
