@@ -102,7 +102,11 @@ export class GroupRecords {
     return isCounted ? countChange(this.parts, commit, { group, position }) : commit;
   }
 
+  /** Unchanged secrets stay the same object, because pair-keys.ts keeps the derived keys with it. */
   #open(group: GroupRecord): OpenGroup {
+    const known = this.#latest;
+    if (known !== undefined && equalBytes(known.group.encryptedSecrets, group.encryptedSecrets))
+      return { group, secrets: known.secrets };
     const bytes = decrypt(this.dataKey, group.encryptedSecrets, label);
     if (bytes === undefined) throw new CopysetError('format.damaged', "the group's secrets cannot be decrypted");
     return { group, secrets: groupSecretsCodec.decode(bytes) };

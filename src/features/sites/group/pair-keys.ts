@@ -9,10 +9,11 @@
  * A stolen node has its site's secret. So after the root key has been replaced, every key also depends on the new root
  * key, which the operator has brought to each site. No new secret travels over a connection that the thief could open.
  */
-import { utf8 } from '../../../base/bytes.ts';
+import { hex, utf8 } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { agreeOnKey } from '../../../base/encryption/key-agreement.ts';
 import { hmacSha256 } from '../../../base/hash.ts';
+import { getOrCreate, memoize } from '../../../base/memoize.ts';
 import { type GroupRecord, type GroupSecrets, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Peer } from '../peers.ts';
 import type { Caller } from '../wire/answer.ts';
@@ -24,9 +25,10 @@ import { isHome, membersOf, peersOf } from './site-list.ts';
 export type OpenGroup = { readonly group: GroupRecord; readonly secrets: GroupSecrets };
 
 /**
- * Caches the X25519 agreements. Each takes a fraction of a millisecond, and a key is needed many times in each call.
+ * Caches the keys of listed sites, by what they were derived from. A derivation takes a fraction of a millisecond, and
+ * a key is needed many times in each call.
  */
-const agreedKeys = new WeakMap<GroupSecrets, Map<string, Uint8Array>>();
+const derivedKeys = memoize<GroupSecrets, Map<string, Uint8Array>>(() => new Map());
 
 export function invitationIdentity(groupId: string, invitationId: string): string {
   return `invitation-${groupId}-${invitationId}`;
@@ -83,10 +85,8 @@ function pairKey(open: OpenGroup, siteId: string): Uint8Array | undefined {
   const { group, secrets } = open;
   const site = group.sites.find(({ id }) => id === siteId);
   if (site === undefined) return isHome(group) ? admissionKey(open, siteId) : undefined;
-  if (site.admittedBy === group.self) return admissionKey(open, siteId);
+  const known = derivedKeys(secrets);
+  if (site.admittedBy === group.self) return getOrCreate(known, `admitted ${siteId}`, () => admissionKey(open, siteId));
   if (selfOf(group).admittedBy === siteId) return secrets.admissionKey;
-  const known = agreedKeys.get(secrets) ?? new Map<string, Uint8Array>();
-  const key = known.get(siteId) ?? agreeOnKey(secrets.siteSecret, site.publicKey);
-  agreedKeys.set(secrets, known.set(siteId, key));
-  return key;
+  return getOrCreate(known, hex(site.publicKey), () => agreeOnKey(secrets.siteSecret, site.publicKey));
 }
