@@ -15,6 +15,8 @@ test.for(seeds)('seed %i replays in a copy of the project', { timeout: 1_800_000
   // The copy has another path and no compile cache, so its real timing is very different.
   const second = await withPlanted([], (copy) => launch(plan, copy, signal));
   expect(first.digest).toBeDefined();
-  expect(second.digest, `Compare ${first.folder} with ${second.folder}; see test/virtual/README.md.`).toBe(first.digest);
+  expect(second.digest, `Compare ${first.folder} with ${second.folder}; see test/virtual/README.md.`).toBe(
+    first.digest,
+  );
   for (const { folder } of [first, second]) await rm(folder, { recursive: true });
 });

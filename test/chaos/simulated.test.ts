@@ -5,7 +5,9 @@ import { launch } from './launch.ts';
 import type { Plan } from './plan.ts';
 import { idleKinds } from './report.ts';
 
-test('a simulated server keeps its promises through a command and a power loss', { timeout: 300_000 }, async ({ signal }) => {
+test('a simulated server keeps its promises through a command and a power loss', { timeout: 300_000 }, async ({
+  signal,
+}) => {
   const plan: Plan = {
     seed: 1,
     backend: 'simulated',
@@ -13,7 +15,7 @@ test('a simulated server keeps its promises through a command and a power loss',
     traffic: 'light',
     steps: [
       { kind: 'command', name: 'status', seed: 2, number: 1 },
-      { kind: 'fault', name: 'power loss', seed: 1, number: 2 },
+      { kind: 'fault', name: 'power loss', place: 'home', seed: 1, number: 2 },
     ],
   };
   const result = await launch(plan, undefined, signal);

@@ -62,7 +62,8 @@ test('the disk calls of a killed process keep no threads from the next one', asy
   expect(await Promise.race([threads.run('/disk', async () => 'done'), sleep(100)])).toBe('done');
 });
 
-const nextStall = () => new Promise<Error>((report) => watchForStalls({ position: () => 0, patienceMs: 60_000, report }));
+const nextStall = () =>
+  new Promise<Error>((report) => watchForStalls({ position: () => 0, patienceMs: 60_000, report }));
 
 test('a test that waits for ever is reported', async () => {
   expect((await nextStall()).message).toContain('hangs');

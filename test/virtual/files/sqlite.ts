@@ -6,7 +6,6 @@
  * would not have synced. A full or failing disk refuses `COMMIT`; other statements do not notice it.
  */
 
-import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { type DatabaseSyncOptions, DatabaseSync as RealDatabase, type StatementSync } from 'node:sqlite';
 import { current } from '../scheduler.ts';
@@ -15,13 +14,9 @@ import { Descriptor } from './descriptors.ts';
 import { directoryAt } from './disk.ts';
 import { type Directory, File } from './inodes.ts';
 import { realFs } from './real.ts';
+import { makeScratchFolder } from './scratch.ts';
 
-const temporary = realFs.existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
-let scratchFolder: string | undefined;
-
-process.once('exit', () => {
-  if (scratchFolder !== undefined) realFs.rmSync(scratchFolder, { recursive: true, force: true });
-});
+const scratchFolder = makeScratchFolder();
 
 class RealContent implements Content {
   readonly fd: number;
@@ -84,7 +79,6 @@ class OpenDatabase {
   readonly #inherited: { readonly header: Buffer; readonly size: number };
 
   constructor(file: File, path: string) {
-    scratchFolder ??= realFs.mkdtempSync(join(temporary, 'copyset-virtual-'));
     this.realPath = join(scratchFolder, String(++lastDatabase));
     this.file = file;
     this.#directory = directoryAt(dirname(path));

@@ -1,0 +1,20 @@
+import { spawn } from 'node:child_process';
+import { existsSync, mkdtempSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { holdTime } from '../event-loop.ts';
+
+/** Makes a real folder, in memory if possible. It is removed when the simulation ends, even by SIGKILL. */
+export function makeScratchFolder(): string {
+  const folder = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'copyset-virtual-'));
+  // Real work is allowed only while the time stands still.
+  const release = holdTime();
+  // The shell's input ends with this process.
+  const args = ['-c', 'read line; rm -rf "$0"', folder];
+  const cleaner = spawn('/bin/sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
+  cleaner.unref();
+  (cleaner.stdin as Socket).unref();
+  release();
+  return folder;
+}
