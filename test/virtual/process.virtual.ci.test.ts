@@ -27,7 +27,7 @@ test('a wrong clock belongs to one machine, and a leap to all', () => {
   const beforeMs = Date.now();
   leap(1_000);
   expect(Date.now() - beforeMs).toBe(1_000);
-  expect(program.run(() => [Number(new Date()) - beforeMs, Math.round(performance.now())])).toEqual([6_000, 1_000]);
+  expect(program.run(() => [Date.now() - beforeMs, Math.round(performance.now())])).toEqual([6_000, 1_000]);
 });
 
 test('a timer inherits the values of an AsyncLocalStorage, but a new process does not', async () => {
