@@ -3,7 +3,6 @@ import { expect, test } from 'vitest';
 import { deployments } from './drills/deployments.ts';
 import { launch } from './launch.ts';
 import type { Plan } from './plan.ts';
-import { idleKinds } from './report.ts';
 
 test('a simulated server keeps its promises through a command and a power loss', { timeout: 300_000 }, async ({
   signal,
@@ -15,11 +14,11 @@ test('a simulated server keeps its promises through a command and a power loss',
     traffic: 'light',
     steps: [
       { kind: 'command', name: 'status', seed: 2, number: 1 },
-      { kind: 'fault', name: 'power loss', place: 'home', seed: 1, number: 2 },
+      { kind: 'fault', name: 'power loss', place: 'home', moment: 'requests', seed: 1, number: 2 },
     ],
   };
   const result = await launch(plan, undefined, signal);
   expect(result.findings, `The logs are in ${result.folder}.`).toEqual([]);
   await rm(result.folder, { recursive: true });
-  expect(idleKinds(result.counts)).toEqual([]);
+  expect(result.counts).toMatchObject({ 'command: status': { effective: 1 }, 'fault: power loss': { effective: 1 } });
 });
