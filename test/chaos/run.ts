@@ -21,7 +21,8 @@ import { recover } from './checks/recovery.ts';
 import { endExcuses, watchSplits } from './checks/splits.ts';
 import { watchStatus } from './checks/watch.ts';
 import { saveCheckpoints } from './clients/checkpoints.ts';
-import { commit, put } from './clients/objects.ts';
+import { commit } from './clients/hub.ts';
+import { put } from './clients/objects.ts';
 import { runClients } from './clients/traffic.ts';
 import { beginTraining, continueTraining } from './clients/trainer.ts';
 import { Deployment, type Site } from './deployment/deployment.ts';
@@ -82,7 +83,7 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     timeline.say('No node reports a problem.');
     endExcuses(history.excuses);
     await checkJobs(world);
-    await audit(world, seededRandom(plan.seed));
+    await audit(world, seededRandom(plan.seed + history.objects.length));
   }
   await checkLogs(world);
   const { findings, excused } = judge(history);

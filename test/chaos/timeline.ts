@@ -28,9 +28,15 @@ export type Outcome = {
   readonly digest?: string;
 };
 
-/** The true time in milliseconds since the epoch. It never goes back. */
+let lastMs = 0;
+
+/**
+ * The true time in milliseconds since the epoch. It rises with every call, also while virtual time stands still, so
+ * that a read always counts as later than the answer that it follows.
+ */
 export function now(): number {
-  return performance.timeOrigin + performance.now();
+  lastMs = Math.max(lastMs + 0.0005, performance.timeOrigin + performance.now());
+  return lastMs;
 }
 
 /** The time of day in UTC, as in the logs of the servers. */

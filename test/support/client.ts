@@ -38,6 +38,10 @@ export type Ask = {
   readonly lastByteAfter?: Promise<void>;
   /** A token of the Hub, which replaces the signature. */
   readonly token?: string;
+  /** The service for which the request is signed, if it is not S3. */
+  readonly service?: string;
+  /** Set for an anonymous request, and for one whose URL or body has the signature. */
+  readonly isUnsigned?: boolean;
 };
 
 /** The store returned an error. */
@@ -148,11 +152,21 @@ export class S3Client {
   }
 
   /** Sends any request; rejects if the connection ends before the response is complete. */
-  async ask({ method, target, body, headers = [], lastByteAfter, token }: Ask): Promise<S3Answer> {
+  async ask({
+    method,
+    target,
+    body,
+    headers = [],
+    lastByteAfter,
+    token,
+    isUnsigned,
+    service = 's3',
+  }: Ask): Promise<S3Answer> {
     const length = body === undefined ? [] : ([['content-length', String(body.byteLength)]] as const);
     const signed = sign(this.#target, {
       method,
       target,
+      service,
       headers: [['host', this.#url.host], ...length, ...headers],
       payload: body === undefined ? emptySha256 : sha256Hex(body),
       amzDate: new Date(this.#target.wallMs?.() ?? Date.now()).toISOString().replace(/[-:]|\.\d+/g, ''),
@@ -166,8 +180,8 @@ export class S3Client {
       path: target,
       signal: this.#target.timeoutMs === undefined ? undefined : AbortSignal.timeout(this.#target.timeoutMs),
     });
-    for (const [name, value] of signed.headers) asking.setHeader(name, value);
-    if (token !== undefined) asking.setHeader('authorization', `Bearer ${token}`);
+    for (const [name, value] of isUnsigned ? [...length, ...headers] : signed.headers) asking.setHeader(name, value);
+    if (token !== undefined && !isUnsigned) asking.setHeader('authorization', `Bearer ${token}`);
     asking.on('error', () => undefined); // an error rejects the promise below; later errors show as an incomplete body
     if (body !== undefined && lastByteAfter !== undefined) {
       asking.write(body.subarray(0, -1));

@@ -15,6 +15,7 @@ export type Unsigned = {
   readonly payload: string;
   readonly amzDate: string;
   readonly region?: string;
+  readonly service?: string;
 };
 
 export type Signed = { readonly headers: HeaderList; readonly seed: Seed };
@@ -47,10 +48,10 @@ export function sign(key: AccessKey, request: Unsigned): Signed {
 }
 
 function seedOf(key: AccessKey, request: Unsigned, signed: Canonical): Seed {
-  const { amzDate, region = 'us-east-1' } = request;
-  const scope = `${amzDate.slice(0, 8)}/${region}/s3/aws4_request`;
+  const { amzDate, region = 'us-east-1', service = 's3' } = request;
+  const scope = `${amzDate.slice(0, 8)}/${region}/${service}/aws4_request`;
   const day = hmac(`AWS4${key.secretAccessKey}`, amzDate.slice(0, 8));
-  const signingKey = hmac(hmac(hmac(day, region), 's3'), 'aws4_request');
+  const signingKey = hmac(hmac(hmac(day, region), service), 'aws4_request');
   const text = ['AWS4-HMAC-SHA256', amzDate, scope, sha256Hex(canonical(request, signed))].join('\n');
   return {
     key: { sign: (more) => hmac(signingKey, more) },

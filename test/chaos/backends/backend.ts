@@ -27,7 +27,8 @@ export interface Host {
   /** The servers that have ended although nobody has stopped them. */
   readonly exits: readonly { readonly server: string; readonly code: number | null }[];
   readonly clockAheadMs: number;
-  readonly hadWrongClock: boolean;
+  /** Every call of `setClock`, with its true time. */
+  readonly clockSettings: readonly { readonly atMs: number; readonly aheadMs: number }[];
 
   /** The path of a file as the machine's programs see it. */
   path(...parts: string[]): string;

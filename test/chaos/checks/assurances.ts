@@ -1,7 +1,8 @@
 /** When a watermark or a backup covers an object, these checks read it there. */
 import { readdir, readFile } from 'node:fs/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+import { labelOf, look, tagsQuery } from '../clients/overwrites.ts';
 import { contentOf } from '../clients/session.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf, publishedBucket } from '../deployment/plan.ts';
@@ -9,13 +10,12 @@ import { isRunning } from '../faults/fault.ts';
 import { runLine } from '../operator/run-line.ts';
 import { now, timeOf } from '../timeline.ts';
 import type { World } from '../world.ts';
-import type { StoredObject } from './history.ts';
+import { checkClaims, isSettled, noticeMs } from './claims.ts';
+import { trueTimeOf } from './clocks.ts';
+import { noteRoles } from './excuses.ts';
+import type { Change, StoredObject } from './history.ts';
 import { insist, objectsOf, sessionAt } from './reader.ts';
-
-/** A watermark is a time by its site's clock, so the test cannot compare it with its own once that clock was wrong. */
-function hasTrueClock({ deployment }: World, site: string): boolean {
-  return deployment.nodes.every((node) => node.site !== site || !node.host.hadWrongClock);
-}
+import { checkRefusals } from './splits.ts';
 
 /** The objects that a watermark of `site` covers. The last ones are those that have changed most recently. */
 function coveredObjects(world: World, bucket: string, site: string, watermarkMs: number): StoredObject[] {
@@ -26,46 +26,101 @@ function coveredObjects(world: World, bucket: string, site: string, watermarkMs:
     .sort((left, right) => changedMs(left) - changedMs(right));
 }
 
-export async function checkWatermarks(world: World, asked: Node, status: StoreStatus): Promise<void> {
-  const reads = linksOf(status.replication ?? []).flatMap(({ bucket, from, to, watermarkMs: asOfMs }) => {
-    const node = world.deployment.nodes.find(({ site, host }) => site === to && isRunning(host));
-    if (node === undefined || asOfMs === undefined || !hasTrueClock(world, from)) return [];
-    const session = sessionAt(world, node, bucket);
-    const where = `at ${node.name}, although ${asked.name} gave the watermark ${timeOf(asOfMs)} for ${from} → ${to}`;
-    return coveredObjects(world, bucket, from, asOfMs)
-      .slice(-3)
-      .map(async (object) => {
-        const lacksBucket = () => session.lastFailure.includes('NoSuchBucket');
-        const isPresent = (await session.exists(object)) ?? (lacksBucket() ? false : undefined);
-        world.timeline.count('check: object before a watermark', isPresent !== undefined);
-        if (isPresent !== undefined) session.record({ object, isPresent, asOfMs, kind: 'assurance', where });
-      });
-  });
-  await Promise.all([...reads, checkTarget(world, asked, status)]);
+/** The overwritten key whose change is the last one that a watermark of `site` covers. */
+function coveredChange({ history }: World, bucket: string, site: string, watermarkMs: number) {
+  const onlyFrom = history.multiPrimary.has(bucket) ? site : undefined;
+  const isCovered = (each: Change) =>
+    each.bucket === bucket && each.returnedMs < watermarkMs && each.site === (onlyFrom ?? each.site);
+  return { key: history.changes.findLast(isCovered)?.key, onlyFrom };
 }
 
-async function checkTarget(world: World, { name, site }: Node, { targets = [] }: StoreStatus): Promise<void> {
-  const asOfMs = targets.find((target) => target.name === 'nas')?.watermarkMs;
-  if (asOfMs === undefined || !world.deployment.sites.every((each) => hasTrueClock(world, each.name))) return;
-  await excuseTargetMove(world, site, asOfMs);
-  const where = `at the target, although ${name} gave the watermark ${timeOf(asOfMs)}`;
-  for (const object of coveredObjects(world, publishedBucket, site, asOfMs).slice(-40)) {
-    const content = await readFile(world.deployment.shared('target', object.key)).catch(() => undefined);
-    if (content?.equals(contentOf(object)) === false)
-      world.timeline.report('data', `The target has wrong bytes for ${object.key}.`);
-    const isPresent = content !== undefined;
-    world.history.sightings.push({
-      object,
-      isPresent,
-      asOfMs,
-      returnedMs: now(),
-      site,
-      kind: 'assurance',
-      isAtTarget: true,
-      where,
+/** Tests all claims of a status that has just arrived. */
+export async function checkWatermarks(world: World, asked: Node, status: StoreStatus): Promise<void> {
+  noteRoles(world, asked.site, status);
+  checkClaims(world, asked, status);
+  const { replication = [] } = status;
+  const reads = replication.flatMap((view) =>
+    view.links.map((link) => checkLink(world, view.bucket, link, strongestClaim(world, asked, status, view, link))),
+  );
+  await Promise.all([...reads, checkRefusals(world, asked, replication), checkTarget(world, asked, status)]);
+}
+
+/** A claim that everything before `asOfMs` has arrived. */
+type Claim = { readonly asOfMs: number; readonly reason: string };
+
+function strongestClaim(
+  world: World,
+  asked: Node,
+  status: StoreStatus,
+  view: BucketReplicationStatus,
+  link: LinkStatus,
+): Claim {
+  const { from, to, state, pendingChanges, watermarkMs = 0 } = link;
+  const asOfMs = trueTimeOf(world.deployment.hosts, watermarkMs);
+  const isSender = from === asked.site && view.hold === undefined;
+  const isReady = isSender && view.standby?.site === to && view.standby.state === 'ready';
+  const lacksNothing =
+    state === 'in-sync' || (isSender && state === 'unreachable' && pendingChanges === 0 && watermarkMs > 0);
+  if (asOfMs > now() - noticeMs || !(isReady || lacksNothing) || !isSettled(world, status))
+    return { asOfMs, reason: `${asked.name} gave the watermark ${timeOf(asOfMs)} for ${from} → ${to}` };
+  const said = isReady
+    ? `the standby ${to} is ready`
+    : `${from} → ${to} is ${state} with ${pendingChanges} changes pending`;
+  return { asOfMs: now() - noticeMs, reason: `${asked.name} said that ${said}` };
+}
+
+async function checkLink(world: World, bucket: string, { from, to }: LinkStatus, { asOfMs, reason }: Claim) {
+  const node = world.deployment.nodes.find(({ site, host }) => site === to && isRunning(host));
+  if (node === undefined) return;
+  const session = sessionAt(world, node, bucket);
+  const claim = { asOfMs, kind: 'assurance', where: `at ${node.name}, although ${reason}` } as const;
+  const objects = coveredObjects(world, bucket, from, asOfMs).slice(-3);
+  const reads = objects
+    .filter((each) => isNews(world, to, each, asOfMs))
+    .map(async (object) => {
+      const isPresent = await session.exists(object);
+      world.timeline.count('check: object before a watermark', isPresent !== undefined);
+      if (isPresent !== undefined) session.record({ ...claim, object, isPresent });
     });
-    world.timeline.count('check: object at the target');
+  const { key, onlyFrom } = coveredChange(world, bucket, from, asOfMs);
+  await Promise.all([...reads, key !== undefined && reads.length > 0 && look(session, key, { ...claim, onlyFrom })]);
+}
+
+/** Reading an object again is worth its cost only after its delete, or after a fault. */
+function isNews(
+  { history, lastFaultMs }: World,
+  place: string,
+  { bucket, key, deletion }: StoredObject,
+  asOfMs: number,
+) {
+  const id = `${place} ${bucket}/${key} ${(deletion?.returnedMs ?? Infinity) < asOfMs}`;
+  if ((history.assuredMs.get(id) ?? -1) > lastFaultMs) return false;
+  history.assuredMs.set(id, now());
+  return true;
+}
+
+async function checkTarget(world: World, { name, site }: Node, status: StoreStatus): Promise<void> {
+  const { deployment, history, timeline } = world;
+  const target = status.targets?.find((each) => each.name === 'nas');
+  if (target?.watermarkMs === undefined) return;
+  const watermarkMs = trueTimeOf(deployment.hosts, target.watermarkMs);
+  await excuseTargetMove(world, site, watermarkMs);
+  const where = `at the target, although ${name} gave the watermark ${timeOf(watermarkMs)}`;
+  const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
+  const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
+  for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-40)) {
+    if (!isNews(world, 'target', object, watermarkMs)) continue;
+    const content = await read(object.key);
+    if (content?.equals(contentOf(object)) === false)
+      timeline.report('data', `The target has wrong bytes for ${object.key}.`);
+    history.sightings.push({ ...claim, object, isPresent: content !== undefined, returnedMs: now() });
+    timeline.count('check: object at the target');
   }
+  const { key, onlyFrom } = coveredChange(world, publishedBucket, site, watermarkMs);
+  if (key === undefined || key.endsWith(tagsQuery)) return;
+  const content = await read(key);
+  const value = content && labelOf(world, content);
+  history.looks.push({ ...claim, bucket: publishedBucket, key, value, onlyFrom, returnedMs: now() });
 }
 
 /** Each move gives the target a new id, which names a directory there. So a move away and back is noticed, too. */
@@ -108,4 +163,6 @@ export async function checkBackup(world: World, node: Node, { backups }: StoreSt
     session.record({ object, isPresent, asOfMs, kind: 'assurance', where });
     timeline.count('check: object in a backup');
   }
+  for (const key of new Set(world.history.changes.filter((each) => each.bucket === bucket).map(({ key }) => key)))
+    await look(session, key, { bucket, asOfMs, kind: 'assurance', where });
 }

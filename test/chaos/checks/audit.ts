@@ -4,26 +4,36 @@ import { join } from 'node:path';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { sessionAtEdge } from '../clients/edge.ts';
+import type { Tenant } from '../clients/endpoints.ts';
 import { readRegister } from '../clients/exclusion.ts';
-import { stallUploads } from '../clients/hostile.ts';
+import { besiege, stallUploads } from '../clients/hostile.ts';
+import { commit } from '../clients/hub.ts';
+import { listAll } from '../clients/listings.ts';
 import { put } from '../clients/objects.ts';
+import { look, tagsQuery } from '../clients/overwrites.ts';
+import { checkRevocation } from '../clients/revocations.ts';
 import type { Session } from '../clients/session.ts';
 import { actions } from '../clients/traffic.ts';
+import { finishUploads } from '../clients/uploads.ts';
 import { askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
-import { type BucketPlan, hubBucket, localBucketOf, publishedBucket } from '../deployment/plan.ts';
+import { type BucketPlan, hubBucket, localBucketOf } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { checkBackup, checkWatermarks } from './assurances.ts';
 import { auditCheckpoints } from './checkpoints.ts';
+import { checkConflicts, checkConvergence } from './convergence.ts';
 import { checkEdge } from './edge.ts';
 import type { StoredObject } from './history.ts';
 import { findExcuse } from './judge.ts';
-import { insist, objectsOf, sessionAt } from './reader.ts';
+import { insist, sessionAt } from './reader.ts';
 import { probe } from './survival.ts';
 import { checkTeamLimits } from './teams.ts';
 
 const patienceMs = 30_000;
+/** These actions depend on state that a fault could leave stuck, so they must work again even if they did before. */
+const vitalActions = ['multipart upload', 'delete', 'conditional write', 'lock', 'Hub commit', 'encrypted object'];
 
 type View = { readonly node: Node; readonly status: StoreStatus };
 
@@ -37,6 +47,7 @@ export async function audit(world: World, random: Random): Promise<void> {
     views.push(view);
   }
   countDifferences(world, views);
+  const copies: Session[] = [];
   for (const bucket of deployment.plan.buckets) {
     const holders = views.filter((view) => mustHave(world, bucket, view));
     if (holders.length === 0) timeline.report('data', `No site is responsible for the bucket ${bucket.name}.`);
@@ -45,13 +56,21 @@ export async function audit(world: World, random: Random): Promise<void> {
     );
     await Promise.all(sessions.map((session) => auditCopy(session, views)));
     await Promise.all(sessions.map((session) => auditCheckpoints(session, patienceMs)));
+    await checkConvergence(sessions, patienceMs);
+    for (const { node, status } of holders)
+      await checkConflicts(sessionAt(world, node, bucket.name), node, status, patienceMs);
+    copies.push(...sessions);
   }
+  world.history.assuredMs.clear();
   for (const { node, status } of views) {
-    await checkWatermarks(world, node, status);
+    const fresh = await node.status();
+    if (fresh !== undefined) await checkWatermarks(world, node, fresh);
     await checkBackup(world, node, status);
   }
   for (const view of views) await checkWritable(world, view, random);
-  await checkActions(world, views, random);
+  await checkIsolation(world, copies, views, random);
+  for (const session of copies) await finishUploads(session, now());
+  await checkActions(world, copies, random);
   await checkEdge(world);
   await checkFairness(world, pick(random, deployment.nodes), random);
   await checkTeamLimits(world, random, patienceMs);
@@ -75,46 +94,86 @@ function mustHave({ history }: World, { name, sites }: BucketPlan, { node, statu
 async function auditCopy(session: Session, views: readonly View[]): Promise<void> {
   const { world, bucket, endpoint } = session;
   const { timeline, history } = world;
-  for (const object of objectsOf(world, bucket.name)) {
-    const name = `${bucket.name}/${object.key}`;
+  const isHere = (each: { readonly bucket: string }) => each.bucket === bucket.name;
+  const fail = (key: string) =>
+    timeline.report(
+      'data',
+      `${endpoint.host.name} is healthy, but cannot read ${bucket.name}/${key}: ${session.lastFailure}`,
+    );
+  // A write without an answer may be absent, but it must be neither torn nor unreadable.
+  for (const object of history.objects.filter(isHere)) {
     const isPresent = await insist(patienceMs, () => session.exists(object));
-    if (isPresent === undefined)
-      return timeline.report(
-        'data',
-        `${endpoint.host.name} is healthy, but cannot read ${name}: ${session.lastFailure}`,
-      );
+    if (isPresent === undefined) return fail(object.key);
     timeline.count('check: object at the end');
-    const write = { ...object, ...object.write };
-    const maySetAside = findExcuse(history, 'set-aside writes', write);
-    if (!isPresent && !object.deletion && maySetAside && (await isSetAside(world, object, views)))
-      timeline.count(`excuse: ${maySetAside.limit}`);
-    else session.record({ object, isPresent, asOfMs: now(), kind: 'audit' });
-
-    // A delete marker hides a version, but nothing in a run may remove it.
-    const isVersion = object.deletion !== undefined && (object.versionId ?? 'null') !== 'null';
-    const keepsVersions = bucket.versioning === 'object lock' || bucket.versioning === 'enabled';
-    if (!isVersion || !keepsVersions || maySetAside || findExcuse(history, 'lost writes', write)) continue;
-    timeline.count(`check: ${bucket.versioning === 'object lock' ? 'locked' : 'noncurrent'} version`);
-    if (!(await insist(patienceMs, () => session.exists(object, `?versionId=${object.versionId}`))))
-      timeline.report('retention', `Version ${object.versionId} of ${name} is gone at ${endpoint.host.name}.`);
+    if (isPresent || object.deletion || !(await isSetAside(world, object, views)))
+      session.record({ object, isPresent, asOfMs: now(), kind: 'audit' });
+    if (isPresent) await auditProperties(session, object);
+    if (object.deletion !== undefined) await auditVersion(session, object, views);
   }
-  // A write without an answer may be absent, but `exists` reports it if it is torn.
-  const unanswered = history.objects.filter(
-    (each) => each.bucket === bucket.name && each.write.returnedMs === Infinity,
-  );
-  for (const object of unanswered) await session.exists(object);
-  const registers = history.registers.filter((each) => each.bucket === bucket.name).map(({ key }) => key);
-  for (const key of new Set(registers)) await insist(patienceMs, () => readRegister(session, key, true));
+  for (const version of history.versions.filter((each) => isHere(each) && !each.deletion))
+    await auditVersion(session, version, views);
+  for (const key of new Set(history.changes.filter(isHere).map(({ key }) => key))) {
+    const read = async () =>
+      (await look(session, key, { kind: 'audit', onlyFrom: undefined })) || key.endsWith(tagsQuery) || undefined;
+    if (!(await insist(patienceMs, read))) return fail(key);
+    timeline.count('check: overwritten key at the end');
+  }
+  for (const key of new Set(history.registers.filter(isHere).map(({ key }) => key)))
+    if (!(await insist(patienceMs, () => readRegister(session, key, true)))) return fail(key);
 }
 
-/** Searches the buckets with writes that were set aside, and the copies that have become independent. */
+async function auditProperties(session: Session, object: StoredObject): Promise<void> {
+  const { key, tag, lock } = object;
+  const tags = tag === undefined ? undefined : await session.s3('GET', key + tagsQuery);
+  if (tags?.status === 200 && !tags.body.includes(`<Value>${tag}</Value>`)) session.reportWrong(object, 'tags');
+  if (lock === undefined) return;
+  const { status, headers } = await session.s3('HEAD', key);
+  const text = `${object.bucket}/${key} has lost its lock at ${session.endpoint.host.name}.`;
+  if (status === 200 && Object.entries(lock.headers).some(([name, value]) => headers[name] !== value))
+    session.world.history.breaches.push({ promise: 'retention', text, reliesOn: [lock.request] });
+}
+
+/** A delete marker or a newer version hides a version that has an id, but nothing in a run may remove it. */
+async function auditVersion(session: Session, version: StoredObject, views: readonly View[]): Promise<void> {
+  const { world, bucket, endpoint } = session;
+  const { versionId = 'null', key } = version;
+  if (versionId === 'null') return;
+  world.timeline.count(`check: ${bucket.versioning === 'object lock' ? 'locked' : 'noncurrent'} version`);
+  if (await insist(patienceMs, () => session.exists(version, `?versionId=${versionId}`))) return;
+  if (
+    findExcuse(world.history, 'lost writes', { ...version, ...version.write }) ||
+    (await isSetAside(world, version, views))
+  )
+    return;
+  world.timeline.report('retention', `Version ${versionId} of ${bucket.name}/${key} is gone at ${endpoint.host.name}.`);
+}
+
+/**
+ * If a limit allows it, searches the buckets with writes that were set aside, and all copies of the object's own
+ * bucket, which may be independent or may have got the write back under a new id.
+ */
 async function isSetAside(world: World, object: StoredObject, views: readonly View[]): Promise<boolean> {
-  // A commit consists of objects whose keys the client does not know.
-  if (object.bucket === hubBucket) return true;
+  const { history, timeline } = world;
+  const excuse = findExcuse(history, 'set-aside writes', { ...object, ...object.write });
+  if (excuse === undefined || object.write.returnedMs === Infinity) return false;
+  const { tenant, repository, key } = object;
+  const prefix = repository === undefined ? key : `private/models/${tenant}/${repository}/`;
+  const wasRestored = history.excuses.some(
+    ({ limit, bucket }) => limit === 'restored writes' && bucket === object.bucket,
+  );
   for (const { node, status } of views) {
     const buckets = (status.unreplicated ?? []).map(({ bucket }) => bucket);
-    if (world.history.isIndependent(object.bucket, node.site)) buckets.push(object.bucket);
-    for (const bucket of buckets) if (await sessionAt(world, node, bucket).exists(object)) return true;
+    if (wasRestored || history.isIndependent(object.bucket, node.site)) buckets.push(object.bucket);
+    for (const session of buckets.map((bucket) => sessionAt(world, node, bucket))) {
+      const listed = await insist(patienceMs, () => listAll(session, 'versions', prefix));
+      const found = listed?.find(
+        (each) => each.key.endsWith(key) && each.etag && (!object.etag || each.etag === object.etag),
+      );
+      const { repository: _, ...file } = { ...object, key: found?.key ?? key };
+      if (found === undefined || !(await session.exists(file, `?versionId=${found.versionId}`))) continue;
+      timeline.count(`excuse: ${excuse.limit}`);
+      return true;
+    }
   }
   return false;
 }
@@ -135,17 +194,36 @@ async function checkWritable(world: World, view: View, random: Random): Promise<
   }
 }
 
-/** Faults may make any request fail. Without this check, a store that refuses all of one kind would pass. */
-async function checkActions(world: World, views: readonly View[], random: Random): Promise<void> {
-  for (const [name, action] of Object.entries(actions)) {
-    const wanted = name === 'Hub commit' ? hubBucket : publishedBucket;
-    const bucket = world.deployment.plan.buckets.find((each) => each.name === wanted) as BucketPlan;
-    const node = views.find((view) => mustHave(world, bucket, view))?.node;
-    if (node === undefined || world.timeline.findings.length > 0) return;
-    const session = sessionAt(world, node, wanted, name === 'attack' ? world.hostile : world.tenants[0]);
-    if (await insist(patienceMs, async () => (await action(session, random)) || undefined)) continue;
-    world.timeline.report('status', `${node.name} is healthy, but no ${name} works. ${session.lastFailure}`);
+/**
+ * Faults may make any request fail. Without this check, a store that refuses all of one kind would pass. A short run
+ * may also have ended before an action had its turn.
+ */
+async function checkActions(world: World, copies: readonly Session[], random: Random): Promise<void> {
+  const { timeline, tenants } = world;
+  for (const [name, { act, fits, isCostly }] of Object.entries(actions)) {
+    const sessions = copies.filter(({ bucket }) => fits(bucket));
+    const isDue = vitalActions.includes(name) || !(isCostly || timeline.counts[`request: ${name}`]?.effective);
+    if (!isDue || sessions.length === 0 || timeline.findings.length > 0) continue;
+    let lastFailure = '';
+    const isDone = await insist(patienceMs, async () => {
+      const session = pick(random, sessions).as(tenants[0] as Tenant);
+      if (await act(session, random)) return true;
+      lastFailure = session.lastFailure;
+      // The action may have lacked an object to work on.
+      await (session.bucket.name === hubBucket ? commit : put)(session, random);
+      return undefined;
+    });
+    timeline.count(`request: ${name}`, isDone === true);
+    if (!isDone) timeline.report('status', `The store is healthy, but no ${name} works. ${lastFailure}`);
   }
+}
+
+/** A siege takes some hundred requests, so a run has one: of a bucket, of the Hub and the admin API, or of the edge. */
+async function checkIsolation(world: World, copies: readonly Session[], views: readonly View[], random: Random) {
+  for (const { node } of views.filter(({ status }) => status.group?.isRemoved === false || views.length === 1))
+    for (const revocation of world.history.revocations.slice(-8)) await checkRevocation(world, node.site, revocation);
+  const edge = sessionAtEdge(world, pick(random, world.edge.nodes), world.hostile);
+  await besiege(random.integer(4) === 0 ? edge : pick(random, copies), random);
 }
 
 async function checkFairness(world: World, node: Node, random: Random): Promise<void> {

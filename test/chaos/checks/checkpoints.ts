@@ -7,11 +7,13 @@
  * A file that is missing is recorded like any other read, so that judge.ts applies the usual excuses and no others.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { LatestCheckpoint } from '../../../src/base/checkpoints/contract.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { Session } from '../clients/session.ts';
 import { checkpointRule } from '../deployment/tenants.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
+import { wasClockWrong } from './clocks.ts';
 import type { SavedCheckpoint, StoredObject } from './history.ts';
 import { insist, sessionAt } from './reader.ts';
 
@@ -46,6 +48,7 @@ export async function watchCheckpoints(world: World, random: Random, signal: Abo
   const watches = sites.map(async ({ name, nodes }) => {
     while (!signal.aborted) {
       const listing = await inspect(sessionAt(world, pick(random, nodes), bucket), ({ site }) => site === name);
+      if (random.integer(3) === 0) await checkLatest(sessionAt(world, pick(random, nodes), bucket));
       world.timeline.count('check: checkpoints during the run', listing !== undefined);
       await sleep(1_000, undefined, { signal }).catch(() => undefined);
     }
@@ -67,6 +70,27 @@ export async function auditCheckpoints(session: Session, patienceMs: number): Pr
   // Object lock, conflicts and short runs all keep checkpoints, so the report only shows how many were deleted.
   for (const { lastFile } of history.checkpoints.filter((each) => each.lastFile.write.returnedMs < Infinity))
     timeline.count('check: checkpoint deleted by its rule', !isListed(lastFile));
+}
+
+/** `checkpoint latest` must name a step whose save has ended, and pass over none that this site has acknowledged. */
+async function checkLatest(session: Session): Promise<void> {
+  const { world, bucket, endpoint } = session;
+  const { history, timeline, deployment } = world;
+  const asOfMs = now();
+  const { status, body } = await session.s3('GET', `?copyset-checkpoints&view=latest&prefix=${checkpointRule.run}`);
+  if (status !== 200 || history.isIndependent(bucket.name, endpoint.site)) return;
+  const latest = JSON.parse(body.toString()) as LatestCheckpoint;
+  timeline.count('check: the latest checkpoint', latest.outcome === 'found');
+  if (latest.outcome !== 'found' && latest.outcome !== 'none') return;
+  const step = latest.outcome === 'found' ? latest.checkpoint.step : 0;
+  if (step > 0 && !history.checkpoints.some((each) => each.step === step))
+    timeline.report('data', `${endpoint.host.name} calls step ${step} the latest checkpoint, which has no last file.`);
+  // If a clock goes back during a save, the checkpoint looks changed, and `latest` warns of that.
+  const hasWarned = (sinceMs: number) => latest.warnings.length > 0 && wasClockWrong(deployment.hosts, sinceMs);
+  const where = `at ${endpoint.host.name}, whose latest checkpoint was step ${step}`;
+  for (const { lastFile, shards } of history.checkpoints.filter((each) => each.step > step))
+    if ((lastFile.site === endpoint.site || bucket.readsLatest) && !hasWarned(shards[0]?.write.calledMs ?? 0))
+      session.record({ object: lastFile, isPresent: false, asOfMs, where });
 }
 
 /** Records the missing files. Returns the listing, or undefined if the site gives none. */

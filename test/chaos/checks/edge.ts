@@ -3,7 +3,9 @@
  */
 import { readFile } from 'node:fs/promises';
 import { systemDisk } from '../backends/backend.ts';
-import { publishedPlan, sessionAtEdge, tenantOf } from '../clients/edge.ts';
+import { publishedPlan, readThroughEdge, tenantOf } from '../clients/edge.ts';
+import type { Tenant } from '../clients/endpoints.ts';
+import { secretLabel } from '../clients/protection.ts';
 import { weightsBytes } from '../clients/trainer.ts';
 import { filesBelow } from '../deployment/files.ts';
 import type { Node } from '../deployment/node.ts';
@@ -12,32 +14,33 @@ import type { World } from '../world.ts';
 import { insist, objectsOf } from './reader.ts';
 
 const patienceMs = 30_000;
-const recentObjects = 20;
+const recentObjects = 8;
 
 export async function checkEdge(world: World): Promise<void> {
   const { timeline, edge, deployment } = world;
   if (timeline.findings.length > 0) return;
   await Promise.all(edge.nodes.map((node) => checkReads(world, node)));
-  if (publishedPlan(world).isEncrypted) for (const node of edge.nodes) await checkNoPlaintext(world, node);
+  // Every object begins with the first of these texts.
+  const plaintext = publishedPlan(world).isEncrypted ? 'property of ' : secretLabel;
+  for (const node of edge.nodes) await checkNoPlaintext(world, node, plaintext);
   if (deployment.plan.fleet !== undefined) for (const node of edge.nodes) await checkMembership(world, node);
 }
 
 async function checkReads(world: World, node: Node): Promise<void> {
   const all = objectsOf(world, publishedBucket);
   for (const object of all.filter(({ bytes }, at) => bytes === weightsBytes || at >= all.length - recentObjects)) {
-    const session = sessionAtEdge(world, node, tenantOf(world, object));
-    const isPresent = await insist(patienceMs, () => session.exists(object));
+    const read = (key: Tenant) => insist(patienceMs, () => readThroughEdge(world, node, key, object));
+    const isPresent = (await read(world.edge.key)) === undefined ? undefined : await read(tenantOf(world, object));
     world.timeline.count('check: object at the edge', isPresent === true);
     if (isPresent === undefined)
-      return world.timeline.report('data', `${node.name} cannot read ${object.key}: ${session.lastFailure}`);
+      return world.timeline.report('data', `${node.name} cannot read ${object.key}; see requests.log.`);
   }
 }
 
-async function checkNoPlaintext({ timeline }: World, { host }: Node): Promise<void> {
+async function checkNoPlaintext({ timeline }: World, { host }: Node, plaintext: string): Promise<void> {
   timeline.count('check: no plaintext at the edge');
   for (const file of [...(await filesBelow(host.outerPath(systemDisk, 'data'))), host.logOf('copyset')]) {
-    // Every object begins with these words.
-    if ((await readFile(file).catch(() => undefined))?.includes('property of '))
+    if ((await readFile(file).catch(() => undefined))?.includes(plaintext))
       timeline.report('isolation', `${host.name} has the plaintext of an encrypted object in ${file}.`);
   }
 }

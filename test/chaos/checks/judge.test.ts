@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { root } from '../../../tools/process.ts';
-import { History, type Sighting, type Span } from './history.ts';
+import { History, type Look, type Sighting, type Span } from './history.ts';
 import { judge } from './judge.ts';
 import { type Excuse, limits } from './limits.ts';
 
@@ -61,7 +61,8 @@ test('an excuse covers only its own requests and effects', () => {
     { sentTo: 'west' },
     { seenAt: { site: 'west', fromMs: 0 } },
     { seenAt: { site: 'east', fromMs: 0, toMs: 50 } },
-    { newHome: { site: 'east', fromMs: 8 } },
+    { seenAt: { fromMs: 102 } },
+    { limit: 'replaced home' },
     { limit: 'undo' },
   ];
   for (const other of others) expect(judgeStory({}, { ...failover, ...other })).toEqual(['data']);
@@ -88,14 +89,65 @@ test('two sites must not accept the same conditional create', () => {
   expect(brokenBy(history)).toEqual(['exclusion']);
 });
 
-test('two clients must not hold a lock at once', () => {
+test('two clients must not hold a lock at once, and its tokens must rise', () => {
   const history = new History();
-  const hold = (fromMs: number, toMs: number) => history.tenures.push({ bucket: 'runs', site: 'east', fromMs, toMs });
+  const hold = (fromMs: number, toMs: number, token = fromMs) =>
+    history.tenures.push({ bucket: 'runs', site: 'east', token, askedMs: fromMs, fromMs, toMs });
   hold(10, 20);
   hold(21, 30);
   expect(brokenBy(history)).toEqual([]);
   hold(29, 40);
   expect(brokenBy(history)).toEqual(['exclusion']);
+  hold(50, 60, 29);
+  expect(brokenBy(history)).toEqual(['exclusion', 'exclusion']);
+});
+
+test('a register has one history again after a split', () => {
+  const history = new History();
+  const register = { bucket: 'runs', key: 'a', site: 'east' };
+  const write = (atMs: number, value: string, old?: string) =>
+    history.registers.push({ ...register, ...span(atMs), kind: 'write', value, onlyIf: { value: old } });
+  history.excuses.push({ limit: 'forced failover', bucket: 'runs', toMs: 15 });
+  write(10, 'set aside');
+  write(20, 'first');
+  write(30, 'second', 'first');
+  expect(brokenBy(history)).toEqual([]);
+  history.registers.push({ ...register, ...span(40), kind: 'read', value: 'first' });
+  expect(brokenBy(history)).toEqual(['exclusion']);
+});
+
+test('only a write that was set aside may return with a restore of such writes', () => {
+  const returned = { deletion: span(50), isPresent: true };
+  const restore = { limit: 'restored writes', bucket: 'runs' } as const;
+  const failover = { limit: 'forced failover', bucket: 'runs', toMs: 20 } as const;
+  expect(judgeStory(returned, restore, failover)).toEqual([]);
+  expect(judgeStory(returned, restore)).toEqual(['data']);
+  expect(judgeStory(returned, failover)).toEqual(['data']);
+});
+
+test('an overwritten value must not return, unless another writer may not have known it', () => {
+  const judgeLooks = (mode: string, ...looks: Partial<Look>[]) => {
+    const history = new History();
+    const place = { bucket: 'runs', key: 'a', isOrdinary: true };
+    if (mode === 'multi-primary') history.multiPrimary.add('runs');
+    history.changes.push({ ...place, ...span(10), site: 'east', value: 'old' });
+    history.changes.push({ ...place, ...span(20), site: 'west', value: 'new' });
+    const read = {
+      ...place,
+      site: 'west',
+      asOfMs: 30,
+      returnedMs: 31,
+      kind: 'client',
+      where: '',
+      value: 'old',
+    } as const;
+    history.looks.push(...looks.map((look) => ({ ...read, ...look })));
+    return brokenBy(history);
+  };
+  expect(judgeLooks('one home', { value: 'new' }, { onlyFrom: 'east' }, { asOfMs: 21 })).toEqual([]);
+  expect(judgeLooks('one home', {}, { value: undefined }, { value: 'wrong bytes' })).toEqual(['data', 'data', 'data']);
+  expect(judgeLooks('multi-primary', {})).toEqual([]);
+  expect(judgeLooks('multi-primary', { asOfMs: 15, returnedMs: 16 }, {})).toEqual(['data']);
 });
 
 test.each(Object.entries(limits))('the documents tell users about the limit "%s"', async (_, { page, sentence }) => {

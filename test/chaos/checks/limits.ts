@@ -1,19 +1,24 @@
 /** The only reasons for which the checks accept a loss. A test verifies that each page still has its sentence. */
+import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 
 /**
  * - `stale reads`: a client or an assurance may miss the request, but the final audit must find it.
+ * - `stale claims`: only an assurance may miss it.
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.
  * - `kept copies`: the target may keep its copy of the deleted object.
+ * - `repeated writes`: a write that was set aside may return, even after a later delete or overwrite.
  * - `two histories`: conditional writes and locks need not exclude each other.
  */
 export type Effect =
   | 'stale reads'
+  | 'stale claims'
   | 'undone deletes'
   | 'set-aside writes'
   | 'lost writes'
   | 'kept copies'
+  | 'repeated writes'
   | 'two histories';
 
 type Limit = { readonly page: string; readonly sentence: string; readonly effects: readonly Effect[] };
@@ -24,10 +29,40 @@ export const limits = {
     sentence: 'Any other failover keeps everything before the watermark',
     effects: ['stale reads', 'undone deletes', 'set-aside writes', 'two histories'],
   },
+  'unaware of a failover': {
+    page: 'docs/operating/failover.md',
+    sentence: 'an old home that is only cut off acknowledges writes until it hears of the failover',
+    effects: ['stale reads'],
+  },
+  'replaced home': {
+    page: 'docs/operating/failover.md',
+    sentence: 'Until a site hears of a failover, its watermarks and those of its targets and edges leave out',
+    effects: ['stale claims'],
+  },
   'restored home': {
     page: 'docs/operating/failover.md',
     sentence: 'A home that starts with old data has forgotten writes that it had acknowledged.',
     effects: ['stale reads', 'undone deletes', 'lost writes', 'two histories'],
+  },
+  'unaware of a restore': {
+    page: 'docs/operating/failover.md',
+    sentence: 'A restored home that reaches no other site cannot know that it is out of date, and serves requests.',
+    effects: ['stale reads', 'undone deletes', 'set-aside writes', 'two histories'],
+  },
+  'forgotten revocation': {
+    page: 'docs/decisions/groups.md',
+    sentence: 'If it was restored and reaches no site that knows better, it accepts its old keys until it does.',
+    effects: ['lost writes'],
+  },
+  'unknown revocation': {
+    page: 'docs/decisions/groups.md',
+    sentence: 'If the old home has been removed or replaced by then, nothing is taken from it.',
+    effects: ['lost writes'],
+  },
+  'restored writes': {
+    page: 'docs/operating/sites.md',
+    sentence: 'so a key that was deleted since the failover comes back',
+    effects: ['repeated writes'],
   },
   'restored replica': {
     page: 'docs/operating/sites.md',
@@ -72,8 +107,16 @@ export type Excuse = {
   toMs?: number;
   /** The site to which the request was sent. */
   readonly sentTo?: string;
-  /** The site that missed the request, and the time during which it may. */
-  readonly seenAt?: { readonly site: string; readonly fromMs: number; toMs?: number };
-  /** The site that has taken over. The requests that it gets from this time on are not covered. */
-  readonly newHome?: { readonly site: string; readonly fromMs: number };
+  /** That site decides its ordinary writes itself, so only the requests that need the home are covered. */
+  readonly isOnlyForwarded?: boolean;
+  /** The site that may miss the request, and the time during which it may. */
+  readonly seenAt?: { readonly site?: string; readonly fromMs: number; toMs?: number };
+  /**
+   * Keeps the excuse open until the status of every node of `site` passes the test, or until all sites have agreed on
+   * what happened before `sinceMs`. splits.ts then sets both `toMs`.
+   */
+  readonly until?: { readonly site: string; readonly sinceMs: number; isOver(status: StoreStatus): boolean };
 };
+
+/** Excuses name this in place of a bucket if they apply to changes of access keys. */
+export const accessKeys = 'access keys';

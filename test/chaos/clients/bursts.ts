@@ -5,7 +5,9 @@ import type { Node } from '../deployment/node.ts';
 import { hubBucket } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import { compareAndSet } from './exclusion.ts';
-import { commit, copy, put, putInParts, remove } from './objects.ts';
+import { commit } from './hub.ts';
+import { copy, put, remove } from './objects.ts';
+import { putInParts } from './uploads.ts';
 
 /** Starts a few changes in every bucket of these nodes at once. Each promise says whether its change was made. */
 export function startBurst(world: World, nodes: readonly Node[], random: Random): Promise<boolean>[] {

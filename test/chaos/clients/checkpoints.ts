@@ -43,6 +43,8 @@ async function save(session: Session, step: number): Promise<boolean> {
     endWrite(file, await session.s3('PUT', file.key, { body: contentOf(file) }));
   const shards = shardBytes.map((bytes, rank) => begin(`shard-${rank}`, bytes));
   if (!(await Promise.all(shards.map(put))).every(Boolean)) return false;
+  // The trainer crashes during two saves in a row, which a rule must not count among those that it keeps.
+  if (step % 8 >= 6) return false;
   const checkpoint: SavedCheckpoint = { step, shards, lastFile: begin(checkpointRule.lastFile, 100) };
   world.history.checkpoints.push(checkpoint);
   return await put(checkpoint.lastFile);

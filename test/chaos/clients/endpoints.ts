@@ -5,12 +5,20 @@ import { testCertificate } from '../../support/test-certificate.ts';
 import type { Host } from '../backends/backend.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
+import type { Proof } from './signatures.ts';
 
 type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
-export type Tenant = Key & { readonly name: string };
+export type Tenant = Key & {
+  readonly name: string;
+  readonly sessionToken?: string;
+  /** By default, the signature is in a header. */
+  readonly proof?: Proof;
+  /** Set for the hostile tenant. It completes the words "mallory with …". */
+  readonly disguise?: string;
+};
 
-/** A node, a balancer or the edge. */
-export type Endpoint = { readonly site: string; readonly host: Host; readonly hasTls: boolean };
+/** A node, a balancer or the edge. The default port is that of the S3 API. */
+export type Endpoint = { readonly site: string; readonly host: Host; readonly hasTls: boolean; readonly port?: number };
 
 export function endpointOf({ name, plan }: Site, { host }: Node): Endpoint {
   return { site: name, host, hasTls: plan.hasTls };
@@ -26,10 +34,10 @@ export function chooseEndpoint(site: Site, random: Random): Endpoint {
 const patienceMs = 20_000;
 
 /** The client's clock is as wrong as that of the machine, so that a wrong clock does not simply keep it out. */
-export function connect({ host, hasTls }: Endpoint, key: Key, timeoutMs = patienceMs): S3Client {
+export function connect({ host, hasTls, port = 9000 }: Endpoint, key: Key, timeoutMs = patienceMs): S3Client {
   return new S3Client({
     ...key,
-    endpoint: `${hasTls ? 'https' : 'http'}://${host.address}:9000`,
+    endpoint: `${hasTls ? 'https' : 'http'}://${host.address}:${port}`,
     ca: hasTls ? testCertificate.cert : undefined,
     wallMs: () => Date.now() + host.clockAheadMs,
     timeoutMs,
@@ -40,7 +48,7 @@ const clients = new Map<string, S3Client>();
 
 /** Sends a request over a connection that stays open. Without an answer, the status is 0 and the body says why. */
 export async function send(endpoint: Endpoint, key: Key, ask: Ask): Promise<S3Answer> {
-  const name = `${endpoint.host.name} ${key.accessKeyId}`;
+  const name = `${endpoint.host.name} ${endpoint.port} ${key.accessKeyId} ${key.secretAccessKey}`;
   const client = clients.get(name) ?? connect(endpoint, key);
   clients.set(name, client);
   return await client

@@ -1,66 +1,109 @@
 /** A tenant with a valid key for its own prefix, who wants the objects of the others, or to stop them. */
-import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
-import { findText, type S3Answer } from '../../support/client.ts';
-import { hubBucket } from '../deployment/plan.ts';
-import { connect, isSuccess } from './endpoints.ts';
-import type { Action } from './objects.ts';
-import { contentOf, type Session } from './session.ts';
+import { wasClockWrong } from '../checks/clocks.ts';
+import type { StoredObject } from '../checks/history.ts';
+import { objectsOf } from '../checks/reader.ts';
+import { policyOf, roles, statementsFor } from '../deployment/accounts.ts';
+import { hubBucket, publishedBucket } from '../deployment/plan.ts';
+import { now } from '../timeline.ts';
+import { type Attack, adminAttacks, hubAttacks, loot, objectAttacks, objectTricks } from './attacks.ts';
+import { edgeEndpoint, tenantOf } from './edge.ts';
+import { connect, describeAnswer, isSuccess, type Tenant } from './endpoints.ts';
+import { type Action, chooseObject } from './objects.ts';
+import { assumeRole } from './revocations.ts';
+import type { Session } from './session.ts';
 
-/** `Session` reports every answer with foreign bytes, and the audit finds the objects that an attack has changed. */
-export const attack: Action = async (session, random) => {
-  const { world, bucket, tenant, endpoint } = session;
-  const victims = world.history.objects.filter((each) => each.bucket === bucket.name);
-  if (victims.length === 0) return false;
-  const victim = pick(random, victims);
-  const loot = `${tenant.name}/loot`;
-  const key = pick(random, [victim.key, victim.key, `${tenant.name}/../${victim.key}`, `/${victim.key}`]);
-  const source = [['x-amz-copy-source', `/${bucket.name}/${key}`]] as const;
-  const repository = `${victim.tenant}/model`;
-  const forbidden: (() => Promise<S3Answer>)[] =
-    bucket.name === hubBucket
-      ? [
-          () => session.hub('GET', `${repository}/resolve/main/${victim.key}`),
-          () => session.hub('GET', `api/models/${repository}/tree/main`),
-          () => session.hub('POST', 'api/repos/move', [{ fromRepo: repository, toRepo: loot, type: 'model' }]),
-          () => session.hub('DELETE', 'api/repos/delete', [{ organization: victim.tenant, name: 'model' }]),
-        ]
-      : [
-          () => session.s3('GET', key),
-          () => session.s3('GET', `${key}?versionId=${victim.versionId ?? 'null'}`),
-          () => session.s3('GET', `?list-type=2&prefix=${victim.tenant}`),
-          () => session.s3('PUT', loot, { headers: source }),
-          () => session.s3('PUT', victim.key, { body: Buffer.from('overwritten') }),
-          () => session.s3('DELETE', victim.key),
-          () => session.s3('HEAD', key),
-          () => session.s3('GET', `${key}?tagging=`),
-          () => session.s3('GET', `?prefix=${victim.tenant}&versions=`),
-          () => session.s3('DELETE', `?${pick(random, ['policy', 'lifecycle', 'encryption'])}=`),
-          () => deleteInBatch(session, victim.key),
-          () => session.s3('POST', `${victim.tenant}/lock?copyset-lock=&ttl=60`),
-          async () => {
-            const upload = findText((await session.s3('POST', `${loot}?uploads=`)).body.toString(), 'UploadId');
-            return await session.s3('PUT', `${loot}?partNumber=1&uploadId=${upload}`, { headers: source });
-          },
-          () => {
-            const headers = [['x-amz-checksum-sha256', hash('sha256', contentOf(victim), 'base64')]] as const;
-            return session.s3('PUT', loot, { body: Buffer.from('not the content'), headers });
-          },
-        ];
-  const answer = await pick(random, forbidden)();
-  if (isSuccess(answer))
-    world.timeline.report('isolation', `${endpoint.host.name} let ${tenant.name} at ${bucket.name}/${victim.key}.`);
+/** Each disguise tries these, because one of them is enough to break the promise. */
+const plainAttacks = ['GetObject', 'DeleteObject', 'a form', 'GET /:repo/resolve/:revision/:path'];
+
+/** Returns the ways in which the hostile tenant can pose at the session's endpoint. */
+async function disguisesAt(session: Session, victim: StoredObject): Promise<Tenant[]> {
+  const { world, bucket, endpoint } = session;
+  const { hostile, edge } = world;
+  const stolen = { ...tenantOf(world, victim), name: hostile.name };
+  const disguises: Tenant[] = [
+    ...world.disguises,
+    { ...hostile, disguise: 'presigned URLs', proof: 'presigned' },
+    { ...hostile, disguise: 'no signature', proof: 'none' },
+    { ...stolen, disguise: 'a guessed secret', secretAccessKey: 'guess' },
+    { ...stolen, disguise: 'a forged URL', secretAccessKey: 'guess', proof: 'presigned' },
+    { ...stolen, disguise: 'a signature for something else', proof: 'misused' },
+  ];
+  // "Expired credentials work for a client with the same error" of its clock.
+  if (!wasClockWrong(world.deployment.hosts, now()))
+    disguises.push({ ...stolen, disguise: 'an expired signature', proof: 'expired' });
+  if (endpoint.site !== 'edge' || ![publishedBucket, 'runs'].includes(bucket.name))
+    disguises.push({ ...edge.key, name: hostile.name, disguise: 'the key of the edge' });
+  const narrow = await assumeRole(session.as(hostile), roles.open, policyOf(...statementsFor(hostile.name)));
+  if (narrow === undefined) return disguises;
+  const wide =
+    (await assumeRole(session.as(narrow), roles.open)) ?? (await assumeRole(session.as(hostile), roles.closed));
+  return [...disguises, { ...(wide ?? narrow), disguise: 'the session of a role' }];
+}
+
+/** Returns whether the store has answered. `Session` reports foreign bytes, and the audit finds changed objects. */
+async function attempt(session: Session, { name, send, hasGotThrough = isSuccess }: Attack, victim: StoredObject) {
+  const { world, tenant, endpoint } = session;
+  const answer = await send(session, victim);
+  const text =
+    `${endpoint.host.name} did not refuse ${name} for ${victim.bucket}/${victim.key} to ${tenant.name} with ` +
+    `${tenant.disguise ?? 'a narrow key'}: ${describeAnswer(answer)}`;
+  if (hasGotThrough(answer)) world.timeline.report('isolation', text);
+  return answer.status >= 200 && answer.status < 500;
+}
+
+function chooseVictim({ world, bucket }: Session, random: Random): StoredObject | undefined {
+  return chooseObject(
+    objectsOf(world, bucket.name).filter(({ deletion, hasOwnKey }) => !deletion && !hasOwnKey),
+    random,
+  );
+}
+
+function attacksOn({ bucket }: Session): readonly Attack[] {
+  return bucket.name === hubBucket ? hubAttacks : [...objectAttacks, ...objectTricks];
+}
+
+/** Makes a few attacks. The victim reads the object first, so that every cache has it. */
+export const attack: Action = async (given, random) => {
+  const { world, bucket } = given;
+  const isAtEdge = given.deal(random, `entrance of ${bucket.name}`, [false, false, true]);
+  const session = (isAtEdge ? given.at(edgeEndpoint(pick(random, world.edge.nodes))) : given).as(world.hostile);
+  const victim = chooseVictim(session, random);
+  if (victim === undefined || (await session.as(tenantOf(world, victim)).exists(victim)) === undefined) return false;
+  const disguised = session.as(session.deal(random, 'disguise', await disguisesAt(session, victim)));
+  const attacks = attacksOn(session);
+  const attempts = [
+    ...attacks.filter(({ name }) => plainAttacks.includes(name)).map((each) => attempt(disguised, each, victim)),
+    ...[session, session, disguised].map((each) => attempt(each, session.deal(random, 'attack', attacks), victim)),
+  ];
+  const isAnswered = (await Promise.all(attempts)).every(Boolean);
+  if (bucket.name === hubBucket) return isAnswered;
   // A copy may have been made although its request has failed.
-  if (bucket.name !== hubBucket) await session.s3('GET', loot);
-  if (bucket.name !== hubBucket && random.integer(3) === 0) await splitResponse(session, random);
-  return answer.status >= 400 && answer.status < 500;
+  await session.s3('GET', loot);
+  if (random.integer(3) === 0) await splitResponse(session, random);
+  return isAnswered;
 };
 
-/** The status is 200 even if the key is refused, but `isSuccess` also looks for an error in the body. */
-function deleteInBatch(session: Session, key: string): Promise<S3Answer> {
-  const body = Buffer.from(`<Delete><Object><Key>${key}</Key></Object></Delete>`);
-  return session.s3('POST', '?delete=', { body, headers: [['content-md5', hash('md5', body, 'base64')]] });
+/** Tries every attack on the session's bucket, and every disguise. A read-only key tries every change. */
+export async function besiege(session: Session, random: Random): Promise<void> {
+  const { world, endpoint, bucket } = session;
+  const victim = chooseVictim(session, random);
+  if (victim === undefined) return;
+  const isAtEdge = endpoint.site === 'edge';
+  const attacks = [...attacksOn(session), ...(bucket.name === hubBucket && !isAtEdge ? adminAttacks : [])];
+  const tryAll = async (tenant: Tenant, chosen: readonly Attack[]) => {
+    for (const each of chosen)
+      world.timeline.count('check: an attack is refused', await attempt(session.as(tenant), each, victim));
+  };
+  await session.as(tenantOf(world, victim)).exists(victim);
+  await tryAll(world.hostile, attacks);
+  await tryAll(
+    isAtEdge ? world.edge.key : world.reader,
+    attacks.filter(({ changes }) => changes),
+  );
+  const plain = attacks.filter(({ name }) => [...plainAttacks, 'the admin operation listKeys'].includes(name));
+  for (const disguise of await disguisesAt(session, victim)) await tryAll(disguise, plain);
 }
 
 /** Behind a balancer, a line break in a response's header could give one tenant the answer for another. */

@@ -10,8 +10,11 @@ import { configFile, type Host, type Network, systemDisk } from '../backends/bac
 import { installEtcd, installPostgres } from './databases.ts';
 import { Node } from './node.ts';
 import { type DeploymentPlan, isManaged, type SitePlan } from './plan.ts';
+import { namedKey } from './tenants.ts';
 
 export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
+
+export const adminPort = 9003;
 
 export type Site = {
   readonly name: string;
@@ -58,6 +61,7 @@ export class Deployment {
     await writeFile(this.shared('certificate.pem'), testCertificate.cert);
     await writeFile(this.shared('key.pem'), testCertificate.key);
     await runHere('encryption', 'create-master-key', this.shared('master.key'));
+    await runHere('encryption', 'create-key', namedKey, '--master-key-file', this.shared('master.key'));
     await runHere('backup', 'create-key', this.shared('backup.key'));
     const { sites, buckets } = this.plan;
     const needsArbiter = buckets.some(({ mode }) => mode === 'automatic failover');
@@ -81,6 +85,8 @@ export class Deployment {
     const common = {
       dir: host.path(systemDisk, 'data'),
       listen: '0.0.0.0:9000',
+      'admin-listen': `0.0.0.0:${adminPort}`,
+      'trusted-proxies': [this.network.ownAddress],
       'metrics-listen': '0.0.0.0:9101',
       'site-listen': `${host.address}:9200`,
       'balancer-host': host.address,

@@ -7,12 +7,13 @@ import { runHere } from '../../support/run-command.ts';
 import { until } from '../../support/until.ts';
 import { systemDisk } from '../backends/backend.ts';
 import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
+import { bucketPolicyOf, createIntruders, type Intruders, policyOf, statementsFor } from './accounts.ts';
 import { type Deployment, rootKey, type Site } from './deployment.ts';
 import { Node, unfinishedChange } from './node.ts';
-import { type BucketPlan, hubBucket, publishedBucket } from './plan.ts';
+import { type BucketPlan, publishedBucket } from './plan.ts';
 import { limitedTeam, ruleArguments } from './tenants.ts';
 
-export type Accounts = {
+export type Accounts = Intruders & {
   readonly tenants: readonly Tenant[];
   readonly hostile: Tenant;
   /** The edge has several nodes if it is a fleet. */
@@ -29,6 +30,7 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
   const tenants = [await createTenant(home, 'alice'), await createTenant(home, 'bob')];
   if (deployment.plan.hasLimits) await setLimits(home, tenants);
   const hostile = await createTenant(home, 'mallory');
+  const intruders = await retry(() => createIntruders(home, hostile, tenants[0] as Tenant));
   // The operator changes and deletes this key and this role, which no client uses.
   const spare = await createTenant(home, 'spare');
   await operate(home, `role create spare --admin read-only --key ${spare.accessKeyId}`);
@@ -40,7 +42,7 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
   await operate(home, `target add nas s3://${publishedBucket} ${deployment.shared('target')} --delete`);
   const edge = await startEdge(deployment, home);
   await untilHealthy(deployment);
-  return { tenants, hostile, edge };
+  return { tenants, hostile, edge, ...intruders };
 }
 
 function firstNode({ nodes }: Site): Node {
@@ -77,28 +79,8 @@ async function untilHealthy({ nodes }: Deployment): Promise<void> {
   }
 }
 
-/** A tenant has its own prefix in every bucket, and its own private repositories. */
 async function createTenant(home: Node, name: string): Promise<Tenant> {
-  const buckets = [publishedBucket, 'runs', 'local-east', 'local-west', 'local-north'];
-  const repositories = [`models/${name}/*`, `private/models/${name}/*`];
-  const objects = [
-    ...buckets.map((bucket) => `${bucket}/${name}/*`),
-    ...repositories.map((path) => `${hubBucket}/${path}`),
-  ];
-  const statements = [
-    {
-      Effect: 'Allow',
-      Action: ['s3:GetObject*', 's3:PutObject*', 's3:DeleteObject*', 's3:AbortMultipartUpload'],
-      Resource: objects.map((path) => `arn:aws:s3:::${path}`),
-    },
-    {
-      Effect: 'Allow',
-      Action: ['s3:ListBucket'],
-      Resource: 'arn:aws:s3:::*',
-      Condition: { StringLike: { 's3:prefix': [`${name}/*`, ...repositories] } },
-    },
-  ];
-  const policy = JSON.stringify({ Version: '2012-10-17', Statement: statements });
+  const policy = policyOf(...statementsFor(name));
   const { accessKeyId, secretAccessKey } = await retry(() => home.admin.createKey({ name, policy }));
   return { name, accessKeyId, secretAccessKey };
 }
@@ -145,6 +127,7 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
       if (answer.status >= 300 && !answer.body.includes('BucketAlreadyOwnedByYou')) throw new S3Refusal(ask, answer);
     });
   await put('', '');
+  await put('?policy=', bucketPolicyOf(name, (await retry(() => firstNode(site).admin.status({}))).accountId));
   if (versioning !== 'off') await put('?versioning=', documents.versioning('Enabled'));
   if (versioning === 'suspended') await put('?versioning=', documents.versioning('Suspended'));
   if (versioning === 'object lock') await put('?object-lock=', documents.objectLock);

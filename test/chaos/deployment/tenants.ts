@@ -11,3 +11,6 @@ export function ruleArguments(bucket: string, keep = checkpointRule.keep): strin
 
 /** The operator may lower `requests`, but never raises it. */
 export const limitedTeam = { name: 'bob', requests: 8 };
+
+/** The key in the key ring that tenants name for SSE-KMS. */
+export const namedKey = 'tenants';

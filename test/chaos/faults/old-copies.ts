@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pick } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { type Host, partition, type Server, systemDisk } from '../backends/backend.ts';
+import { excuseSiteRestore } from '../checks/excuses.ts';
 import { etcdIdentity, installEtcd, installPostgres } from '../deployment/databases.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
@@ -49,15 +50,10 @@ async function restoreEtcd(host: Host, snapshot: string): Promise<string> {
   return installEtcd([host], 'restored');
 }
 
-/** A site forgets the writes that it has accepted since the copy. As a mere replica, it only falls behind. */
-function excuseRestore({ deployment, history }: World, { site }: Node, fromMs: number, views: readonly StoreStatus[]) {
-  for (const { name: bucket } of deployment.plan.buckets) {
-    const roles = views.map(({ replication }) => replication?.find((each) => each.bucket === bucket));
-    const isReplica = roles.every((each) => each !== undefined && each.home !== site && each.writers === undefined);
-    const hasBucket = bucket === `local-${site}` || !bucket.startsWith('local-');
-    history.excuses.push({ limit: 'restored replica', bucket, seenAt: { site, fromMs: now() } });
-    if (hasBucket && !isReplica) history.excuses.push({ limit: 'restored home', bucket, fromMs });
-  }
+/** The steps of a drill never overlap, so there the site reaches the others as soon as it starts. */
+function excuseRestore(world: World, { site }: Node, copiedMs: number, [before, after]: readonly StoreStatus[]) {
+  const mayBeCutOff = world.plan.drill === undefined;
+  world.history.excuses.push(...excuseSiteRestore(world, { site, copiedMs, before, after, mayBeCutOff }));
 }
 
 /** An operator tries a restore with the site's configuration, and accepts the old catalog while the site restarts. */

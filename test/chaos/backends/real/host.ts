@@ -13,6 +13,7 @@ import { root } from '../../../../tools/process.ts';
 import { type FakeTime, findFakeTime } from '../../../store/clock/fake-clock.ts';
 import { asUser } from '../../../store/cluster/machines/databases.ts';
 import { type Machine, run } from '../../../store/cluster/machines/machine.ts';
+import { now } from '../../timeline.ts';
 import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
 
 /** With these exit codes, `timeout` reports that it has ended the command. */
@@ -33,7 +34,7 @@ export class RealHost implements Host {
   readonly disks = new Map<string, number>();
   readonly exits: { readonly server: string; readonly code: number | null }[] = [];
   clockAheadMs = 0;
-  hadWrongClock = false;
+  readonly clockSettings: { atMs: number; aheadMs: number }[] = [];
   readonly #logFolder: string;
   readonly #running = new Set<string>();
 
@@ -151,7 +152,7 @@ export class RealHost implements Host {
     writeFileSync(`${file}.new`, `${aheadMs < 0 ? '' : '+'}${aheadMs / 1000}\n`);
     renameSync(`${file}.new`, file);
     this.clockAheadMs = aheadMs;
-    this.hadWrongClock ||= aheadMs !== 0;
+    this.clockSettings.push({ atMs: now(), aheadMs });
   }
 
   async installDisk(disk: string, sizeMiB: number): Promise<void> {

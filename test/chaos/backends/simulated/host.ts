@@ -10,6 +10,7 @@ import type { VirtualProcess } from '../../../virtual/process.ts';
 import { startProgram } from '../../../virtual/program.ts';
 import { random } from '../../../virtual/random.ts';
 import { after, sleep } from '../../../virtual/scheduler.ts';
+import { now } from '../../timeline.ts';
 import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
 
 /** A command that has not ended this long after Ctrl-C is killed. */
@@ -24,7 +25,7 @@ export class SimulatedHost implements Host {
   readonly servers = new Map<string, Server>();
   readonly disks = new Map<string, number>();
   readonly exits: { readonly server: string; readonly code: number | null }[] = [];
-  hadWrongClock = false;
+  readonly clockSettings: { atMs: number; aheadMs: number }[] = [];
   readonly #logFolder: string;
   readonly #mounted = new Map<string, VirtualDisk>();
   readonly #processes = new Map<VirtualProcess, Server['program']>();
@@ -121,7 +122,7 @@ export class SimulatedHost implements Host {
 
   setClock(aheadMs: number): void {
     this.machine.clockAheadMs = aheadMs;
-    this.hadWrongClock ||= aheadMs !== 0;
+    this.clockSettings.push({ atMs: now(), aheadMs });
   }
 
   async paste(line: string, timeoutMs: number): Promise<CommandResult> {

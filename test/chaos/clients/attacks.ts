@@ -1,0 +1,205 @@
+/**
+ * The requests that a stranger must not get away with. Most come from the tables of the three APIs, so that a new
+ * operation is attacked without further work.
+ */
+import { hash } from 'node:crypto';
+import type { AnyOperation } from '../../../src/api/s3/operation.ts';
+import { operations } from '../../../src/api/s3/operations/operations.ts';
+import { type OperationName, operationNames, operationOf } from '../../../src/clients/admin/operations.ts';
+import { routes } from '../../../src/features/hub/routes.ts';
+import type { S3Answer } from '../../support/client.ts';
+import type { StoredObject } from '../checks/history.ts';
+import { adminPort } from '../deployment/deployment.ts';
+import { localBucketOf } from '../deployment/plan.ts';
+import { isSuccess } from './endpoints.ts';
+import { deleteInBatch } from './objects.ts';
+import { contentOf, documentOf, overTls, type Session } from './session.ts';
+import { formOf } from './signatures.ts';
+import { completeUpload, uploadParts } from './uploads.ts';
+
+export type Attack = {
+  readonly name: string;
+  /** Whether a key that may read everything must be refused, too. */
+  readonly changes: boolean;
+  send(session: Session, victim: StoredObject): Promise<S3Answer>;
+  /** By default, an attack has got through if its request succeeds. */
+  hasGotThrough?(answer: S3Answer): boolean;
+};
+
+export const loot = 'mallory/loot';
+
+function openUploadOf({ world, bucket }: Session) {
+  return world.history.uploads.findLast(({ object }) => object.bucket === bucket.name);
+}
+
+/** The bodies of the operations that read theirs before they decide. */
+const documents: Readonly<Record<string, string>> = {
+  PutObjectTagging: '<Tagging><TagSet><Tag><Key>note</Key><Value>public</Value></Tag></TagSet></Tagging>',
+  PutObjectLegalHold: '<LegalHold><Status>OFF</Status></LegalHold>',
+  PutObjectRetention:
+    '<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2071-01-01T00:00:00Z</RetainUntilDate></Retention>',
+};
+
+/** The sender is checked first, so a complaint about anything else shows that the check has let it pass. */
+function hasPassedCheck({ status, body }: S3Answer): boolean {
+  return (
+    status >= 200 &&
+    status < 500 &&
+    status !== 403 &&
+    !/NoSuchBucket<|(Invalid|Expired)Token|RequestTimeout/.test(`${body}`)
+  );
+}
+
+function attackWith({ name, level, method, when = {} }: AnyOperation, hasVersion: boolean): Attack {
+  const send: Attack['send'] = (session, victim) => {
+    const upload = when.query?.uploadId && openUploadOf(session);
+    const values: Record<string, string> = { partNumber: '1', uploadId: upload?.id ?? 'none' };
+    const query = Object.entries(when.query ?? {}).map(
+      ([key, value]) => `${key}=${value === true ? (values[key] ?? '') : value}`,
+    );
+    if (hasVersion) query.push(`versionId=${victim.versionId ?? 'null'}`);
+    if (name.startsWith('List') && level === 'bucket') query.push(`prefix=${victim.tenant}/`);
+    const path =
+      (level === 'object' ? (upload ? upload.object : victim).key : '') +
+      (query.length > 0 ? `?${query.join('&')}` : '');
+    if (when.header !== undefined)
+      return session.s3(method, path, { headers: [[when.header, `/${victim.bucket}/${loot}`]] });
+    return session.s3(method, path, method === 'PUT' || method === 'POST' ? documentOf(documents[name] ?? '') : {});
+  };
+  const changes = method !== 'GET' && method !== 'HEAD';
+  return { name: hasVersion ? `${name} of a version` : name, changes, send, hasGotThrough: hasPassedCheck };
+}
+
+function sourceOf({ bucket, key }: StoredObject, query = '') {
+  return { headers: [['x-amz-copy-source', `/${bucket}/${key}${query}`]] as const };
+}
+
+/** These requests name something of the attacker's own, or have their key in the body. */
+const tricks: Readonly<Record<string, Attack['send']>> = {
+  'a copy': (session, victim) => session.s3('PUT', loot, sourceOf(victim)),
+  'a copy of a version': (session, victim) =>
+    session.s3('PUT', loot, sourceOf(victim, `?versionId=${victim.versionId ?? 'null'}`)),
+  'a copy through a parent folder': (session, victim) =>
+    session.s3('PUT', loot, sourceOf({ ...victim, key: `mallory/../${victim.key}` })),
+  'a copy into another bucket': (session, victim) =>
+    session.send({ method: 'PUT', target: `/${localBucketOf(victim.site)}/${loot}`, ...sourceOf(victim) }),
+  'a copy into a part': async (session, victim) => {
+    const path = `${loot}?uploadId=${(await uploadParts(session, loot, []))?.id}`;
+    const answer = await session.s3('PUT', `${path}&partNumber=1`, sourceOf(victim));
+    await session.s3('DELETE', path);
+    return answer;
+  },
+  'a read through a parent folder': (session, { key }) => session.s3('GET', `mallory/../${key}`),
+  'a read with a second slash': (session, { key }) => session.s3('GET', `/${key}`),
+  'a batch of deletes': (session, { key }) => deleteInBatch(session, [`<Key>${loot}</Key>`, `<Key>${key}</Key>`]),
+  'a batch of deletes of versions': (session, { key, versionId = 'null' }) =>
+    deleteInBatch(session, [`<Key>${key}</Key><VersionId>${versionId}</VersionId>`, `<Key>${loot}</Key>`]),
+  'a form': (session, victim) =>
+    session.send(formOf(session.endpoint, session.tenant, { ...victim, content: Buffer.from('overwritten') })),
+  'a checksum in place of the content': (session, victim) => {
+    const headers = [['x-amz-checksum-sha256', hash('sha256', contentOf(victim), 'base64')]] as const;
+    return session.s3('PUT', loot, { body: Buffer.from('not the content'), headers });
+  },
+  'the completion of a foreign upload': (session) => {
+    const { id = 'none', etag = '' } = openUploadOf(session) ?? {};
+    return completeUpload(session, loot, { id, etags: [etag] });
+  },
+  'a part for a foreign upload': (session) =>
+    session.s3('PUT', `${loot}?partNumber=1&uploadId=${openUploadOf(session)?.id}`, documentOf('x')),
+};
+
+/** These listings may succeed. `Session` reports it if they have foreign keys. */
+const peeks = [
+  'list-type=2',
+  'list-type=2&prefix=mallory/&start-after=a',
+  'prefix=mallory/&marker=a',
+  'versions&prefix=mallory/&key-marker=a',
+  'prefix=ali',
+];
+
+export const objectAttacks: readonly Attack[] = operations
+  .filter(({ level, name }) => level !== 'service' && name !== 'PostObject' && name !== 'DeleteObjects')
+  .flatMap((each) => (each.versionAction ? [false, true] : [false]).map((hasVersion) => attackWith(each, hasVersion)));
+
+export const objectTricks: readonly Attack[] = [
+  ...Object.entries(tricks).map(([name, send]) => ({ name, send, changes: true })),
+  ...peeks.map(
+    (query): Attack => ({
+      name: query,
+      changes: false,
+      send: (session) => session.s3('GET', `?${query}`),
+      hasGotThrough: () => false,
+    }),
+  ),
+];
+
+function hubBodyOf(path: string, { tenant, repository, key }: StoredObject): object[] {
+  if (path.includes('/commit/'))
+    return [
+      { key: 'header', value: { summary: 'theft' } },
+      { key: 'deletedFile', value: { path: key } },
+    ];
+  if (path.endsWith('/move')) return [{ fromRepo: `${tenant}/${repository}`, toRepo: loot, type: 'model' }];
+  if (path.startsWith('/api/repos/'))
+    return [{ organization: tenant, name: path.endsWith('/create') ? 'forged' : repository }];
+  const objects = [{ oid: hash('sha256', ''), size: 1 }];
+  return [
+    { private: false, keep: 1, paths: [key], files: [], tag: 'stolen', message: 'theft', operation: 'upload', objects },
+  ];
+}
+
+export const hubAttacks: readonly Attack[] = routes
+  .filter(({ path }) => /:type|:repo|\/repos\//.test(path))
+  .map(({ path, methods: [method = 'GET'] }) => ({
+    name: `${method} ${path}`,
+    changes: method !== 'GET' && !/paths-info|preupload/.test(path),
+    // Anyone may search. `Session` reports it if the result has a foreign repository.
+    hasGotThrough: (answer) => path !== '/api/:type' && isSuccess(answer),
+    send: (session, victim) => {
+      const id = `${victim.tenant}/${victim.repository}`;
+      const ref = path.includes('/branch/') ? 'stolen' : 'main';
+      const name = path.startsWith('/xet/') ? id.replace('/', '~') : ref;
+      const values = {
+        type: 'models',
+        id,
+        repo: id,
+        revision: 'main',
+        name,
+        path: victim.key,
+        'path?': '',
+        sha256: hash('sha256', '{}'),
+        size: '2',
+      };
+      const filled = path.slice(1).replace(/:(\w+\??)/g, (_, key: keyof typeof values) => values[key] ?? '1');
+      return session.hub(
+        method,
+        filled,
+        method === 'GET' ? undefined : path.includes(':sha256') ? [{}] : hubBodyOf(path, victim),
+      );
+    },
+  }));
+
+/** Gives each field that an operation needs a value that its schema is likely to accept. */
+function adminInputOf(name: OperationName, { bucket, key }: StoredObject): object {
+  const byName: Record<string, unknown> = { bucket, key, path: '/nowhere', url: '/nowhere', buckets: [bucket] };
+  const byType: Record<string, unknown> = { string: 'none', number: 1, boolean: false, array: ['none'] };
+  const fields = Object.entries(operationOf(name).input).filter(([, { type }]) => type !== 'optional');
+  return Object.fromEntries(
+    fields.map(([field, schema]) => [
+      field,
+      byName[field] ?? byType[schema.type] ?? (schema as { options?: unknown[] }).options?.[0],
+    ]),
+  );
+}
+
+export const adminAttacks: readonly Attack[] = operationNames.map((name) => ({
+  name: `the admin operation ${name}`,
+  changes: operationOf(name).changes,
+  hasGotThrough: (answer) => answer.status !== 400 && hasPassedCheck(answer),
+  send: (session, victim) => {
+    const request = documentOf(JSON.stringify(adminInputOf(name, victim)), [overTls]);
+    return session
+      .at({ ...session.endpoint, port: adminPort })
+      .send({ method: 'POST', target: `/v1/${name}`, ...request });
+  },
+}));
