@@ -183,12 +183,15 @@ export class S3Client {
     for (const [name, value] of isUnsigned ? [...length, ...headers] : signed.headers) asking.setHeader(name, value);
     if (token !== undefined && !isUnsigned) asking.setHeader('authorization', `Bearer ${token}`);
     asking.on('error', () => undefined); // an error rejects the promise below; later errors show as an incomplete body
+    // The answer or an error can come before the last byte is sent.
+    const responding = once(asking, 'response');
+    responding.catch(() => undefined);
     if (body !== undefined && lastByteAfter !== undefined) {
       asking.write(body.subarray(0, -1));
       await lastByteAfter;
       asking.end(body.subarray(-1));
     } else asking.end(body);
-    const [response] = (await once(asking, 'response')) as [IncomingMessage];
+    const [response] = (await responding) as [IncomingMessage];
     const { statusCode: status = 0, headers: received } = response;
     return { status, etag: received.etag ?? '', headers: received, body: Buffer.concat(await response.toArray()) };
   }

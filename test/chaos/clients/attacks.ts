@@ -158,7 +158,7 @@ export const hubAttacks: readonly Attack[] = routes
     send: (session, victim) => {
       const id = `${victim.tenant}/${victim.repository}`;
       const ref = path.includes('/branch/') ? 'stolen' : 'main';
-      const name = path.startsWith('/xet/') ? id.replace('/', '~') : ref;
+      const name = path.startsWith('/xet/') ? id.replace('/', '--') : ref;
       const values = {
         type: 'models',
         id,

@@ -9,6 +9,7 @@ import { compareAndSet, lock, withRival } from './exclusion.ts';
 import { attack } from './hostile.ts';
 import { commit, deleteAndPrune } from './hub.ts';
 import { list, listFolders } from './listings.ts';
+import { readAtMirror } from './mirror.ts';
 import {
   type Action,
   copy,
@@ -78,6 +79,7 @@ export const actions: Readonly<Record<string, Kind>> = {
   lock: { act: withRival(lock), fits: isPlain, cards: 2, competes: true },
   'Hub commit': { act: withRival(commit), fits: isHub },
   'Hub delete': { act: deleteAndPrune, fits: isHub },
+  'read at the mirror': { act: readAtMirror, fits: ({ isMirrored = false }) => isMirrored, cards: 2 },
   'read at the edge': { act: readAtEdge, fits: isPublished, cards: 3 },
   'write at the edge': { act: writeAtEdge, fits: isPublished },
   revocation: { act: revoke, fits: isPublished },

@@ -1,6 +1,7 @@
 /** Installs and starts the machines of a plan. setup.ts then connects the sites and creates the buckets. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { runHere } from '../../support/run-command.ts';
 import { SlowLink } from '../../support/slow-link.ts';
@@ -9,7 +10,7 @@ import { until } from '../../support/until.ts';
 import { configFile, type Host, type Network, systemDisk } from '../backends/backend.ts';
 import { installEtcd, installPostgres } from './databases.ts';
 import { Node } from './node.ts';
-import { type DeploymentPlan, isManaged, type SitePlan } from './plan.ts';
+import { type DeploymentPlan, hubBucket, isManaged, mirrorBucket, type SitePlan } from './plan.ts';
 import { namedKey } from './tenants.ts';
 
 export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
@@ -121,6 +122,7 @@ export class Deployment {
       arbiter,
       replicas: 3,
       differences: this.plan.differences,
+      ...(this.plan.buckets.some(({ isMirrored }) => isMirrored) && (await this.#mirrorOptions(hosts[0] as Host))),
       threads: this.plan.threads,
       'block-bytes': '1MiB',
       'master-key-file': this.shared('master.key'),
@@ -144,6 +146,16 @@ export class Deployment {
     }
     if (isManaged(plan)) await foundSite(nodes);
     return { name, plan, nodes, database, options };
+  }
+
+  async #mirrorOptions(upstream: Host): Promise<object> {
+    await writeFile(this.shared('hub-token'), makeToken(rootKey, rootKey.secretAccessKey, hubBucket));
+    return {
+      'hub-upstream': `http://${upstream.address}:9000/_hf/${hubBucket}`,
+      'hub-token-file': this.shared('hub-token'),
+      'hub-bucket': mirrorBucket,
+      'hub-refresh': '1s',
+    };
   }
 
   async #installDatabase({ name, catalog }: SitePlan, hosts: readonly Host[]) {

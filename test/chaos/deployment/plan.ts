@@ -24,6 +24,8 @@ export type BucketPlan = {
   readonly versioning: 'off' | 'enabled' | 'suspended' | 'object lock';
   readonly isEncrypted: boolean;
   readonly hasLifecycle: boolean;
+  /** Only for the Hub: whether another bucket of each site mirrors it. */
+  readonly isMirrored?: boolean;
 };
 
 export type FleetPlan = { readonly members: number; readonly budgetMiB: number; readonly encryptsBlocks: boolean };
@@ -53,6 +55,7 @@ const siteNames = ['east', 'west', 'north'];
 /** The edge and the target copy this bucket from the first site. */
 export const publishedBucket = 'models';
 export const hubBucket = 'hub';
+export const mirrorBucket = 'mirror';
 
 /** The bucket that only this site has, so that its requests depend on no other site. */
 export function localBucketOf(site: string): string {
