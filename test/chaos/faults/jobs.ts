@@ -94,7 +94,9 @@ async function makeGarbage(world: World, node: Node): Promise<void> {
 export async function untilCollected(world: World, { nodes }: Site): Promise<number | undefined> {
   const logs = nodes.map(followLog);
   for (const node of nodes.filter(({ host }) => isRunning(host))) void makeGarbage(world, node);
-  for (const endMs = now() + 35_000; now() < endMs; await sleep(25)) {
+  // In a group, a change keeps its blocks until the writer of the logs has stored its cursor, which can take a minute.
+  const withinMs = world.deployment.sites.length > 1 ? 95_000 : 35_000;
+  for (const endMs = now() + withinMs; now() < endMs; await sleep(25)) {
     const tookMs = /Garbage was collected.*"tookMs":(\d+)/.exec(logs.map((read) => read()).join())?.[1];
     if (tookMs !== undefined) return Number(tookMs);
   }
