@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { findText, type S3Answer } from '../../support/client.ts';
 import { sessionAt } from '../checks/reader.ts';
 import { askSite, type Site } from '../deployment/deployment.ts';
 import { followLog } from '../deployment/logs.ts';
@@ -83,11 +84,13 @@ function hasReplicated({ name }: Site, { replication = [] }: StoreStatus): boole
   return !isFailoverDue && linksOf(replication).every(({ state }) => state !== 'catching-up' && state !== 'scanning');
 }
 
-/** Writes and deletes an object that no check knows of. */
+/** Aborts an upload that no check knows of. A deleted object would keep its blocks in a bucket with versions. */
 async function makeGarbage(world: World, node: Node): Promise<void> {
   const session = sessionAt(world, node, localBucketOf(node.site));
-  await session.s3('PUT', 'garbage', { body: Buffer.alloc(40_000, String(now())) });
-  await session.s3('DELETE', 'garbage');
+  const upload = findText((await session.s3('POST', 'garbage?uploads=')).body.toString(), 'UploadId');
+  if (upload === undefined) return;
+  await session.s3('PUT', `garbage?partNumber=1&uploadId=${upload}`, { body: Buffer.alloc(40_000, String(now())) });
+  await session.s3('DELETE', `garbage?uploadId=${upload}`);
 }
 
 /** Waits until a pass has deleted blocks. Returns how long that pass took, or undefined if there was none. */
