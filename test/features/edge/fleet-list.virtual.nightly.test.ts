@@ -1,4 +1,4 @@
-/** The site's side of a fleet, over real connections. */
+/** The site's side of a fleet, through the protocol of sites. */
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';

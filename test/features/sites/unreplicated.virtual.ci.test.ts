@@ -1,4 +1,4 @@
-/** `copyset unreplicated` with real servers. test/simulation/sites/unreplicated.virtual.ci.test.ts covers its rules. */
+/** `copyset unreplicated` with whole servers. test/simulation/sites/unreplicated.ci.test.ts covers its rules. */
 import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';

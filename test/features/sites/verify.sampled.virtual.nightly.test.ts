@@ -3,7 +3,7 @@
  * written directly into both catalogs.
  */
 import { randomBytes } from 'node:crypto';
-import { glob, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
@@ -101,7 +101,8 @@ async function plant(kv: Kv, site: TestSite): Promise<void> {
 
 /** Flips a bit in every copy of the block. */
 async function damage({ directory }: TestSite, content: Buffer): Promise<void> {
-  for await (const file of glob('**/*.seg', { cwd: directory })) {
+  for (const file of await readdir(directory, { recursive: true })) {
+    if (!file.endsWith('.seg')) continue;
     const bytes = await readFile(join(directory, file));
     const at = bytes.indexOf(content);
     if (at >= 0) await writeFile(join(directory, file), bytes.fill((content[0] as number) ^ 1, at, at + 1));

@@ -45,7 +45,7 @@ function limitArrival(server: http.Server, socket: Socket, parsers: Parsers): vo
     const isSameRequest = parser !== undefined && since.isArriving && since.bytesWritten === socket.bytesWritten;
     if (!isSameRequest) since = { atMs: nowMs(), bytesWritten: socket.bytesWritten, isArriving: parser !== undefined };
     const limitMs = parser?.incoming?.complete === false ? server.requestTimeout : server.headersTimeout;
-    if (limitMs === 0 || nowMs() - since.atMs < limitMs) return;
+    if (limitMs === 0 || Math.round(nowMs() - since.atMs) < limitMs) return;
     timer.cancel();
     socket.emit('error', Object.assign(new Error('Request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
   };
