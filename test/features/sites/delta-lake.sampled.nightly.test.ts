@@ -19,6 +19,7 @@ import {
   clientOf,
   machinesOf,
   type Site,
+  type SiteNetwork,
   startSite,
   untilInSync,
   watchingLogs,
@@ -41,7 +42,7 @@ const writersPerSite = sized({ sample: 1, full: 2 });
 
 type Lake = {
   readonly tool: PythonTool;
-  readonly network: Network;
+  readonly network: SiteNetwork;
   readonly sites: readonly [Site, Site];
   readonly random: Random;
 };

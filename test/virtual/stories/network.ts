@@ -54,9 +54,9 @@ export class StoryMachine {
   }
 }
 
-type Machines = readonly StoryMachine[];
+type Machines = readonly { readonly name: string }[];
 
-const unwrap = (machines: Machines) => machines.map(({ virtual }) => virtual);
+const unwrap = (machines: Machines) => machines.map(({ name }) => findMachine(name) as VirtualMachine);
 
 /** The test reaches every machine whatever is cut. `await using` ends all programs and deletes their files. */
 export class VirtualNetwork {
