@@ -18,6 +18,7 @@ import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { sessionAt } from './checks/reader.ts';
 import { recover } from './checks/recovery.ts';
+import { checkRedundancy } from './checks/redundancy.ts';
 import { endExcuses, watchSplits } from './checks/splits.ts';
 import { watchStatus } from './checks/watch.ts';
 import { saveCheckpoints } from './clients/checkpoints.ts';
@@ -83,6 +84,7 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     timeline.say('No node reports a problem.');
     endExcuses(history.excuses);
     await checkJobs(world);
+    await checkRedundancy(world);
     await audit(world, seededRandom(plan.seed + history.objects.length));
   }
   await checkLogs(world);

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
 import { adviseDuringOutage, recover } from './checks/recovery.ts';
+import { checkRedundancy } from './checks/redundancy.ts';
 import { checkSurvival } from './checks/survival.ts';
 import { startBurst } from './clients/bursts.ts';
 import { isRunning, untilNoticed } from './faults/fault.ts';
@@ -49,7 +50,7 @@ async function takeDrillStep(world: World, step: Step, random: Random): Promise<
   const isEffective = hasTakenEffect(step, before, timeline.counts);
   timeline.count('step of a drill', isEffective);
   if (!isEffective) return timeline.report('test', `Step ${step.number} has had no effect: ${describeStep(step)}.`);
-  await recover(world, step);
+  if ((await recover(world, step)) && step.kind === 'fault') await checkRedundancy(world, 30);
 }
 
 /** A fault that has several stages counts each of them under a name of its own, and all of them must take effect. */

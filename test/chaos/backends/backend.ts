@@ -15,6 +15,13 @@ export type Server = {
 
 export type CommandResult = { readonly code: number | 'interrupted'; readonly out: string; readonly err: string };
 
+/** What is wrong with a disk. `errorRates` has the share of the calls of each kind that fail. */
+export type Ailment = {
+  readonly isHung?: boolean;
+  readonly delayMs?: number;
+  readonly errorRates?: { readonly read?: number; readonly write?: number; readonly sync?: number };
+};
+
 /** A machine with disks, a clock, and servers that start when it boots. A new one is down, and has no disk. */
 export interface Host {
   readonly name: string;
@@ -60,6 +67,8 @@ export interface Host {
   fillDisk(disk: string): Promise<void>;
   /** Gives back what `fillDisk` has taken, if anything. */
   freeDisk(disk: string): Promise<void>;
+  /** Returns the cure, which returns the number of calls that were disturbed. Only simulated machines can do that. */
+  afflictDisk(disk: string, ailment: Ailment): () => number;
   /** Makes the changes durable that the test has made through `outerPath`. */
   syncDisk(disk: string): Promise<void>;
   /** Copies the files of all disks into a new folder, as they are at one moment. */
@@ -85,6 +94,8 @@ export interface Network {
   readonly ownAddress: string;
 
   add(name: string): Promise<Host>;
+  /** Loses what was not synced in a shared folder. Only the simulation can do that. */
+  cutPowerOfFolder?(folder: string): void;
   /** Packets in the other direction still arrive, so a request can take effect although its answer is lost. */
   dropPackets(from: readonly Host[], to: readonly Host[]): Promise<void>;
   /** Like a wrong firewall rule: connections that `from` opens or has opened hang, and those that `to` opens work. */

@@ -142,7 +142,8 @@ export class Deployment {
     for (const [at, host] of hosts.entries()) {
       const volumes: string[] = [];
       for (const sizeMiB of plan.nodes[at] ?? []) volumes.push(await addDisk(host, sizeMiB));
-      nodes.push(await this.installNode(host, name, { volumes, ...options }));
+      const [zone, rack] = plan.racks?.[at]?.split('/') ?? [];
+      nodes.push(await this.installNode(host, name, { volumes, zone, rack, ...options }));
     }
     if (isManaged(plan)) await foundSite(nodes);
     return { name, plan, nodes, database, options };
@@ -184,6 +185,12 @@ export async function addDisk(host: Host, sizeMiB = 600): Promise<string> {
   const disk = `disk${host.disks.size}`;
   await host.installDisk(disk, sizeMiB);
   return host.path(disk, 'copyset');
+}
+
+/** Names the zone or the rack in which the node really stands, whatever `status` believes. */
+export function domainOf({ plan, nodes }: Site, node: Node, level: 'zone' | 'rack'): string | undefined {
+  const rack = plan.racks?.[nodes.indexOf(node)];
+  return level === 'rack' ? rack : rack?.split('/')[0];
 }
 
 export function hostsOf({ nodes, database }: Site): Host[] {

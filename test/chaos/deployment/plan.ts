@@ -8,6 +8,8 @@ export type SitePlan = {
   readonly catalog: 'SQLite' | 'PostgreSQL' | 'etcd' | 'managed etcd';
   /** The sizes of each node's disks, in MiB. */
   readonly nodes: readonly (readonly number[])[];
+  /** The place of each node as `ZONE/RACK`, if the site names them. */
+  readonly racks?: readonly string[];
   readonly hasS3Volumes: boolean;
   readonly hasTls: boolean;
   readonly balancer: 'haproxy' | 'nginx' | undefined;
@@ -48,7 +50,15 @@ export type DeploymentPlan = {
 
 /** The number of nodes in each site. */
 const serverShapes = [[1], [1, 1], [1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1], [1, 1, 1]];
-const clusterShapes = [[3], [3], [3], [3], [3], [4], [3, 1], [3, 1], [3, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
+const clusterShapes = [[3], [3], [3], [4], [4], [5], [3, 1], [3, 1], [3, 1], [3, 1], [3, 1, 1], [3, 3, 1]];
+
+/** The first three nodes have the members of etcd, so some of these shapes have no rack or zone to spare. */
+const rackShapes = [
+  ['a/r1', 'a/r2', 'a/r3', 'a/r1', 'a/r2'],
+  ['a/r1', 'a/r1', 'a/r2', 'a/r3', 'a/r3'],
+  ['a/r1', 'a/r2', 'b/r1', 'b/r1', 'b/r2'],
+  ['a/r1', 'b/r1', 'c/r1', 'a/r2', 'a/r2'],
+];
 
 const siteNames = ['east', 'west', 'north'];
 
@@ -118,6 +128,7 @@ function planSite(random: Random, name: string, nodeCount: number, backend: Back
     name,
     catalog: isCluster ? sharedCatalog : 'SQLite',
     nodes: Array.from({ length: nodeCount }, planDisks),
+    ...(isCluster && !hasS3Volumes && chance(random, 0.6) && { racks: pick(random, rackShapes).slice(0, nodeCount) }),
     hasS3Volumes,
     hasTls: isReal && chance(random, 0.4),
     balancer: isReal ? pick(random, ['haproxy', 'nginx', undefined, undefined]) : undefined,
@@ -153,12 +164,12 @@ function planBucket(random: Random, name: string, sites: readonly string[]): Buc
 export function describeDeployment(plan: DeploymentPlan): string[] {
   const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits, threads } = plan;
   const list = (...parts: unknown[]) => parts.filter(Boolean).join(', ');
-  const describeSite = ({ name, nodes, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
+  const describeSite = ({ name, nodes, racks, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
     const volumes = hasS3Volumes
       ? 'volumes in S3'
       : `disks of ${nodes.map((disks) => disks.join('+')).join(' / ')} MiB`;
     const size = nodes.length === 1 ? 'one server' : `${nodes.length} nodes`;
-    return `Site ${name} has ${list(size, catalog, volumes, hasTls && 'TLS', balancer)}.`;
+    return `Site ${name} has ${list(size, racks && `the racks ${racks.join(' ')}`, catalog, volumes, hasTls && 'TLS', balancer)}.`;
   };
   const describeBucket = (bucket: BucketPlan) => {
     const settings = list(

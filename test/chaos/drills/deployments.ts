@@ -78,6 +78,9 @@ export const deployments = {
     ...deploy([east, west], { [publishedBucket]: { isEncrypted: false } }),
     differences: 'always',
   },
+  // Neither zone is spare here, and two racks have the same name.
+  'unequal racks': deploy([site('east', 4, 1, { racks: ['a/r1', 'a/r2', 'b/r1', 'b/r1'] })]),
+  'unequal zones': deploy([site('east', 4, 2, { racks: ['a/r1', 'b/r1', 'c/r1', 'a/r2'], ...codedWith('3+3') })]),
   'managed cluster': deploy([site('east', 3, 1, { catalog: 'managed etcd' })]),
 } satisfies Record<string, DeploymentPlan>;
 

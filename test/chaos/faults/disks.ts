@@ -3,7 +3,7 @@ import { pick, type Random, shuffled } from '../../../src/base/random.ts';
 import { type Host, systemDisk } from '../backends/backend.ts';
 import { askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
-import { chance, type DeploymentPlan } from '../deployment/plan.ts';
+import type { DeploymentPlan } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import { type Fault, isRunning, pickIfAny, untilNoticed } from './fault.ts';
 
@@ -33,29 +33,20 @@ export async function chooseExpendableDisks(world: World, node: Node, random: Ra
 }
 
 export const diskFaults: Record<string, Fault> = {
-  'full disk': {
-    fits: hasDisks,
-    begin: async (world, random) => {
-      const host = chooseNodeWithDisks(world, random)?.host;
-      if (host === undefined) return undefined;
-      const disk = pick(random, chance(random, 0.3) ? [...host.disks.keys()] : dataDisksOf(host));
-      await host.fillDisk(disk);
-      const end = () => host.freeDisk(disk).then(() => `The disk ${disk} of ${host.name} has space again.`);
-      return { text: `Another program fills the disk ${disk} of ${host.name}.`, end };
-    },
-  },
   'replaced disk': {
     fits: hasDisks,
-    begin: async (world, random) => {
+    drillsOn: ['coded server', 'cluster'],
+    variants: ['while it runs', 'during a reboot'],
+    affects: ['repair'],
+    remedies: 2,
+    begin: async (world, random, variant) => {
       const node = chooseNodeWithDisks(world, random);
       const disks = node === undefined ? [] : await chooseExpendableDisks(world, node, random);
       if (node === undefined || disks.length === 0) return undefined;
-      const isHotSwap = chance(random, 0.5);
-      if (!isHotSwap) await node.host.kill();
+      if (variant === 'during a reboot') await node.host.kill();
       for (const disk of disks) await node.host.installDisk(disk, pick(random, [300, 1500]));
       node.host.boot();
-      const when = isHotSwap ? 'while it runs' : 'during a reboot';
-      return { text: `${node.name} gets empty disks in place of ${disks.join(' and ')}, ${when}.` };
+      return { text: `${node.name} gets empty disks in place of ${disks.join(' and ')}, ${variant}.` };
     },
   },
 };

@@ -1,14 +1,24 @@
 /** All faults, by the names that the report uses. */
+import { damagedCopies } from './damage/copies.ts';
+import { damagedStores } from './damage/stores.ts';
 import { diskFaults } from './disks.ts';
+import { domainFaults } from './domains.ts';
 import type { Fault } from './fault.ts';
 import { fleetFaults } from './fleet.ts';
+import { fullDiskFaults } from './full-disks.ts';
 import { machineFaults } from './machines.ts';
 import { memberFaults } from './members.ts';
 import { oldCopyFaults } from './old-copies.ts';
+import { sickDiskFaults } from './sick-disks.ts';
 
 export const faults: Readonly<Record<string, Fault>> = {
   ...machineFaults,
   ...diskFaults,
+  ...fullDiskFaults,
+  ...sickDiskFaults,
+  ...damagedStores,
+  ...damagedCopies,
+  ...domainFaults,
   ...oldCopyFaults,
   ...memberFaults,
   ...fleetFaults,

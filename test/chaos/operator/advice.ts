@@ -1,7 +1,7 @@
 /** The operator follows the advice of `status`. */
 import { type Random, shuffled } from '../../../src/base/random.ts';
 import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
-import type { CommandResult } from '../backends/backend.ts';
+import { type CommandResult, systemDisk } from '../backends/backend.ts';
 import { addDisk, askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { pickIfAny } from '../faults/fault.ts';
@@ -44,7 +44,20 @@ export async function applyRemedy(world: World, asked: Node, issue: Issue, remed
   const line = newDisk.test(remedy.line) ? remedy.line.replace(newDisk, await addDisk(node.host)) : remedy.line;
   timeline.say(`${asked.name} reports ${issue.code}, and the operator follows its advice.`);
   timeline.log('commands', `${asked.name} says: ${issue.message}`);
+  if (/^copyset volume replace \S+$/.test(line) && /[Pp]ut in a new disk/.test(issue.message))
+    await putInDisk(node, line);
   const result = await runLine(world, node, line, 60_000);
   timeline.count(`advice: ${issue.code}, ${/^copyset ([a-z-]+( [a-z-]+(?= |$))?)/.exec(line)?.[1]}`, result.code === 0);
   return result;
+}
+
+/** Exchanges the disk of the volume that the line names, unless another volume is on it. */
+async function putInDisk(node: Node, line: string): Promise<void> {
+  const { host } = node;
+  const own = (await node.status())?.volumes.filter((volume) => (volume.node ?? node.name) === node.name) ?? [];
+  for (const [disk, sizeMiB] of host.disks) {
+    const [volume, ...others] = own.filter(({ path }) => path.startsWith(`${host.path(disk)}/`));
+    const isNamed = volume?.isLost && [volume.name, volume.id].some((name) => line.endsWith(` ${name}`));
+    if (isNamed && others.length === 0 && disk !== systemDisk) await host.installDisk(disk, sizeMiB);
+  }
 }

@@ -1,7 +1,7 @@
 /** Disks, their faults, and the tree in which they are mounted. All machines see the same tree. */
 import type { VirtualMachine } from '../machine.ts';
 import { random } from '../random.ts';
-import { after, current } from '../scheduler.ts';
+import { after, current, tester } from '../scheduler.ts';
 import { SystemError } from './errors.ts';
 import { addLinks, Directory, File, type Inode, inodesFrom } from './inodes.ts';
 
@@ -67,24 +67,24 @@ export class VirtualDisk {
    * Loses the data and the names that were not synced: all of them, or a random part. Often the names survive without
    * the data, as they do on ext4. The programs that use the disk must have been killed.
    */
-  losePower(): void {
+  losePower(top = this.root): void {
     const choose = (shares: readonly number[]) => shares[Math.floor(random() * shares.length)] ?? 0;
     const [ofNames, ofData] = [choose([0, 0, 0.5, 1]), choose([0, 0, 0.5, 0.95])];
-    for (const inode of inodesFrom(this.root)) {
+    for (const inode of inodesFrom(top)) {
       addLinks(inode, -inode.links);
       if (inode instanceof Directory) inode.losePower(ofNames);
     }
-    for (const inode of inodesFrom(this.root)) {
+    for (const inode of inodesFrom(top)) {
       if (inode instanceof Directory) inode.revert();
       else inode.losePower(ofData);
       addLinks(inode, 1);
     }
   }
 
-  /** Decides whether a call fails with EIO. */
+  /** Decides whether a call fails with EIO. The test itself can still look at a disk that has errors or hangs. */
   refuses(access: Access): boolean {
     const rate = this.#errorRates[access];
-    const isRefused = this.hasFailed || (rate !== undefined && random() < rate);
+    const isRefused = this.hasFailed || (rate !== undefined && current() !== tester && random() < rate);
     if (isRefused) this.disturbedCalls += 1;
     return isRefused;
   }
@@ -102,6 +102,7 @@ export class VirtualDisk {
   /** Runs an asynchronous call of the current process. A few calls take much longer, so that others overtake them. */
   schedule(usualMs: number, act: () => void): void {
     const owner = current();
+    if (owner === tester) return void after(usualMs, act);
     if (this.delayMs > 0 || this.isHung) this.disturbedCalls += 1;
     const attempt = () => {
       if (this.isHung) this.#hungCalls.push(() => after(usualMs * random(), attempt, owner));

@@ -197,6 +197,10 @@ export class RealHost implements Host {
     await this.#shell(`rm -f ${disk}/filler; sync -f ${disk}`);
   }
 
+  afflictDisk(): never {
+    throw new Error('A real disk cannot fail or delay single calls.');
+  }
+
   async syncDisk(disk: string): Promise<void> {
     await this.#shell(`sync -f ${disk}`);
   }

@@ -1,5 +1,6 @@
 /** Simulated machines on a simulated switch. */
 import { mkdirSync } from 'node:fs';
+import { directoryAt, diskAt } from '../../../virtual/files/disk.ts';
 import { addMachine, type VirtualMachine } from '../../../virtual/machine.ts';
 import { blockConnections, dropPackets, heal, limit } from '../../../virtual/network/links.ts';
 import { tester } from '../../../virtual/scheduler.ts';
@@ -17,6 +18,7 @@ export function simulatedNetwork(logFolder: string): Network {
     folder,
     ownAddress: tester.machine.address,
     add: async (name) => new SimulatedHost(addMachine(name), logFolder),
+    cutPowerOfFolder: (path) => diskAt(path).losePower(directoryAt(path)),
     dropPackets: async (from, to) => dropPackets(from.map(machineOf), to.map(machineOf)),
     blockConnections: async (from, to) => blockConnections(from.map(machineOf), to.map(machineOf)),
     heal: async () => heal(),
