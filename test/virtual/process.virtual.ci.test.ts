@@ -43,9 +43,9 @@ const fail = () => {
 };
 
 test.for([
-  ['a timer', () => void setTimeout(fail)],
-  ['a tick', () => process.nextTick(fail)],
-  ['a promise', () => void sleep(1).then(fail)],
+  ['a timer', (): void => void setTimeout(fail)],
+  ['a tick', (): void => process.nextTick(fail)],
+  ['a promise', (): void => void sleep(1).then(fail)],
 ] as const)('an uncaught error in %s ends only its process', async ([, start]) => {
   const log: string[] = [];
   const program = new VirtualProcess(machine, (text) => log.push(text));

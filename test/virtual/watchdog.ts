@@ -34,7 +34,8 @@ export function watchForStalls({ position, patienceMs, report }: Stalls): void {
     const [events = 0] = progress;
     const isSpinning = events - lastEvents > maxEventsInPeriod;
     waitedMs = position() === lastPosition ? waitedMs + periodMs : 0;
-    [lastPosition, lastEvents] = [position(), events];
+    lastPosition = position();
+    lastEvents = events;
     if (isSpinning) reportNextEvents(report);
     else if (waitedMs < patienceMs) after(periodMs, check, tester);
     else report(new Error(`The run hangs: it has got no further for ${patienceMs / 60_000} virtual minutes.`));

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
-import { findText, type S3Answer } from '../../support/client.ts';
+import { findText } from '../../support/client.ts';
 import { sessionAt } from '../checks/reader.ts';
 import { askSite, type Site } from '../deployment/deployment.ts';
 import { followLog } from '../deployment/logs.ts';
