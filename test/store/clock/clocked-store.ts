@@ -1,11 +1,12 @@
 /** A store whose clock can be set by a test, and clients with the same or a wrong clock. */
-import { join } from 'node:path';
+
+import { hourMs } from '../../../src/base/units.ts';
 import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
 import { S3Client } from '../../support/client.ts';
-import { type DevProcess, launchDev, whenReady } from '../../support/dev-process.ts';
+import { type DevProcess, startDev } from '../../support/dev-process.ts';
 import { RawConnection, type RawResponse } from '../../support/raw-http.ts';
 import { presign, sha256Hex, sign } from '../../support/s3-signer.ts';
-import { FakeClock, type FakeTime, hourMs } from './fake-clock.ts';
+import { WallClock } from './wall-clock.ts';
 
 /** A URL that is valid for 15 minutes, and the clock's offset when it was signed. */
 export type SignedUrl = { readonly url: string; readonly aheadHours: number };
@@ -15,30 +16,20 @@ export type UnfinishedPut = { finish(): Promise<RawResponse> };
 
 export class ClockedStore {
   readonly dev: DevProcess;
-  readonly clock: FakeClock;
+  readonly clock: WallClock;
 
-  private constructor(dev: DevProcess, clock: FakeClock) {
+  private constructor(dev: DevProcess, clock: WallClock) {
     this.dev = dev;
     this.clock = clock;
   }
 
-  static async start(fakeTime: FakeTime, folder: string): Promise<ClockedStore> {
-    return ClockedStore.#launch(folder, new FakeClock(fakeTime, join(folder, 'time')));
-  }
-
-  /** Starts the server again with the same clock. */
-  restart(folder: string): Promise<ClockedStore> {
-    return ClockedStore.#launch(folder, this.clock);
-  }
-
-  static async #launch(folder: string, clock: FakeClock): Promise<ClockedStore> {
-    const program = launchDev(join(folder, 'store'), ['--block-bytes', '1MiB'], { under: clock.under });
-    return new ClockedStore(await whenReady(program), clock);
+  static async start(folder: string, clock = new WallClock()): Promise<ClockedStore> {
+    return new ClockedStore(await startDev(folder, '--block-bytes', '1MiB'), clock);
   }
 
   /** A client whose clock differs from the store's by this many hours. */
   client(aheadHours = 0): S3Client {
-    return new S3Client({ ...this.dev.ready, wallMs: () => this.clock.wallMs() + aheadHours * hourMs });
+    return new S3Client({ ...this.dev.ready, wallMs: () => Date.now() + aheadHours * hourMs });
   }
 
   signUrl(target: string): SignedUrl {
@@ -69,7 +60,7 @@ export class ClockedStore {
 
   #unsigned(method: string, target: string) {
     const { host } = new URL(this.dev.ready.endpoint);
-    return { method, target, headers: [['host', host]] as const, amzDate: amzDate(this.clock.wallMs()) };
+    return { method, target, headers: [['host', host]] as const, amzDate: amzDate(Date.now()) };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,6 +1,7 @@
 /** Garbage collection must not delete the blocks of running writes, even if somebody sets the clock by hours. */
 import { expect, test } from 'vitest';
 import { type Clock, steadyClock, systemClock } from '../../../src/base/clock.ts';
+import { hourMs } from '../../../src/base/units.ts';
 import { Stamps } from '../../../src/store/catalog/stamps.ts';
 import { createObjectStore } from '../../../src/store/object/object-store.ts';
 import type { Body } from '../../../src/store/object/store.ts';
@@ -9,7 +10,6 @@ import { bytesOf } from '../../support/load/content.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { noHeaders } from '../../support/replicated-blocks.ts';
 import { SimTime } from '../../support/sim-clock.ts';
-import { hourMs } from './fake-clock.ts';
 
 const bodyBytes = 64 * 1024;
 const lastAtByte = 40 * 1024;

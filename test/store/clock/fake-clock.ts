@@ -3,11 +3,10 @@
  * (github.com/wolfcw/libfaketime); monotonic time does not change.
  */
 import { globSync, renameSync, writeFileSync } from 'node:fs';
+import { hourMs } from '../../../src/base/units.ts';
 import type { Missing } from '../../api/s3/stock-clients/support/presence.ts';
 
 export type FakeTime = { readonly library: string };
-
-export const hourMs = 3_600_000;
 
 export function findFakeTime(): FakeTime | Missing {
   const [library] = process.platform === 'linux' ? globSync('/usr/lib/*/faketime/libfaketimeMT.so.1') : [];
@@ -18,8 +17,6 @@ export class FakeClock {
   readonly #library: string;
   readonly #file: string;
   #aheadHours = 0;
-  /** When the clock was set, in monotonic time. */
-  readonly setAtMs: number[] = [];
 
   /** The processes read the offset of their clock from `file`. */
   constructor({ library }: FakeTime, file: string) {
@@ -39,16 +36,10 @@ export class FakeClock {
     ];
   }
 
-  /** The difference from the machine's clock; negative if it is behind. */
-  get aheadHours(): number {
-    return this.#aheadHours;
-  }
-
   /** Clients with this clock change in the same step as the store. */
   set(aheadHours: number): void {
     this.#write(aheadHours);
     this.#aheadHours = aheadHours;
-    this.setAtMs.push(performance.now());
   }
 
   wallMs(): number {

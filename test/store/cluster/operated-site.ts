@@ -1,6 +1,6 @@
 /** A site on etcd with some objects, for tests of what operators do. */
 import { randomBytes } from 'node:crypto';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, vi } from 'vitest';
 import { readLayout } from '../../../src/store/catalog/placement.ts';
 import type { ClassLayout } from '../../../src/store/layout/layout.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
@@ -26,7 +26,7 @@ export async function commandOn({ directory }: ServedNode, ...args: readonly str
   return { code, text: (out + err).replaceAll(/\s+/g, ' ') };
 }
 
-export async function untilSettled(node: ServedNode, more: object = { problems: [] }): Promise<void> {
+export async function untilSettled(node: Pick<ServedNode, 'status'>, more: object = { problems: [] }): Promise<void> {
   await expect.poll(() => node.status(), waiting).toMatchObject({ safety: 'safe', isRebalancing: false, ...more });
 }
 
@@ -55,4 +55,9 @@ export async function fill({ client }: ServedNode): Promise<(node: ServedNode) =
     for (const [key, body] of objects)
       expect((await node.client.get('models', key))?.body.equals(body), key).toBe(true);
   };
+}
+
+/** Reads the status, and tries again while etcd elects a leader. */
+export function retrying(node: ServedNode) {
+  return () => vi.waitFor(() => node.status(), waiting);
 }

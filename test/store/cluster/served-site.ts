@@ -7,9 +7,13 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, type Launch } from '../../support/dev-process.ts';
+import type { AnyMachine } from './machines/machine.ts';
 
 export type NodeChoices = Launch & {
   readonly args?: readonly string[];
+  /** By default, the node listens on a free port of the test's own machine. */
+  readonly machine?: AnyMachine;
+  readonly port?: number;
   /** By default, those of the site. */
   readonly catalog?: string;
   readonly secret?: string;
@@ -46,14 +50,15 @@ export class ServedSite {
 
   /** Starts the process, but does not wait until it is ready. */
   async launch(name: string, choices: NodeChoices = {}): Promise<CopysetProgram> {
-    const { args = [], catalog = this.#catalog, secret = this.key.secretAccessKey, ...launch } = choices;
+    const { args = [], catalog = this.#catalog, secret = this.key.secretAccessKey, port = 0 } = choices;
+    const { address = '127.0.0.1', under = choices.under ?? [] } = choices.machine ?? {};
     const secretFile = join(this.folder, `${name}-secret`);
     await writeFile(secretFile, secret);
     const own = ['--dir', join(this.folder, name), '--node-name', name, '--log-level', 'warn'];
     if (catalog !== undefined) own.push('--catalog', catalog);
-    const ports = ['--listen', '127.0.0.1:0', '--metrics-listen', '127.0.0.1:0'];
+    const ports = ['--listen', `${address}:${port}`, '--metrics-listen', `${address}:0`];
     const key = ['--root-access-key-id', this.key.accessKeyId, '--root-secret-key-file', secretFile];
-    const program = new CopysetProgram(['serve', '--json', ...own, ...ports, ...key, ...args], launch);
+    const program = new CopysetProgram(['serve', '--json', ...own, ...ports, ...key, ...args], { ...choices, under });
     this.#programs.push(program);
     onTestFailed(
       () => void process.stderr.write(`The end of the log of node ${name}:\n${program.err.slice(-4_000)}\n`),

@@ -16,8 +16,8 @@ const contentOf = (entry: number): string => `entry ${String(entry).padStart(10,
 export function saveEntry(path: string, entry: number): void {
   calls.mkdirSync(dirname(path), { recursive: true });
   calls.writeFileSync(path, contentOf(entry), { flush: true });
-  for (let folder = dirname(path); folder !== '/'; folder = dirname(folder)) {
-    const descriptor = calls.openSync(folder, 'r');
+  for (let name = path; name !== '/'; name = dirname(name)) {
+    const descriptor = calls.openSync(dirname(name), 'r');
     calls.fsyncSync(descriptor);
     calls.closeSync(descriptor);
   }

@@ -29,9 +29,7 @@ export function startEtcd(
     if (servers.has(address)) throw new Error(`Another etcd already listens on ${address}.`);
     const member = new Member(process, settings, new DataFile(directory));
     const startedMs = Date.now();
-    const pageAt = (path?: string) =>
-      path === '/health' ? `{"health":"${member.hasJoined()}"}` : metricsOf(member, startedMs);
-    http.createServer(({ url }, response) => response.end(pageAt(url))).listen(Number(port));
+    http.createServer(({ url }, response) => response.end(pageAt(url, member, startedMs))).listen(Number(port));
     servers.set(address, {
       process,
       isReady: () => member.hasJoined(),
@@ -42,6 +40,11 @@ export function startEtcd(
   };
   after(50 + 100 * random(), start, process);
   return process;
+}
+
+/** Kills the machine's member, and leaves its other programs alone. */
+export function killEtcd(machine: VirtualMachine): void {
+  running.get(machine)?.process.exit(null);
 }
 
 /** Does what `etcdctl snapshot save` does. Rejects if the machine's member does not answer. */
@@ -58,7 +61,12 @@ export function restoreSnapshot(file: string, flags: readonly string[]): void {
   saveEntry(dataFileIn(flagIn(flags, 'data-dir')), readState(file).entry);
 }
 
-function metricsOf({ settings, database }: Member, startedMs: number): string {
+/** The driver reads the metrics. The other pages are for the helpers of tests. */
+function pageAt(path: string | undefined, member: Member, startedMs: number): string {
+  const { settings, database } = member;
+  if (path === '/health') return `{"health":"${member.hasJoined()}"}`;
+  if (path === '/v3/maintenance/status')
+    return JSON.stringify({ header: { member_id: settings.self.id }, leader: member.leader()?.settings.self.id });
   return [
     `etcd_mvcc_db_total_size_in_bytes ${database.fileBytes}`,
     `etcd_mvcc_db_total_size_in_use_in_bytes ${database.usedBytes}`,

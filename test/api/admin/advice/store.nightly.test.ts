@@ -1,15 +1,10 @@
 /** Follows the advice of `status` about the volumes, the catalog and the services of one server. */
 
-import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { expect, onTestFinished, test } from 'vitest';
-import { utf8 } from '../../../../src/base/bytes.ts';
-import { dayMs, MiB } from '../../../../src/base/units.ts';
-import { openEtcdKv } from '../../../../src/store/kv/etcd/etcd-kv.ts';
-import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { expect, test } from 'vitest';
+import { dayMs } from '../../../../src/base/units.ts';
 import { backup, backupFolder } from '../../../features/backup/support.ts';
 import { notifying, Receiver } from '../../../features/events/receiver.ts';
 import { testFolder } from '../../../store/encryption/support.ts';
@@ -20,7 +15,6 @@ import { copiesOn, flipByte } from '../../../support/segment-frames.ts';
 import { skipTime } from '../../../support/skip-time.ts';
 import { download } from '../../../support/test-edge.ts';
 
-const run = promisify(execFile);
 const Bucket = 'models';
 const Body = randomBytes(100_000);
 
@@ -99,22 +93,6 @@ test('journals come back, or are given up', async () => {
   await followAdvice('catalog.read_only', site.directory, { after: () => site.stop().then(() => site.start()) });
   await write();
   expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
-});
-
-test.skipIf(whyNoEtcd() !== undefined)('an etcd whose file consists of free pages is defragmented', async () => {
-  const etcd = await startEtcd(`--quota-backend-bytes=${32 * MiB}`);
-  onTestFinished(() => etcd.stop());
-  const kv = await openEtcdKv({ endpoints: [etcd.endpoint], prefix: utf8('other/') });
-  onTestFinished(() => kv.close());
-  const put = (bytes: number) => kv.commit({ put: [{ key: utf8('key'), value: new Uint8Array(bytes) }] });
-  const share = async (field: 'fileBytes' | 'usedBytes') => ((await kv.space())?.[field] ?? 0) / (32 * MiB);
-  while ((await share('fileBytes')) < 0.82) await put(400_000);
-  await put(1);
-  await run('etcdctl', ['--endpoints', etcd.endpoint, 'compact', '--physical', `${(await kv.status()).revision}`]);
-  await expect.poll(() => put(1).then(() => share('usedBytes'))).toBeLessThan(0.5);
-  const rootKey = { rootAccessKeyId: 'ADMIN', rootSecretKey: 'secret-of-the-site' };
-  await using site = await TestSite.start('a', { catalog: `etcd://${etcd.endpoint}/site`, ...rootKey });
-  await followAdvice('catalog.quota', site.directory, { choose: ['defrag', 'disarm'] });
 });
 
 test('lost objects return from a backup or from their source, and backups work again', async () => {

@@ -11,16 +11,15 @@ import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { until } from '../../../support/until.ts';
 import type { AnyMachine, Machine } from './machine.ts';
-import type { Network } from './network.ts';
 
-export type Database = {
+export type Database<M = Machine> = {
   /** For the option `catalog`. */
   readonly url: string;
-  readonly machines: readonly Machine[];
+  readonly machines: readonly M[];
   /** Waits until the database would survive the failure of its leader, and returns the leader's machine. */
-  leader(): Promise<Machine>;
+  leader(): Promise<M>;
   /** Starts the database's programs on a machine where they were killed. */
-  restart(machine: Machine): void;
+  restart(machine: AnyMachine): void;
 };
 
 export type DatabaseKind = {
@@ -28,7 +27,7 @@ export type DatabaseKind = {
   /** Installs the programs if possible. Returns undefined if they are available, otherwise the reason. */
   whyMissing(): string | undefined;
   /** Returns before the database answers. */
-  start(network: Network): Promise<Database>;
+  start<M extends AnyMachine>(network: { add(name: string): Promise<M> }): Promise<Database<M>>;
 };
 
 /** Three members with default settings. */
@@ -37,7 +36,7 @@ export const etcdMembers: DatabaseKind = {
   whyMissing: whyNoEtcd,
   start: async (network) => {
     const machines = await Promise.all(['db1', 'db2', 'db3'].map((name) => network.add(name)));
-    const restart = (machine: Machine) => launchEtcd(machine, machines);
+    const restart = (machine: AnyMachine) => launchEtcd(machine, machines);
     machines.forEach(restart);
     const url = `etcd://${machines.map(({ address }) => `${address}:2379`).join()}/copyset`;
     return { url, machines, restart, leader: () => waitForLeader(machines, etcdLeader) };
@@ -78,11 +77,11 @@ export function launchSinglePostgres(machine: AnyMachine): string {
   return `postgres://copyset@${machine.address}:5432/postgres`;
 }
 
-function launchEtcd(machine: AnyMachine, members: readonly AnyMachine[]): void {
+export function launchEtcd(machine: AnyMachine, members: readonly AnyMachine[], directory = 'etcd'): void {
   const [clients, peers] = [`http://${machine.address}:2379`, `http://${machine.address}:2380`];
   const cluster = members.map(({ name, address }) => `${name}=http://${address}:2380`).join();
   machine.launch([
-    ...['etcd', `--name=${machine.name}`, `--data-dir=${machine.local}/etcd`, `--initial-cluster=${cluster}`],
+    ...['etcd', `--name=${machine.name}`, `--data-dir=${machine.local}/${directory}`, `--initial-cluster=${cluster}`],
     ...[`--listen-client-urls=${clients}`, `--advertise-client-urls=${clients}`, '--logger=zap'],
     ...[`--listen-peer-urls=${peers}`, `--initial-advertise-peer-urls=${peers}`],
   ]);
@@ -91,14 +90,14 @@ function launchEtcd(machine: AnyMachine, members: readonly AnyMachine[]): void {
 /** PostgreSQL refuses to run as root, so it runs in a user namespace under another user id. */
 export const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
 
-function launchPatroni(machine: Machine): void {
+function launchPatroni(machine: AnyMachine): void {
   machine.launch([...asUser, 'patroni', join(machine.local, 'patroni.yaml')]);
 }
 
 const login = { username: 'copyset', password: 'catalog-secret' };
 
 /** Patroni promotes the standby `ttl` seconds after the primary's last sign of life. Its default is 30 s. */
-function patroniSettings({ name, address, local }: Machine, witness: Machine): object {
+function patroniSettings({ name, address, local }: AnyMachine, witness: AnyMachine): object {
   return {
     scope: 'copyset',
     name,
@@ -124,22 +123,22 @@ function patroniSettings({ name, address, local }: Machine, witness: Machine): o
 }
 
 /** Returns the leader's position if all members answer and agree, and otherwise -1. */
-type FindLeader = (members: readonly Machine[]) => Promise<number>;
+type FindLeader = (members: readonly AnyMachine[]) => Promise<number>;
 
-async function waitForLeader(members: readonly Machine[], find: FindLeader): Promise<Machine> {
-  let leader: Machine | undefined;
+async function waitForLeader<M extends AnyMachine>(members: readonly M[], find: FindLeader): Promise<M> {
+  let leader: M | undefined;
   const isFound = async () => {
     leader = members[await find(members)];
     return leader !== undefined;
   };
   await until('a leader', isFound, { withinMs: 180_000 }).catch((cause: unknown) => {
-    const logs = members.map(({ name, log }) => `${name}:\n${log.slice(-3_000)}`);
+    const logs = members.map(({ name, log = '' }) => `${name}:\n${log.slice(-3_000)}`);
     throw new Error(`the database has no leader\n${logs.join('\n')}`, { cause });
   });
-  return leader as Machine;
+  return leader as M;
 }
 
-async function etcdLeader(members: readonly Machine[]): Promise<number> {
+async function etcdLeader(members: readonly AnyMachine[]): Promise<number> {
   type Status = { readonly leader?: string; readonly header?: { readonly member_id: string } };
   const request = { method: 'POST', body: '{}' };
   const statuses = await Promise.all(members.map((each) => ask<Status>(each, '2379/v3/maintenance/status', request)));
@@ -149,7 +148,7 @@ async function etcdLeader(members: readonly Machine[]): Promise<number> {
 }
 
 /** Patroni promotes only a standby that it has recorded as synchronous. */
-async function patroniLeader(members: readonly Machine[]): Promise<number> {
+async function patroniLeader(members: readonly AnyMachine[]): Promise<number> {
   type Status = {
     readonly sync_standby?: boolean;
     readonly replication?: readonly { readonly sync_state: string }[];
@@ -160,7 +159,7 @@ async function patroniLeader(members: readonly Machine[]): Promise<number> {
 }
 
 /** Returns undefined if there is no answer. */
-function ask<T>({ address }: Machine, portAndPath: string, request: RequestInit = {}): Promise<T | undefined> {
+function ask<T>({ address }: AnyMachine, portAndPath: string, request: RequestInit = {}): Promise<T | undefined> {
   return fetch(`http://${address}:${portAndPath}`, { ...request, signal: AbortSignal.timeout(2_000) })
     .then((response) => response.json() as T)
     .catch(() => undefined);

@@ -39,7 +39,11 @@ const maxLogChars = 20_000;
 type Identity = { readonly name: string; readonly address: string; readonly folder: string };
 
 /** A real machine, or a simulated one from test/virtual/stories. */
-export type AnyMachine = Omit<Machine, 'log' | 'pid' | 'programs' | 'stop'>;
+export type AnyMachine = Omit<Machine, 'log' | 'pid' | 'programs' | 'stop'> & {
+  /** Only a real machine has a log, and only a simulated one has a clock of its own. */
+  readonly log?: string;
+  setClock?(aheadMs: number): void;
+};
 
 export class Machine {
   readonly name: string;

@@ -1,14 +1,11 @@
-/** Twenty contenders increase a counter under a lock, with TLS and versioning, while the nodes are killed in turn. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** Twenty contenders increase a counter under a lock, with versioning, while the nodes are killed in turn. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import type { Lock } from '../../../src/clients/s3/locks.ts';
+import { waiting } from '../../store/cluster/operated-site.ts';
+import { startVirtualNodes, type VirtualNode } from '../../store/cluster/virtual-nodes.ts';
 import type { S3Answer, S3Client } from '../../support/client.ts';
-import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
 import { sized } from '../../support/size.ts';
-import { testCertificate } from '../../support/test-certificate.ts';
 import { fenceOf, locksAt } from './support.ts';
 
 const contenders = 20;
@@ -32,15 +29,8 @@ async function read(clients: readonly S3Client[], query = ''): Promise<Counter> 
   return JSON.parse(body.toString()) as Counter;
 }
 
-async function tlsFlags(): Promise<string[]> {
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-certificate-'));
-  onTestFinished(() => rm(folder, { recursive: true }));
-  for (const name of ['cert', 'key'] as const) await writeFile(join(folder, name), testCertificate[name]);
-  return ['--tls-cert', join(folder, 'cert'), '--tls-key', join(folder, 'key')];
-}
-
 test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, async () => {
-  await using site = await startDevSite(...(await tlsFlags()));
+  await using site = await startVirtualNodes(3);
   const all = site.nodes.map(({ s3 }) => s3);
   await site.nodes[0].s3.createBucket('models');
   await site.nodes[0].s3.enableVersioning('models');
@@ -63,10 +53,10 @@ test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, as
     else refused += 1;
   };
   const contend = async (number: number) => {
-    const nodes = site.nodes.map((_, at) => site.nodes[(number + at) % 3] as DevNode);
+    const nodes = site.nodes.map((_, at) => site.nodes[(number + at) % 3] as VirtualNode);
     const clients = nodes.map(({ s3 }) => s3);
     const [endpoint = '', ...others] = nodes.map((node) => node.endpoint);
-    const connect = () => locksAt({ ...site.ready, endpoint, ca: testCertificate.cert }, ...others);
+    const connect = () => locksAt({ ...site.key, endpoint }, ...others);
     let locks = connect();
     while (!isOver) {
       const lock = await locks.acquire('models', 'counter', { ttlMs: 2_000 });
@@ -82,7 +72,7 @@ test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, as
     }
   };
   const afterSteps = () =>
-    expect.poll(() => acknowledged.length, patiently).toBeGreaterThan(acknowledged.length + stepsBetweenKills);
+    expect.poll(() => acknowledged.length, waiting).toBeGreaterThan(acknowledged.length + stepsBetweenKills);
   const killNodes = async () => {
     for (let kill = 0; kill < kills; kill++) {
       await afterSteps();
@@ -96,7 +86,7 @@ test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, as
   };
   await Promise.all([killNodes(), ...Array.from({ length: contenders }, (_, number) => contend(number))]);
 
-  const survivor = site.nodes.find(({ isRunning }) => isRunning) as DevNode;
+  const survivor = site.nodes.find(({ isRunning }) => isRunning) as VirtualNode;
   const history: Counter[] = [];
   for (const id of (await versionIds(survivor.s3)).toReversed()) history.push(await read(all, `?versionId=${id}`));
   // A write whose reply was lost is repeated, so the same grant may have written two equal versions.
@@ -105,7 +95,6 @@ test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, as
   expect(history.map(({ token }) => token)).toEqual(history.map(({ token }) => token).toSorted((a, b) => a - b));
   expect(acknowledged.map(({ count }) => steps[count])).toEqual(acknowledged);
   expect(refused).toBeGreaterThan(0);
-  console.log(`The counter reached ${steps.length - 1}; ${acknowledged.length} were acknowledged, ${refused} refused.`);
 });
 
 /** Returns the counter's versions, the newest first. */

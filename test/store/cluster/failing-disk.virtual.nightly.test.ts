@@ -4,12 +4,13 @@ import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { VolumeStatus } from '../../../src/clients/admin/contract.ts';
 import { followAdvice } from '../../support/advice.ts';
-import { patiently, startDevSite } from '../../support/dev-site.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
+import { waiting } from './operated-site.ts';
+import { startVirtualNodes } from './virtual-nodes.ts';
 
 test('a disk whose errors grow is drained, and an operator can undo that', async () => {
-  await using site = await startDevSite('--volumes', '2', '--warn-after', '1s');
+  await using site = await startVirtualNodes(3, '--volumes', '2', '--warn-after', '1s');
   const [asked, owner] = site.nodes;
   await asked.s3.createBucket('models');
   const { volumes, metrics } = await asked.admin.status();
@@ -29,24 +30,24 @@ test('a disk whose errors grow is drained, and an operator can undo that', async
   };
   const status = async () => (await runWithText(['status', '--dir', asked.directory])).out.replaceAll(/\s+/g, ' ');
   const errorState = async () => (await asked.admin.status()).diskErrors?.[0]?.state;
-  const harmUntil = (state: string) => expect.poll(() => harm().then(errorState), patiently).toBe(state);
+  const harmUntil = (state: string) => expect.poll(() => harm().then(errorState), waiting).toBe(state);
 
   await harmUntil('isolated');
-  await expect.poll(status, patiently).toMatch(new RegExp(`Isolated disk errors .*: \\d+ on ${disk.name}`));
+  await expect.poll(status, waiting).toMatch(new RegExp(`Isolated disk errors .*: \\d+ on ${disk.name}`));
   await harmUntil('drained');
   const states = async () => (await asked.admin.status()).volumes.map(({ state }) => state).toSorted();
-  await expect.poll(states, patiently).toEqual([...Array.from({ length: 5 }, () => 'active'), 'drained']);
-  await expect.poll(status, patiently).toContain(`Warnings: The store is taking volume ${disk.name} at `);
+  await expect.poll(states, waiting).toEqual([...Array.from({ length: 5 }, () => 'active'), 'drained']);
+  await expect.poll(status, waiting).toMatch(new RegExp(`Warnings: .*The store is taking volume ${disk.name} at `));
   const scrape = async () => (await fetch(`${metrics}/metrics`)).text();
-  await expect.poll(scrape, patiently).toContain(`copyset_volume_failing{volume="${disk.id}"} 1\n`);
+  await expect.poll(scrape, waiting).toContain(`copyset_volume_failing{volume="${disk.id}"} 1\n`);
   for (const [key, body] of objects)
-    await expect.poll(async () => (await asked.s3.get('models', key))?.body.equals(body), patiently).toBe(true);
+    await expect.poll(async () => (await asked.s3.get('models', key))?.body.equals(body), waiting).toBe(true);
 
   const plan = async () => (await asked.command('plan', '--live', '--json')).last;
   const advice = expect.arrayContaining([expect.stringContaining('2 of them share one disk on node3')]);
-  await expect.poll(plan, patiently).toMatchObject({ sites: [{ servers: 3 }], advice });
+  await expect.poll(plan, waiting).toMatchObject({ sites: [{ servers: 3 }], advice });
 
   await followAdvice('volume.failing', asked.directory, { choose: 'add', places: { [owner.name]: owner.directory } });
-  await expect.poll(states, patiently).toEqual(Array.from({ length: 6 }, () => 'active'));
+  await expect.poll(states, waiting).toEqual(Array.from({ length: 6 }, () => 'active'));
   expect(await errorState()).not.toBe('drained');
 });

@@ -4,24 +4,25 @@ import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { remedyByHand } from '../../support/advice.ts';
 import { refusal } from '../../support/client.ts';
-import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
 import { runWithText } from '../../support/run-command.ts';
+import { waiting } from './operated-site.ts';
+import { startVirtualNodes, type VirtualNode } from './virtual-nodes.ts';
 
 const objects = new Map(Array.from({ length: 12 }, (_, at) => [`object-${at}`, randomBytes(20_000 * (at + 1))]));
 
-async function metricsOf({ admin }: DevNode): Promise<string> {
+async function metricsOf({ admin }: VirtualNode): Promise<string> {
   return (await fetch(`${(await admin.status()).metrics}/metrics`)).text();
 }
 
-async function expectAllObjects({ s3 }: DevNode): Promise<void> {
+async function expectAllObjects({ s3 }: VirtualNode): Promise<void> {
   for (const [key, body] of objects) expect((await s3.get('models', key))?.body.equals(body), key).toBe(true);
 }
 
 test('writes need two nodes, and nodes that return get the copies that they have missed', async () => {
-  await using site = await startDevSite('--volumes', '3');
+  await using site = await startVirtualNodes(3, '--volumes', '3');
   const [first, second, third] = site.nodes;
   await first.s3.createBucket('models');
-  const healthy = await site.command('status');
+  const healthy = await first.command('status');
   expect(healthy.code).toBe(0);
   expect(healthy.last).toMatchObject({
     nodes: site.nodes.map(({ name, endpoint }) => ({ name, endpoint, state: 'up' })),
@@ -30,12 +31,12 @@ test('writes need two nodes, and nodes that return get the copies that they have
 
   await first.kill();
   for (const [key, body] of objects) await second.s3.put('models', key, body);
-  const status = async () => (await runWithText(['status', '--dir', site.directory])).out;
-  await expect.poll(status, patiently).toMatch(/node1 +down .*\nnode2 +up .* this node.*\nnode3 +up /);
+  const status = async () => (await runWithText(['status', '--dir', second.directory])).out;
+  await expect.poll(status, waiting).toMatch(/node1 +down .*\nnode2 +up .* this node.*\nnode3 +up /);
   expect(await status()).toMatch(/node1 is offline.*Writes can stop if a node fails.*Node node1 is down/s);
   const metrics = () => metricsOf(third);
-  await expect.poll(metrics, patiently).toContain('copyset_node_up{node="node1"} 0\ncopyset_node_up{node="node2"} 1\n');
-  await expect.poll(metrics, patiently).toContain('copyset_survivable_node_failures{operation="write"} 0\n');
+  await expect.poll(metrics, waiting).toContain('copyset_node_up{node="node1"} 0\ncopyset_node_up{node="node2"} 1\n');
+  await expect.poll(metrics, waiting).toContain('copyset_survivable_node_failures{operation="write"} 0\n');
 
   // The remaining node has three disks, but copies on one node are not a quorum.
   await second.kill('SIGTERM');
@@ -46,7 +47,7 @@ test('writes need two nodes, and nodes that return get the copies that they have
   expect(new Set(answers)).toEqual(new Set([503]));
   expect(await third.s3.list('models')).toHaveLength(objects.size);
   await expectAllObjects(third);
-  expect((await site.command('status')).last).toMatchObject({ survives: { nodesForReads: 0, nodesForWrites: -1 } });
+  expect((await third.command('status')).last).toMatchObject({ survives: { nodesForReads: 0, nodesForWrites: -1 } });
 
   await remedyByHand('node.down', third.directory, () => site.restartNodes());
   await site.untilSafe();

@@ -1,15 +1,13 @@
 /** What a site does by itself when nodes stay down. */
 
 import { describe, expect, test } from 'vitest';
-import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { followAdvice, remedyByHand } from '../../support/advice.ts';
 import { commandOn, fill, layoutAt, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
 type Four = [ServedNode, ServedNode, ServedNode, ServedNode];
 
-describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}` : ''}`, { timeout: 400_000 }, () => {
+describe('a site', () => {
   const catalog = withEtcd();
   const problemsOf = (node: ServedNode) => async () => (await node.status()).problems.join('\n');
 

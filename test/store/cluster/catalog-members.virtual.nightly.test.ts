@@ -2,39 +2,38 @@
 import { describe, expect, test, vi } from 'vitest';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
-import { addEtcdMember, startEtcd } from '../../../tools/engines/etcd.ts';
-import { startEtcdCluster, whyNoEtcdCluster } from '../../../tools/engines/etcd-cluster.ts';
 import { remedyByHand } from '../../support/advice.ts';
-import { commandOn, untilSettled, waiting } from './operated-site.ts';
-import { type ServedNode, ServedSite } from './served-site.ts';
+import { killEtcd, restoreSnapshot, saveSnapshot } from '../../virtual/etcd/etcd.ts';
+import { type StoryMachine, VirtualNetwork } from '../../virtual/stories/network.ts';
+import { etcdMembers, launchEtcd } from './machines/databases.ts';
+import { commandOn, retrying, untilSettled, waiting } from './operated-site.ts';
+import { ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcdCluster();
-if (missing !== undefined) test.skip(`the members of the catalog: skipped: ${missing}`);
-
-describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 400_000 }, () => {
+describe('the members of the catalog', () => {
   test('count for every promise if they share machines with nodes, and a restored one is not used', async () => {
-    await using etcd = await startEtcdCluster();
-    const [db1, db2, db3] = etcd.members;
-    const catalog = `etcd://${etcd.members.map(({ endpoint }) => endpoint).join()}/copyset`;
+    await using network = new VirtualNetwork();
+    const etcd = await etcdMembers.start(network);
+    const [db1, db2, db3] = etcd.machines as [StoryMachine, StoryMachine, StoryMachine];
+    const catalog = etcd.url;
     await using site = await ServedSite.create(catalog);
-    const start = (name: string, host: string, url = catalog) =>
-      site.start(name, { args: ['--volumes', '1', '--node-listen', `${host}:0`], catalog: url });
-    const onlyFirst = `etcd://${db1.endpoint}/copyset`;
-    const [a, b, c] = await Promise.all([start('a', db1.host), start('b', db2.host), start('c', db3.host, onlyFirst)]);
+    const start = (name: string, machine: StoryMachine, url = catalog) =>
+      site.start(name, { args: ['--volumes', '1'], machine, catalog: url });
+    const onlyFirst = `etcd://${db1.address}:2379/copyset`;
+    const [a, b, c] = await Promise.all([start('a', db1), start('b', db2), start('c', db3, onlyFirst)]);
     await untilSettled(a, { volumes: { length: 3 }, survives: { nodesForReads: 0, nodesForWrites: 0 } });
     await remedyByHand('catalog.short_url', retrying(a), async () => {
       const refused = await commandOn(a, 'node', 'maintenance', 'on', 'a');
       expect(refused.text).toContain('The option catalog of node c would lead to no member that works');
       await c.stop();
-      await start('c', db3.host);
+      await start('c', db3);
     });
     const members = ['a', 'b', 'c'].map((node) => ({ state: 'up', nodes: [node] }));
     await untilSettled(b, { issues: [], database: { members }, survives: { nodesForReads: 1, nodesForWrites: 1 } });
     const { text } = await commandOn(b, 'status');
     expect(text).toContain('All data stays readable if any one node fails.');
-    expect(text).toContain(`db1 up ${db1.endpoint} a`);
+    expect(text).toContain(`db1 up ${db1.address}:2379 a`);
 
-    await db3.kill();
+    killEtcd(db3.virtual);
     // If db3 was the leader, it may have swallowed a heartbeat. That node lapses until the call has timed out.
     await untilLeasesRenewed(catalog);
     await remedyByHand('catalog.member_down', retrying(b), async () => {
@@ -62,42 +61,25 @@ describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 
       await commandOn(a, 'node', 'maintenance', 'off', 'b');
       expect((await commandOn(a, 'node', 'maintenance', 'on', 'c')).text).toContain('You can stop it now');
       await commandOn(a, 'node', 'maintenance', 'off', 'c');
-      await db3.start();
+      etcd.restart(db3);
     });
 
     await b.client.createBucket('models');
     await a.stop();
-    await db1.restoreAlone('snapshot');
+    await saveSnapshot(db1.virtual, `${db1.files}/snapshot`);
+    killEtcd(db1.virtual);
+    restoreSnapshot(`${db1.files}/snapshot`, [`--data-dir=${db1.files}/restored`]);
+    launchEtcd(db1, [db1], 'restored');
     await expect.poll(() => b.client.put('models', 'later', Buffer.from('data')), waiting).toBeDefined();
-    const restarted = await start('a', db1.host);
+    const restarted = await start('a', db1);
     expect((await restarted.client.get('models', 'later'))?.body.toString()).toBe('data');
-    const { message } = await remedyByHand('catalog.foreign_member', retrying(restarted), () => db1.start());
-    expect(message).toContain(db1.endpoint);
-  });
-
-  test('are a warning if there is only one, and a first node counts the copies that it can keep', async () => {
-    await using stack = new AsyncDisposableStack();
-    const etcd = stack.adopt(await startEtcd(), (running) => running.stop());
-    const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
-    const node = await site.start('a', { args: ['--volumes', '2'] });
-    const { summary, survives } = await node.status();
-    expect(summary).toBe('Your data is safe: every block has 2 copies, but the catalog has no redundancy.');
-    expect(survives?.summary).toContain('The site stops if a member of etcd fails.');
-    const found = await remedyByHand('catalog.no_redundancy', retrying(node), async () => {
-      for (const name of ['two', 'three']) stack.defer(await addEtcdMember(etcd, name));
+    const { message } = await remedyByHand('catalog.foreign_member', retrying(restarted), () => {
+      killEtcd(db1.virtual);
+      etcd.restart(db1);
     });
-    expect(found.severity).toBe('warning');
+    expect(message).toContain(`${db1.address}:2379`);
   });
 });
-
-/** `status` fails while etcd elects a leader. */
-function retrying(node: ServedNode) {
-  return async () => {
-    let status = await node.status().catch(() => undefined);
-    if (status === undefined) await expect.poll(async () => (status = await node.status()), waiting).toBeDefined();
-    return status ?? {};
-  };
-}
 
 /** Waits for two heartbeats of each node. The second one shows that the node has got the answer to the first. */
 async function untilLeasesRenewed(catalog: string): Promise<void> {

@@ -1,11 +1,12 @@
 /** Which node of a site exports which metrics. */
 import { expect, test, vi } from 'vitest';
 import { parseExposition } from '../../../planner/exposition.ts';
-import { type DevNode, patiently, startDevSite } from '../../support/dev-site.ts';
+import { waiting } from './operated-site.ts';
+import { startVirtualNodes, type VirtualNode } from './virtual-nodes.ts';
 
-const slowly = { ...patiently, interval: 1_000 };
+const slowly = { ...waiting, interval: 1_000 };
 
-async function scrape({ admin, name }: DevNode) {
+async function scrape({ admin, name }: VirtualNode) {
   const { metrics, volumes } = await admin.status();
   const samples = parseExposition(await (await fetch(`${metrics}/metrics`)).text());
   const own = new Set(volumes.flatMap(({ id, node }) => (node === name ? id : [])));
@@ -14,9 +15,7 @@ async function scrape({ admin, name }: DevNode) {
 }
 
 test('each node exports its own volumes, and three nodes export the site, also when one of them fails', async () => {
-  await using site = await startDevSite('--nodes', '4');
-  await site.untilSafe();
-  // On a busy machine, a scrape can lack the status, or report a volume of another node that was slow to answer.
+  await using site = await startVirtualNodes(4);
   const nodesSeen = await vi.waitFor(async () => {
     const scrapes = await Promise.all(site.nodes.map(scrape));
     for (const { own, samples, named } of scrapes) {
@@ -29,7 +28,7 @@ test('each node exports its own volumes, and three nodes export the site, also w
     return counts;
   }, slowly);
 
-  const [reporter, spare] = [4, 0].map((count) => site.nodes[nodesSeen.indexOf(count)]) as [DevNode, DevNode];
+  const [reporter, spare] = [4, 0].map((count) => site.nodes[nodesSeen.indexOf(count)]) as [VirtualNode, VirtualNode];
   await reporter.kill();
   const aboutReporter = async () => {
     const { named } = await scrape(spare);
@@ -40,4 +39,4 @@ test('each node exports its own volumes, and three nodes export the site, also w
     ];
   };
   await expect.poll(aboutReporter, slowly).toEqual([[0], ['gone', 'gone']]);
-}, 400_000);
+});

@@ -19,7 +19,7 @@ import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { LockExpiry } from '../../../src/store/object/app-locks.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { restoreCatalog } from '../../../src/store/startup/catalog/restore-catalog.ts';
-import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { backup, backupFolder } from '../../features/backup/support.ts';
 import { copyset } from '../../support/dev-process.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
@@ -47,9 +47,7 @@ test('a store from a backup outranks the original, which has moved since', async
   expect((await locksAt(place).acquire('models', 'job')).token).toBeGreaterThan(later.token);
 });
 
-const missing = whyNoEtcd();
-
-test.skipIf(missing)(`a restored catalog outranks the lost one${missing ? `, skipped: ${missing}` : ''}`, async () => {
+test('a restored catalog outranks the lost one', async () => {
   await using stack = new AsyncDisposableStack();
   const lost = new MemoryKv({ random: seededRandom(1) });
   const store = {
