@@ -41,7 +41,6 @@ test('volumes with the last copies are kept, others are given up, and all are us
     await expect.poll(remote, waiting).toMatchObject([isKept, isKept, isKept]);
     await expectRecovery();
 
-    // lost-volumes.ci.test.ts covers volumes that are given up, and does not have to wait for a network.
     relays[0]?.cut();
     await expect.poll(async () => (await remote()).map(({ isLost }) => isLost), waiting).toEqual([true, false, false]);
     await objects.write(dev, 5);
