@@ -2,7 +2,8 @@ import { expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
 import { commands } from '../../src/cli/program.ts';
 import { faults } from './faults/faults.ts';
-import { excludedCommands, operatorCommands } from './operator/commands.ts';
+import { carelessArguments } from './operator/careless.ts';
+import { allCases, excludedCommands, operatorCommands } from './operator/commands.ts';
 import { planRun } from './plan.ts';
 import { idleKinds } from './report.ts';
 import { shrink } from './shrink.ts';
@@ -12,10 +13,15 @@ test('every command takes part or is excluded with a reason (see operator/comman
   expect(known.sort()).toEqual([...commands, ...planCommands].map(({ name }) => name).sort());
 });
 
-test('the seeds reach every fault and every command, with at most seven nodes', () => {
+test('a command and a variant identify a case, and careless arguments belong to known commands', () => {
+  expect(new Set(allCases.map(({ name, variant }) => `${name}, ${variant}`)).size).toBe(allCases.length);
+  expect(Object.keys(operatorCommands)).toEqual(expect.arrayContaining(Object.keys(carelessArguments)));
+});
+
+test('the seeds reach every fault and every careless command, with at most seven nodes', () => {
   const plans = Array.from({ length: 500 }, (_, seed) => planRun(seed, 30));
   const used = new Set(plans.flatMap(({ steps }) => steps.map(({ name }) => name)));
-  expect([...Object.keys(faults), ...Object.keys(operatorCommands)].filter((name) => !used.has(name))).toEqual([]);
+  expect([...Object.keys(faults), ...Object.keys(carelessArguments)].filter((name) => !used.has(name))).toEqual([]);
   expect(Math.max(...plans.map(({ deployment }) => deployment.sites.flatMap(({ nodes }) => nodes).length))).toBe(7);
 });
 

@@ -13,15 +13,18 @@ import type { Fault } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
 import { type Moment, moments } from './faults/moments.ts';
 import { anyNodes, type Place, placesIn } from './faults/places.ts';
-import { commandTopics } from './operator/commands.ts';
+import { carelessTopics } from './operator/careless.ts';
+import { allCases, sitesFor } from './operator/commands.ts';
+import { type Manner, manners } from './operator/desk.ts';
 
 export type Step = {
   /** `advice` pastes a command from `status`, and `assurance` stops the nodes that `status` calls spare. */
   readonly kind: 'fault' | 'command' | 'advice' | 'assurance';
   /** The name of the fault or the command. */
   readonly name: string;
-  /** One of the variants of the fault or the command, if it has any. */
+  /** A variant of the fault, or a case of the command. A command without a case gets careless arguments. */
   readonly variant?: string;
+  readonly manner?: Manner;
   readonly place?: Place;
   readonly moment?: Moment;
   /**
@@ -65,9 +68,14 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
   const nextKind = dealer(random, kinds);
   const nextFault = dealer(random, possibleFaults);
   const nextTopic = dealer(random, topics);
+  const nextCase = dealer(random, chooseCases(random, deployment, backend));
   const chooseStep = (at: number): Omit<Step, 'seed' | 'number'> => {
     // Even the shortest run begins with a fault and a command.
     const kind = (['fault', 'command'] as const)[at] ?? nextKind();
+    if (kind === 'command' && chance(random, 0.5)) {
+      const { name, variant, isDangerous } = nextCase();
+      return { kind, name, variant, manner: isDangerous ? pick(random, manners) : 'once' };
+    }
     if (kind !== 'fault') return { kind, name: kind === 'command' ? nextTopic()() : '' };
     const [name, fault] = nextFault();
     return { kind, name, ...chooseManner(random, fault, deployment) };
@@ -89,8 +97,16 @@ function chooseManner(random: Random, { variants, places, isSudden }: Fault, dep
   };
 }
 
-export function describeStep({ kind, name, variant, place, moment, course, remedy }: Step): string {
-  const parts = [name || kind, variant, place, moment && `during ${moment}`, course, remedy && `remedy ${remedy + 1}`];
+export function describeStep({ kind, name, variant, manner, place, moment, course, remedy }: Step): string {
+  const parts = [
+    name || kind,
+    variant,
+    manner,
+    place,
+    moment && `during ${moment}`,
+    course,
+    remedy && `remedy ${remedy + 1}`,
+  ];
   return parts.filter(Boolean).join(', ');
 }
 
@@ -103,9 +119,17 @@ function dealer<Card>(random: Random, cards: readonly Card[]): () => Card {
   };
 }
 
+/** A case that needs a healthy store ends all faults, so only some runs have such cases. */
+function chooseCases(random: Random, deployment: DeploymentPlan, backend: Backend) {
+  const mayEndFaults = chance(random, 0.4);
+  return allCases
+    .filter(({ isOnlyForDrills, topic }) => !isOnlyForDrills && sitesFor(topic, deployment).length > 0)
+    .filter(({ topic }) => (mayEndFaults || !topic.needsHealth) && (backend === 'real' || !topic.needsRealProcesses));
+}
+
 /** The commands that move data or responsibility are the most dangerous ones, so they are chosen most often. */
 function chooseTopics(random: Random, { sites, fleet, checkpointBucket }: DeploymentPlan) {
-  const { failover, sites: group, nodes: cluster, managed, warming, checkpoints, ...general } = commandTopics;
+  const { failover, sites: group, nodes: cluster, managed, warming, checkpoints, ...general } = carelessTopics;
   const topics: object[] = shuffled(random, Object.values(general)).slice(0, 3);
   if (sites.length > 1) topics.push(failover, failover, failover, group);
   if (sites.some(({ nodes }) => nodes.length > 1)) topics.push(cluster);

@@ -10,7 +10,8 @@ import { faults } from './faults/faults.ts';
 import { untilJobsHaveRun } from './faults/jobs.ts';
 import { strike } from './faults/strike.ts';
 import { pasteAdvice } from './operator/advice.ts';
-import { runCommand } from './operator/operator.ts';
+import { runCarelessly } from './operator/operator.ts';
+import { runCase } from './operator/run-case.ts';
 import { describeStep, type Step } from './plan.ts';
 import type { Counts } from './timeline.ts';
 import type { Disturbance, World } from './world.ts';
@@ -65,8 +66,9 @@ function hasTakenEffect({ kind, name }: Step, before: Counts, after: Counts): bo
 
 async function begin(world: World, step: Step, random: Random): Promise<Disturbance | undefined> {
   if (step.kind === 'fault') return await strike(world, step, random);
-  if (step.kind === 'command') return await runCommand(world, step.name, random);
-  await (step.kind === 'advice' ? pasteAdvice : checkSomeCluster)(world, random);
+  if (step.kind === 'command' && step.variant === undefined) return await runCarelessly(world, step.name, random);
+  if (step.kind === 'command') await runCase(world, step, random);
+  else await (step.kind === 'advice' ? pasteAdvice : checkSomeCluster)(world, random);
   return undefined;
 }
 

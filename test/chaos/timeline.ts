@@ -9,6 +9,7 @@ export const promises = {
   isolation: "No tenant receives another tenant's bytes, or stops the others.",
   status: '`status` is true.',
   advice: 'Doing what `status` says makes the store healthy again.',
+  commands: 'A command does what it says, and weakens no guarantee without --force.',
   crash: 'No server or command ends with an internal error.',
   test: 'The test itself can run, and its clients and faults have an effect.',
 } as const;

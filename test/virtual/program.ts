@@ -14,10 +14,9 @@ type Options = {
   readonly err?: (text: string) => void;
   readonly environment?: Terminal['environment'];
   readonly workingDirectory?: string;
+  /** Node takes between this time and twice as long to load the program. */
+  readonly loadMs?: number;
 };
-
-/** Node takes between this time and twice as long to load the program. */
-const loadMs = 200;
 
 /** Leads all calls of the methods of `shared` to an object that belongs to the calling process. */
 function separate<T extends object>(shared: T, create: () => T): void {
@@ -48,7 +47,7 @@ separate(ThreadShares.prototype, () => new ThreadShares());
 
 /** `args` are the words after `copyset`. */
 export function startProgram(machine: VirtualMachine, args: readonly string[], options: Options): VirtualProcess {
-  const { out, err = out, environment = {}, workingDirectory = '/' } = options;
+  const { out, err = out, environment = {}, workingDirectory = '/', loadMs = 200 } = options;
   const program = new VirtualProcess(machine, err);
   program.workingDirectory = workingDirectory;
   const terminal: Terminal = {

@@ -9,10 +9,13 @@ import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import type { StoredObject } from './history.ts';
 
-const root = { name: 'root', ...rootKey };
-
 /** The bucket need not be in the plan; it can be a restored one. */
-export function sessionAt(world: World, node: Node, bucket: string, tenant: Tenant = root): Session {
+export function sessionAt(
+  world: World,
+  node: Node,
+  bucket: string,
+  tenant: Tenant = { name: 'root', ...rootKey },
+): Session {
   const { deployment } = world;
   const { buckets } = deployment.plan;
   const plan = buckets.find(({ name }) => name === bucket) ?? { ...(buckets[0] as BucketPlan), name: bucket };

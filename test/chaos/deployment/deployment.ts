@@ -13,6 +13,7 @@ import { Node } from './node.ts';
 import { type DeploymentPlan, hubBucket, isManaged, mirrorBucket, type SitePlan } from './plan.ts';
 import { namedKey } from './tenants.ts';
 
+/** The drill of `key replace-root` changes the secret. */
 export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
 
 export const adminPort = 9003;

@@ -1,4 +1,5 @@
 /** All drills. */
+import { commandDrills } from './commands.ts';
 import { deployments } from './deployments.ts';
 import { type Drill, planDrill } from './drill.ts';
 import { faultDrills } from './faults.ts';
@@ -20,5 +21,5 @@ function realFailoverDrill(): Drill {
 }
 
 export function allDrills(): Drill[] {
-  return [...faultDrills(), assuranceDrill(), realFailoverDrill()];
+  return [...faultDrills(), ...commandDrills(), assuranceDrill(), realFailoverDrill()];
 }

@@ -1,229 +1,60 @@
 /**
- * The arguments that the operator gives to each command. A test compares these tables with the program's table of
- * commands, so a new command must either take part or be excluded with a reason.
+ * The cases of all commands. A test compares them with the program's table of commands, so a new command must either
+ * have a case or be excluded with a reason.
  */
-import { checkpointRule, limitedTeam, ruleArguments } from '../deployment/tenants.ts';
-import type { Choices } from './choices.ts';
+import type { DeploymentPlan } from '../deployment/plan.ts';
+import { type Case, type Topic, toCase } from './case.ts';
+import { access } from './cases/access.ts';
+import { backups } from './cases/backups.ts';
+import { buckets } from './cases/buckets.ts';
+import { catalog } from './cases/catalog.ts';
+import { copies } from './cases/copies.ts';
+import { failover, moves } from './cases/failover.ts';
+import { models } from './cases/models.ts';
+import { managed, nodes } from './cases/nodes.ts';
+import { replication, sites } from './cases/sites.ts';
+import { locks, transfers } from './cases/transfers.ts';
+import { placement, volumes } from './cases/volumes.ts';
 
-/** `undo` has the arguments with which the same command ends a setting that would keep the store unhealthy. */
-export type Arguments = string | { readonly text: string; readonly undo: string };
-type Topic = Readonly<Record<string, (choose: Choices) => Arguments | Promise<Arguments>>>;
+export const commandTopics: Readonly<Record<string, Topic>> = {
+  buckets,
+  transfers,
+  locks,
+  models,
+  access,
+  backups,
+  'targets and edges': copies,
+  volumes,
+  placement,
+  catalog,
+  nodes,
+  'managed etcd': managed,
+  sites,
+  replication,
+  failover,
+  moves,
+};
 
-const none = () => '';
+/** `name` is that of the command, and `variant` that of the case. */
+export type NamedCase = Case & { readonly name: string; readonly variant: string; readonly topic: Topic };
 
-export const commandTopics = {
-  failover: {
-    failover: (choose) => `${choose.oneOf(choose.sharedBucket(), `--from ${choose.otherSite()}`)} ${choose.force()}`,
-    failback: (choose) => `${choose.maybe('--stay')} ${choose.force()}`,
-    'bucket replicate': (choose) => {
-      const change = choose.oneOf(
-        `--sites ${choose.sites()}`,
-        `--sites ${choose.sites()}`,
-        `--standby ${choose.site()} ${choose.force()}`,
-        `--standby none ${choose.force()}`,
-        `--failover ${choose.oneOf('automatic', 'manual')}`,
-        `--reads ${choose.oneOf('latest', 'local')}`,
-        '--multi-primary',
-        '--no-multi-primary',
-        '--stop',
-      );
-      return `${choose.sharedBucket()} ${change}`;
-    },
-    'site rm': (choose) => choose.site(),
-    'site limit': (choose) => {
-      const site = choose.otherSite();
-      return { text: `${site} ${choose.oneOf('1KiB', '16KiB')}`, undo: `${site} off` };
-    },
-  },
-  sites: {
-    'bucket rejoin': (choose) => choose.sharedBucket(),
-    'site invite': (choose) => `${choose.site()} ${choose.maybe('--replace')}`,
-    'site join': (choose) => choose.invitation(),
-    'site leave': none,
-    'site take-over': (choose) => choose.force(),
-    'site verify': (choose) => choose.maybe('--repair'),
-    undo: (choose) => `${choose.folder()} ${choose.oneOf('--since 1h', '--since 1h', '--accept', '--forget')}`,
-    unreplicated: (choose) => choose.oneOf('', '--restore', '--discard'),
-  },
-  nodes: {
-    'node drain': (choose) => `${choose.node()} ${choose.maybe('--undo')} ${choose.force()}`,
-    'node replace': (choose) => `${choose.node()} ${choose.maybe(choose.node())}`,
-    'node forget': (choose) => choose.node(),
-    'node maintenance': (choose) => {
-      const node = choose.node();
-      return { text: `on ${node}`, undo: `off ${node}` };
-    },
-  },
-  managed: {
-    'node invite': none,
-    // The machine is a node already, and the invitation is one for a site, so these two must be refused.
-    'node init': () => '--no-start',
-    'node join': async (choose) => `${await choose.invitation()} --no-start`,
-    'node wait': () => '--timeout 2s',
-    // No node is ever lost for good, so the operator names none.
-    'catalog replace-etcd': (choose) => choose.maybe('--yes'),
-  },
-  volumes: {
-    'volume add': (choose) => choose.disk(),
-    'volume drain': (choose) => choose.volume(),
-    'volume set': (choose) => `${choose.volume()} --weight ${choose.oneOf('0.2', '1', '3')}`,
-    'volume reweight': none,
-    'volume retire': (choose) => choose.volume(),
-    'volume replace': async (choose) => `${choose.volume()} ${choose.oneOf('', await choose.disk())}`,
-    'volume forget': (choose) => choose.volume(),
-    'volume heal': none,
-  },
-  placement: {
-    'bucket placement': (choose) => {
-      const protection = choose.oneOf(`--erasure ${choose.code()}`, `--copies ${choose.oneOf('3', '4')}`);
-      return `${choose.bucket()} any ${protection} ${choose.force()}`;
-    },
-    scrub: (choose) => choose.oneOf('', '--deep'),
-  },
-  buckets: {
-    'bucket create': (choose) => choose.oneOf('spare', `spare --erasure ${choose.code()}`, choose.ownBucket()),
-    'bucket rm': (choose) => choose.oneOf('spare', choose.ownBucket()),
-    'bucket set': (choose) => `${choose.bucket()} --block-bytes ${choose.oneOf('1MiB', '4MiB')}`,
-    'bucket quota': (choose) => `${choose.bucket()} ${choose.oneOf('10GiB', 'none')}`,
-    'bucket versioning': (choose) => `${choose.bucket()} ${choose.oneOf('on', 'off')}`,
-    'hub prune': () => 'alice/model --keep 1 --yes',
-    'hub namespaces': () => '--local alice',
-  },
-  backups: {
-    'backup create': (choose) => choose.maybe(`${choose.backupUrl()} ${choose.maybe('--adopt')}`),
-    'backup restore': (choose) => `${choose.ownBackupUrl()} ${choose.oneOf('', choose.folder(), choose.folder())}`,
-    'backup verify': none,
-    'backup prune': (choose) => choose.maybe(choose.backupUrl()),
-    'backup rm': (choose) => choose.snapshot(),
-    'backup create-key': (choose) => choose.file(choose.oneOf('backup.key', 'spare-backup.key')),
-    'encryption create-master-key': (choose) => choose.file(choose.oneOf('master.key', 'spare-master.key')),
-    'encryption create-key': () => 'payroll',
-    'encryption rotate': (choose) => choose.maybe('--prepare'),
-    'encryption rewrap': none,
-  },
-  catalog: {
-    'catalog recover': none,
-    'catalog verify': none,
-    'catalog rebuild': none,
-    'catalog accept-loss': none,
-    'catalog accept-old': none,
-    'catalog take-volumes': none,
-    'clock confirm': () => new Date().toISOString().slice(0, 10),
-    'format enable': none,
-  },
-  access: {
-    'key create': () => 'spare --admin read-only',
-    'key set': async (choose) => {
-      const spare = await choose.spareKey();
-      const limited = choose.limitedKey() ?? spare;
-      return choose.oneOf(
-        `${spare} --admin full`,
-        `${spare} ${choose.oneOf('--disable', '--enable')}`,
-        `${limited} --max-requests ${choose.oneOf('5', String(limitedTeam.requests))}`,
-        `${limited} --max-read ${choose.oneOf('1MiB', 'off')} --max-write ${choose.oneOf('1MiB', 'off')}`,
-      );
-    },
-    'key rm': (choose) => choose.spareKey(),
-    'role create': async (choose) =>
-      `${choose.oneOf('spare', 'other')} --admin read-only --key ${await choose.spareKey()}`,
-    'role set': (choose) =>
-      `spare ${choose.oneOf('--end-sessions', '--disable', '--enable')} ${choose.maybe('--max-requests 10')}`,
-    'role rm': () => 'spare',
-  },
-  copies: {
-    'target add': (choose) => `spare s3://${choose.bucket()} ${choose.targetFolder()} --delete`,
-    'target limit': () => 'nas 1MiB',
-    'target scan': () => 'nas',
-    'target rm': () => 'spare',
-    'edge add': (choose) => `${choose.oneOf('paris', 'spare')} --buckets ${choose.bucket()}`,
-    'edge set': (choose) => `paris --buckets models${choose.maybe(',runs')}`,
-    'edge rm': () => 'spare',
-  },
-  warming: {
-    warmup: (choose) => {
-      const pin = `s3://models/${choose.oneOf('', 'alice/', 'bob/a/')} --edge paris`;
-      return { text: `${pin} ${choose.oneOf('', '', '--machines all', '--machines edge1')}`, undo: `${pin} --evict` };
-    },
-  },
-  checkpoints: {
-    'checkpoint rule': (choose) => {
-      const bucket = choose.checkpointBucket();
-      return choose.oneOf(
-        `${ruleArguments(bucket)} --yes`,
-        `${ruleArguments(bucket, checkpointRule.keep + 2)} --yes`,
-        // Without --yes, this stricter rule must delete nothing.
-        ruleArguments(bucket, 1),
-        `s3://${choose.bucket()}/spare/step-{step}.pt ${choose.oneOf('--keep 1', '--off')} --yes`,
-      );
-    },
-    'checkpoint ls': (choose) => `s3://${choose.checkpointBucket()}/`,
-    'checkpoint latest': (choose) => `s3://${choose.checkpointBucket()}/${checkpointRule.run}`,
-  },
-  reports: {
-    status: () => '--details',
-    doctor: none,
-    'config show': none,
-    console: none,
-    'bucket ls': none,
-    'key ls': none,
-    'role ls': none,
-    'volume ls': none,
-    'node ls': none,
-    'site ls': none,
-    'edge ls': none,
-    'target ls': none,
-    'backup ls': none,
-    'encryption ls': none,
-    'format show': none,
-    'lifecycle explain': (choose) => choose.bucket(),
-    conflicts: none,
-    locate: (choose) => choose.folder(),
-    shards: (choose) => `${choose.folder()} --workers 3`,
-    'object locations': (choose) => choose.object(),
-    'object verify': (choose) => choose.object(),
-    'object lost': none,
-    follow: () => 'repair',
-  },
-} satisfies Record<string, Topic>;
+export const allCases: readonly NamedCase[] = Object.values(commandTopics).flatMap((topic) =>
+  Object.entries(topic.commands).flatMap(([name, cases]) =>
+    Object.entries(cases).map(([variant, given]) => ({ ...toCase(given), name, variant, topic })),
+  ),
+);
 
-export const operatorCommands: Topic = Object.assign({}, ...Object.values(commandTopics));
+export const operatorCommands = Object.groupBy(allCases, ({ name }) => name);
+
+/** The names of the sites in which the cases of a topic can run. */
+export function sitesFor(topic: Topic, plan: DeploymentPlan): string[] {
+  return plan.sites.filter((site) => topic.fits?.(site, plan) ?? true).map(({ name }) => name);
+}
 
 /** The commands that the operator never runs, by reason. */
 export const excludedCommands: Readonly<Record<string, readonly string[]>> = {
   'The deployment runs them.': ['serve', 'edge serve', 'balancer'],
+  'A fault of faults/restores.ts runs it.': ['catalog restore'],
   'They start a program of their own, and change no store of the deployment.': ['dev', 'extender'],
   'They only calculate.': ['plan', 'plan model'],
-  'They are ordinary clients of the S3 API or the Hub. The tenants send such requests, and record their results.': [
-    'mb',
-    'rb',
-    'ls',
-    'cp',
-    'sync',
-    'mv',
-    'cat',
-    'rm',
-    'du',
-    'wait',
-    'checkpoint keep',
-    'checkpoint accept',
-    'lock',
-    'lock ls',
-    'import',
-    'export',
-    'bench',
-    'cache get',
-    'cache set',
-    'cache rm',
-    'hub token',
-    'hub ls',
-    'hub path',
-    'hub pull',
-    'hub rm',
-  ],
-  'Afterwards every node needs a new configuration, which this operator cannot write.': [
-    'key replace-root',
-    'node rekey',
-    'catalog migrate',
-    'catalog restore',
-  ],
 };

@@ -5,12 +5,12 @@ import type { Node } from '../deployment/node.ts';
 import { chance } from '../deployment/plan.ts';
 import { isRunning, untilNoticed } from '../faults/fault.ts';
 import type { Disturbance, World } from '../world.ts';
+import { carelessArguments } from './careless.ts';
 import { choicesAt } from './choices.ts';
-import { operatorCommands } from './commands.ts';
 import { runLine } from './run-line.ts';
 
 /** Returns the setting that the command has made, if the operator must take it back later. */
-export async function runCommand(world: World, name: string, random: Random): Promise<Disturbance | undefined> {
+export async function runCarelessly(world: World, name: string, random: Random): Promise<Disturbance | undefined> {
   const nodes = shuffled(random, world.deployment.nodes);
   // Only the first site has the edge.
   const lacksEdge = ({ site }: Node) => Number(site !== world.deployment.sites[0]?.name);
@@ -18,11 +18,13 @@ export async function runCommand(world: World, name: string, random: Random): Pr
   const anyNode = pick(random, nodes);
   let node = chance(random, 0.1) ? anyNode : (nodes.find(({ host }) => isRunning(host)) ?? anyNode);
   if (name === 'node maintenance') await untilNoticed(world);
-  const given = (await operatorCommands[name]?.(choicesAt(world, node, await node.status(), random))) ?? '';
+  const given = (await carelessArguments[name]?.(choicesAt(world, node, await node.status(), random))) ?? '';
   const line = `copyset ${name} ${typeof given === 'string' ? given : given.text}`;
 
   const manner = pick(random, ['once', 'once', 'once', 'once', 'twice', 'twice at once', 'interrupted']);
-  const run = () => runLine(world, node, line, manner === 'interrupted' ? 400 + random.integer(2_000) : undefined);
+  // A simulated command needs no time to start, and often ends within milliseconds.
+  const interruptMs = world.plan.backend === 'real' ? 400 + random.integer(2_000) : Math.ceil(300 ** random.float());
+  const run = () => runLine(world, node, line, manner === 'interrupted' ? interruptMs : undefined);
   const results = await Promise.all(manner === 'twice at once' ? [run(), run()] : [run()]);
   if (manner === 'twice') results.push(await run());
   // After a refusal, the operator suspects the wrong site and tries another one.

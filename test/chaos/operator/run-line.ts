@@ -6,6 +6,7 @@ import { excuseMove, excuseRemoval, excuseReturns } from '../checks/excuses.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
+import { watchGuarantees } from './guarantees.ts';
 
 const patienceMs = 12_000;
 const internalError = 1;
@@ -21,6 +22,7 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
   if (stopped !== undefined && (await node.status())?.dropped?.some(({ bucket }) => bucket === stopped))
     history.independent.add(`${stopped} ${node.site}`);
 
+  const checkGuarantees = await watchGuarantees(world, node, line);
   const startedMs = now();
   const result = await node.paste(line, timeoutMs);
   const { code, out, err } = result;
@@ -30,15 +32,18 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
   timeline.log('commands', `${node.name}: ${line} -> ${code}\n${out.slice(-6_000)}${err.slice(-3_000)}`);
   if (code === internalError) timeline.report('crash', `On ${node.name}, \`${short}\` failed: ${err.slice(0, 600)}`);
 
+  // A guest has none of the tenants' buckets, so nothing that happens to it excuses a loss.
+  const isDeployed = (site: string) => deployment.sites.some(({ name }) => name === site);
   const command = { startedMs, code };
   const moves = isForcedMove ? (stepsOf(result) ?? plan ?? []) : [];
   history.excuses.push(...moves.flatMap((step) => excuseMove(world, step, command, before)));
   const multiPrimary = /^copyset bucket replicate (\S+) --multi-primary/.exec(line)?.[1];
   if (multiPrimary !== undefined) history.multiPrimary.add(multiPrimary);
-  history.excuses.push(...excuseReturns(world, line, command));
+  if (isDeployed(node.site)) history.excuses.push(...excuseReturns(world, line, command));
   const removed = line === 'copyset site leave' ? node.site : /^copyset site rm (\S+)/.exec(line)?.[1];
-  if (removed !== undefined && (code === 0 || code === 'interrupted'))
+  if (removed !== undefined && isDeployed(removed) && (code === 0 || code === 'interrupted'))
     history.excuses.push(...excuseRemoval(world, removed, command));
+  await checkGuarantees(result);
   return result;
 }
 

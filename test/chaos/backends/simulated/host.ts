@@ -135,6 +135,8 @@ export class SimulatedHost implements Host {
       err: (text) => err.push(text),
       environment: { HOME: this.path(), COPYSET_CONFIG: this.path(configFile) },
       workingDirectory: this.path(),
+      // With a slow start, most interruptions would come too early, and two commands would rarely overlap.
+      loadMs: 1,
     });
     let isInterrupted = false;
     const interrupt = () => {

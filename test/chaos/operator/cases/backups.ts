@@ -1,0 +1,300 @@
+/** The commands for backups and for encryption. */
+
+import { readFile, rm, writeFile } from 'node:fs/promises';
+import type { BackupProgress } from '../../../../src/clients/admin/backup-service.ts';
+import { dangerous, onlyInDrills, type Topic } from '../case.ts';
+import { check, checkEqual, type Desk, required, uniqueName } from '../desk.ts';
+import { findOnDisk, flipByte, startGuest } from '../guests.ts';
+import {
+  below,
+  checkStock,
+  newBucketName,
+  newContent,
+  newFiles,
+  newFolder,
+  newStock,
+  putFiles,
+  readFolder,
+  type Stock,
+  someFiles,
+  without,
+} from '../stock.ts';
+
+function backupUrlOf({ world, node }: Desk): string {
+  return world.deployment.shared(`backups-${node.site}`);
+}
+
+async function backUp(desk: Desk): Promise<string> {
+  const { result } = await desk.value<BackupProgress>('backup create');
+  return required(result?.snapshot, 'a snapshot').id;
+}
+
+async function snapshotIds(desk: Desk): Promise<string[]> {
+  return (await desk.rows<{ id: string }>('backup ls')).map(({ id }) => id);
+}
+
+async function checkRestore(desk: Desk, url: string, { bucket, files }: Stock, flags = ''): Promise<void> {
+  const into = newBucketName(desk);
+  await desk.run(`backup restore ${url} s3://${bucket} --into ${into} ${flags}`);
+  await checkStock(desk, { bucket: into, files });
+}
+
+/** Returns a store without a schedule, whose retention keeps only the last backup. */
+function startBackedUp(desk: Desk, url: string): Promise<Desk> {
+  const options = {
+    'backup-url': url,
+    'backup-key-file': desk.world.deployment.shared('backup.key'),
+    'backup-schedule': 'off',
+    'drill-schedule': 'off',
+    'backup-keep-all': '0ms',
+    'backup-keep-daily': 1,
+    'backup-keep-weekly': 0,
+  };
+  return startGuest(desk, { options });
+}
+
+/** The newer snapshot needs a small part of the data that the older one has added. */
+async function twoSnapshots(desk: Desk) {
+  const url = await newFolder(desk);
+  const guest = await startBackedUp(desk, url);
+  const { bucket, files } = await newStock(guest);
+  const older = await backUp(guest);
+  const changed = await putFiles(guest, bucket, below(someFiles(), 'a/'));
+  return { guest, url, older, newer: await backUp(guest), stock: { bucket, files: { ...files, ...changed } } };
+}
+
+/** Another store reads the backups, so that neither a cache nor the original's blocks can hide a loss. */
+async function checkRestoreElsewhere(desk: Desk, url: string, stock: Stock, flags = ''): Promise<void> {
+  await checkRestore(
+    await startGuest(desk),
+    url,
+    stock,
+    `--backup-key-file ${desk.world.deployment.shared('backup.key')} ${flags}`,
+  );
+}
+
+function keyCreation(command: string, use: (desk: Desk, file: string) => Promise<unknown>) {
+  return {
+    'a new file, and an existing one': async (desk: Desk) => {
+      const file = desk.newPath();
+      await desk.run(`${command} ${file}`);
+      const key = await readFile(file);
+      await desk.refused(`${command} ${file}`, /exists/);
+      checkEqual(await readFile(file), key, 'the key');
+      await use(desk, file);
+    },
+  };
+}
+
+async function encryptedStock(desk: Desk): Promise<Stock> {
+  const { bucket } = await newStock(desk, {});
+  const rule =
+    '<ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault>';
+  await desk.configure(
+    bucket,
+    'encryption',
+    `<ServerSideEncryptionConfiguration><Rule>${rule}</Rule></ServerSideEncryptionConfiguration>`,
+  );
+  return { bucket, files: await putFiles(desk, bucket, someFiles()) };
+}
+
+async function currentKey(desk: Desk): Promise<string | undefined> {
+  const { masterKeys } = await desk.value<{ masterKeys: { id: string; state: string }[] }>('encryption ls');
+  return masterKeys.find(({ state }) => state === 'current')?.id;
+}
+
+/** An interrupted command can leave its temporary file behind. The next one must then say what to do. */
+async function changeKeyFile(desk: Desk, line: string): Promise<void> {
+  await desk.change(line);
+  const leftover = desk.world.deployment.shared('master.key.new');
+  if ((await readFile(leftover).catch(() => undefined)) === undefined) return;
+  await desk.refused(line, /delete \S+master\.key\.new/);
+  await rm(leftover);
+  await desk.run(line);
+}
+
+async function untilKeyIsUsed(desk: Desk): Promise<string | undefined> {
+  const key = await currentKey(desk);
+  await desk.untilStatus('the current master key', ({ encryption }) => encryption?.currentKey === key);
+  return key;
+}
+
+export const backups: Topic = {
+  drillsOn: ['server'],
+  commands: {
+    'backup create-key': keyCreation('backup create-key', async (desk, file) => {
+      const [guest, url] = [await startGuest(desk), await newFolder(desk)];
+      const stock = await newStock(guest);
+      await guest.run(`backup create ${url} --backup-key-file ${file}`);
+      await desk.refused(`backup verify ${url}`, /key/);
+      await checkRestore(desk, url, stock, `--backup-key-file ${file}`);
+    }),
+    'backup create': {
+      now: dangerous(async (desk) => {
+        const stock = await newStock(desk);
+        await desk.change('backup create');
+        await checkRestoreElsewhere(desk, backupUrlOf(desk), stock);
+      }),
+      'into the backups of another store': onlyInDrills(async (desk) => {
+        const { guest, url, stock, newer } = await twoSnapshots(desk);
+        const second = await startBackedUp(desk, url);
+        for (const line of ['backup create', 'backup create --adopt', 'backup prune'])
+          await second.refused(line, /--force/);
+        await second.change('backup create --adopt --force');
+        await guest.refused('backup create', /--force/);
+        await checkRestore(second, url, stock, `--at ${newer}`);
+      }),
+    },
+    'backup ls': {
+      'a new snapshot': async (desk) => {
+        const id = await backUp(desk);
+        check((await snapshotIds(desk)).includes(id), 'the list has the new snapshot');
+      },
+    },
+    'backup restore': {
+      'a prefix': dangerous(async (desk) => {
+        const { bucket, files } = await newStock(desk);
+        const line = `backup restore ${backupUrlOf(desk)} s3://${bucket}/a/ --at ${await backUp(desk)}`;
+        const later = await putFiles(desk, bucket, newFiles(['a/1', 'a/later']));
+        for (const key of ['a/2', 'ab/4']) await desk.request('DELETE', `${bucket}/${key}`);
+        await desk.attempt(line);
+        checkEqual((await desk.request('GET', `${bucket}/a/1`)).body, later['a/1'], 'the newer object');
+        await desk.change(`${line} --overwrite`);
+        await checkStock(desk, { bucket, files: { ...later, ...below(files, 'a/') } });
+      }),
+      'over the running store': async (desk) => {
+        const { bucket, files } = await newStock(desk);
+        await backUp(desk);
+        await desk.request('DELETE', `${bucket}/a/1`);
+        await desk.refused(`backup restore ${backupUrlOf(desk)}`, /store/);
+        await checkStock(desk, { bucket, files: without(files, 'a/1') });
+      },
+    },
+    'backup verify': {
+      intact: async (desk) => {
+        await backUp(desk);
+        const before = (await desk.status()).backups?.drill.lastGoodMs;
+        await desk.change('backup verify');
+        await desk.untilStatus('a new drill', ({ backups }) => backups?.drill.lastGoodMs !== before);
+      },
+      damaged: onlyInDrills(async (desk) => {
+        const { guest, url, stock } = await twoSnapshots(desk);
+        for (const [name, { length }] of Object.entries(await readFolder(`${url}/packs`)))
+          await flipByte(`${url}/packs/${name}`, length >> 1);
+        await guest.refused('backup verify', /damaged/);
+        check(
+          (await guest.status()).issues.some(({ code }) => code === 'backup.drill_failed'),
+          '`status` reports the damage',
+        );
+        await backUp(guest);
+        await guest.run('backup verify');
+        await checkRestoreElsewhere(desk, url, stock);
+      }),
+    },
+    'backup prune': {
+      'an old snapshot': onlyInDrills(
+        dangerous(async (desk) => {
+          const { guest, url, stock, older, newer } = await twoSnapshots(desk);
+          await guest.run('backup prune --dry-run');
+          checkEqual(await snapshotIds(guest), [older, newer], 'the snapshots after a dry run');
+          await guest.change('backup prune');
+          checkEqual(await snapshotIds(guest), [newer], 'the snapshots');
+          await checkRestoreElsewhere(desk, url, stock);
+        }),
+      ),
+      'young snapshots': onlyInDrills(async (desk) => {
+        const before = await snapshotIds(desk);
+        await desk.change('backup prune');
+        checkEqual((await snapshotIds(desk)).slice(0, before.length), before, 'the snapshots');
+      }),
+    },
+    'backup rm': {
+      'an older snapshot': dangerous(async (desk) => {
+        const stock = await newStock(desk);
+        const [older, newer] = [await backUp(desk), await backUp(desk)];
+        await desk.refused(`backup rm ${older}`, /--force/);
+        check((await snapshotIds(desk)).includes(older), 'the snapshot stays without --force');
+        await desk.change(`backup rm ${older} --force`);
+        check(!(await snapshotIds(desk)).includes(older), 'the snapshot is gone');
+        await checkRestoreElsewhere(desk, backupUrlOf(desk), stock, `--at ${newer}`);
+      }),
+      'the last snapshots': onlyInDrills(async (desk) => {
+        const { guest, older, newer } = await twoSnapshots(desk);
+        await guest.change(`backup rm ${newer} --force`);
+        const left = await guest.value<{ atMs: number }>('backup ls');
+        check(
+          ((await guest.status()).backups?.backup.lastGoodMs ?? 0) <= left.atMs,
+          '`status` shows the age of the remaining backup',
+        );
+        await guest.change(`backup rm ${older} --force`);
+        checkEqual((await guest.status()).backups?.backup.lastGoodMs, undefined, 'the last good backup');
+      }),
+    },
+    'encryption create-master-key': keyCreation('encryption create-master-key', async (desk, file) => {
+      const guest = await startGuest(desk, { options: { 'master-key-file': file } });
+      const stock = await encryptedStock(guest);
+      await checkStock(guest, stock);
+      for (const content of Object.values(stock.files))
+        checkEqual(await findOnDisk(guest.node.host, 'disk1', content), undefined, 'plaintext on the disk');
+    }),
+    'encryption ls': { 'the current key': async (desk) => check(await untilKeyIsUsed(desk), 'a key is current') },
+    'encryption create-key': {
+      'a named key': async (desk) => {
+        const [{ bucket }, name, body] = [await newStock(desk, {}), uniqueName(), newContent()];
+        const headers = [
+          ['x-amz-server-side-encryption', 'aws:kms'],
+          ['x-amz-server-side-encryption-aws-kms-key-id', name],
+        ] as const;
+        checkEqual(
+          (await desk.ask('PUT', `${bucket}/a`, { body, headers })).status,
+          400,
+          'a write with an unknown key',
+        );
+        await desk.change(`encryption create-key ${name}`);
+        await desk.until('the new key', () => desk.request('PUT', `${bucket}/a`, { body, headers }));
+        await checkStock(desk, { bucket, files: { a: body } });
+      },
+    },
+    'encryption rotate': {
+      'in two steps': dangerous(async (desk) => {
+        const [stock, old] = [await encryptedStock(desk), await currentKey(desk)];
+        await changeKeyFile(desk, 'encryption rotate --prepare');
+        checkEqual(await currentKey(desk), old, 'the current key after the preparation');
+        await changeKeyFile(desk, 'encryption rotate');
+        check((await untilKeyIsUsed(desk)) !== old, 'the server has a new key');
+        await checkStock(desk, stock);
+      }),
+    },
+    'encryption rewrap': {
+      'and the end of the old key': onlyInDrills(
+        dangerous(async (desk) => {
+          const file = desk.newPath();
+          await desk.run(`encryption create-master-key ${file}`);
+          const guest = await startGuest(desk, { options: { 'master-key-file': file } });
+          const { bucket, files: older } = await encryptedStock(guest);
+          await guest.run(`bucket versioning ${bucket} on`);
+          const files = await putFiles(guest, bucket, someFiles());
+          await guest.run('encryption rotate');
+          const key = await untilKeyIsUsed(guest);
+          await guest.change('encryption rewrap');
+          checkEqual((await guest.status()).encryption?.neededKeys, [key], 'the needed keys');
+          await guest.stop();
+          await writeFile(file, (await readFile(file, 'utf8')).replace(/^old .*\n/gm, ''));
+          await guest.start();
+          await checkStock(guest, { bucket, files });
+          checkEqual((await guest.request('GET', `${bucket}/a/1?versionId=null`)).body, older['a/1'], 'an old version');
+        }),
+      ),
+      'under traffic': async (desk) => {
+        const [stock, old] = [await encryptedStock(desk), await currentKey(desk)];
+        await desk.run('encryption rotate');
+        await untilKeyIsUsed(desk);
+        await desk.change('encryption rewrap');
+        await desk.untilStatus('the end of the old key', ({ encryption }) =>
+          encryption?.neededKeys.every((key) => key !== old),
+        );
+        await checkStock(desk, stock);
+      },
+    },
+  },
+};

@@ -1,0 +1,226 @@
+/** The commands for checkpoints and for the Hub. */
+
+import { writeFile } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { makeToken } from '../../../../src/clients/hub/format/tokens.ts';
+import { rootKey } from '../../deployment/deployment.ts';
+import { dangerous, onlyInDrills, type Topic } from '../case.ts';
+import { check, checkEqual, type Desk } from '../desk.ts';
+import { startGuest } from '../guests.ts';
+import { checkStock, type Files, newFiles, newStock, putFiles, type Stock, without } from '../stock.ts';
+
+function checkpointFiles(...steps: number[]): Files {
+  return newFiles(
+    steps.flatMap((step) => [`run/step-${step}/shard`, `run/step-${step}/done`]),
+    2_000,
+  );
+}
+
+function ruleLine(bucket: string, flags: string): string {
+  return `checkpoint rule s3://${bucket}/run/step-{step}/ --last-file done --grace 0ms ${flags}`;
+}
+
+/** Returns a run with the steps 8 to 11 and an unfinished step 12, under a rule that deletes nothing. */
+async function newRun(desk: Desk): Promise<Stock> {
+  const stock = await newStock(desk, without(checkpointFiles(8, 9, 10, 11, 12), 'run/step-12/done'));
+  await desk.run(ruleLine(stock.bucket, '--yes'));
+  return stock;
+}
+
+/** Waits until exactly these steps are gone. */
+async function untilDeleted(desk: Desk, { bucket, files }: Stock, steps: readonly number[]): Promise<void> {
+  const left = steps.reduce((rest, step) => without(rest, `run/step-${step}/`), files);
+  await desk.until('the work of the rule', () => checkStock(desk, { bucket, files: left }));
+}
+
+async function checkLatest(desk: Desk, bucket: string, step: number): Promise<void> {
+  const { out } = await desk.run(`checkpoint latest s3://${bucket}/run`);
+  checkEqual(out, `s3://${bucket}/run/step-${step}/\n`, 'the latest checkpoint');
+}
+
+function rootToken(bucket: string): string {
+  return makeToken({ accessKeyId: rootKey.accessKeyId }, rootKey.secretAccessKey, bucket);
+}
+
+function postToHub(desk: Desk, bucket: string, path: string, lines: readonly object[]) {
+  const body = Buffer.from(lines.map((line) => JSON.stringify(line)).join('\n'));
+  return desk.request('POST', `_hf/${bucket}/api/${path}`, { token: rootToken(bucket), body });
+}
+
+/** Creates `team/NAME` with a commit for each of two files. Returns the files and the ids of the commits. */
+async function newRepository(desk: Desk, bucket: string, name = 'model') {
+  await postToHub(desk, bucket, 'repos/create', [{ organization: 'team', name }]);
+  const files = newFiles(['first', 'second'], 2_000);
+  const commits: string[] = [];
+  for (const [path, content] of Object.entries(files)) {
+    const { body } = await postToHub(desk, bucket, `models/team/${name}/commit/main`, [
+      { key: 'header', value: { summary: path } },
+      { key: 'file', value: { path, encoding: 'base64', content: content.toString('base64') } },
+    ]);
+    commits.push(JSON.parse(body.toString()).commitOid);
+  }
+  return { bucket, files, commits };
+}
+
+async function newHub(desk: Desk) {
+  return await newRepository(desk, (await newStock(desk, {})).bucket);
+}
+
+function readAtHub(desk: Desk, bucket: string, path: string, token = rootToken(bucket)) {
+  return desk.ask('GET', `_hf/${bucket}/team/${path}`, { token });
+}
+
+async function checkRepository(desk: Desk, { bucket, files }: Stock, name = 'model'): Promise<void> {
+  for (const [path, content] of Object.entries(files))
+    check(
+      (await readAtHub(desk, bucket, `${name}/resolve/main/${path}`)).body.equals(content),
+      `team/${name} has the file ${path}`,
+    );
+}
+
+export const models: Topic = {
+  drillsOn: ['server'],
+  commands: {
+    'checkpoint rule': {
+      'a preview, and the rule': dangerous(async (desk) => {
+        const run = await newRun(desk);
+        await desk.run(ruleLine(run.bucket, '--keep 1'));
+        checkEqual(
+          (await desk.value<{ keep?: number }>(`checkpoint rule s3://${run.bucket}`)).keep,
+          undefined,
+          'the rule after a preview',
+        );
+        await desk.change(ruleLine(run.bucket, '--keep 2 --every 4 --yes'));
+        await desk.refused(ruleLine(run.bucket, '--keep 2 --yes'), /--force/);
+        await untilDeleted(desk, run, [9]);
+      }),
+      off: async (desk) => {
+        const run = await newRun(desk);
+        await desk.change(`checkpoint rule s3://${run.bucket}/run/step-{step}/ --off`);
+        checkEqual(await desk.rows(`checkpoint ls s3://${run.bucket}`), [], 'the checkpoints');
+        await checkStock(desk, run);
+      },
+    },
+    'checkpoint ls': {
+      'a run': async (desk) => {
+        const rows = await desk.rows<{ step: number; state: string }>(
+          `checkpoint ls s3://${(await newRun(desk)).bucket}`,
+        );
+        const states = Object.fromEntries(rows.map(({ step, state }) => [step, state]));
+        checkEqual(
+          states,
+          { 8: 'complete', 9: 'complete', 10: 'complete', 11: 'complete', 12: 'incomplete' },
+          'the states',
+        );
+      },
+    },
+    'checkpoint latest': { 'during a save': async (desk) => await checkLatest(desk, (await newRun(desk)).bucket, 11) },
+    'checkpoint keep': {
+      'an old step': async (desk) => {
+        const run = await newRun(desk);
+        await desk.change(`checkpoint keep s3://${run.bucket}/run/step-8/`);
+        await desk.run(ruleLine(run.bucket, '--keep 1 --yes'));
+        await untilDeleted(desk, run, [9, 10]);
+      },
+    },
+    'checkpoint accept': {
+      'a changed step': dangerous(async (desk) => {
+        const { bucket, files } = await newRun(desk);
+        const changed = await putFiles(desk, bucket, newFiles(['run/step-11/shard'], 2_000));
+        await desk.refused(`wait s3://${bucket}/run/step-11/ --sites 1 --timeout 1s`, /has changed/);
+        await desk.change(`checkpoint accept s3://${bucket}/run/step-11/ --yes`);
+        await checkLatest(desk, bucket, 11);
+        await checkStock(desk, { bucket, files: { ...files, ...changed } });
+      }),
+    },
+    'hub token': {
+      'for one bucket, until it expires': async (desk) => {
+        const [{ bucket, files }, other] = [await newHub(desk), await newHub(desk)];
+        const token = (await desk.run(`hub token ${bucket}`)).out.trim();
+        const path = 'model/resolve/main/first';
+        checkEqual((await readAtHub(desk, bucket, path, token)).body, files.first, 'the file');
+        check(
+          !isDeepStrictEqual((await readAtHub(desk, other.bucket, path, token)).body, other.files.first),
+          'the token opens no other bucket',
+        );
+        const brief = (await desk.run(`hub token ${bucket} --expires 1s`)).out.trim();
+        await desk.until(
+          'the end of the token',
+          async () => (await readAtHub(desk, bucket, path, brief)).status === 401,
+        );
+      },
+    },
+    'hub ls': {
+      'a repository': async (desk) => {
+        const { bucket, files } = await newHub(desk);
+        const { entries } = await desk.value<{ entries: { path: string }[] }>(`hub ls team/model --bucket ${bucket}`);
+        checkEqual(
+          entries.map(({ path }) => path).filter((path) => path !== '.gitattributes'),
+          Object.keys(files),
+          'the files',
+        );
+      },
+    },
+    'hub path': {
+      'a revision': async (desk) => {
+        const { bucket, files } = await newHub(desk);
+        const prefix = (await desk.run(`hub path team/model --bucket ${bucket}`)).out.trim().replace('s3://', '');
+        checkEqual((await desk.ask('GET', `${prefix}second`)).body, files.second, 'the file at that path');
+      },
+    },
+    'hub pull': {
+      'into a mirror': onlyInDrills(async (desk) => {
+        const upstream = await startGuest(desk);
+        const { bucket, files } = await newHub(upstream);
+        const tokenFile = desk.newPath();
+        await writeFile(tokenFile, rootToken(bucket));
+        const url = `http://${upstream.node.host.address}:9000/_hf/${bucket}`;
+        const mirror = await startGuest(desk, { options: { 'hub-upstream': url, 'hub-token-file': tokenFile } });
+        await mirror.run('mb s3://hub');
+        await mirror.change('hub pull team/model');
+        await upstream.stop();
+        await checkRepository(mirror, { bucket: 'hub', files });
+      }),
+    },
+    'hub prune': {
+      'old commits': dangerous(async (desk) => {
+        const hub = await newHub(desk);
+        const line = `hub prune team/model --keep 1 --bucket ${hub.bucket}`;
+        const readOld = async () => (await readAtHub(desk, hub.bucket, `model/resolve/${hub.commits[0]}/first`)).status;
+        await desk.refused(line, /wouldDelete/);
+        checkEqual(await readOld(), 200, 'the old commit after a preview');
+        await desk.change(`${line} --yes`);
+        checkEqual(await readOld(), 404, 'the old commit');
+        await checkRepository(desk, hub);
+      }),
+      'a commit with a tag': async (desk) => {
+        const { bucket, files, commits } = await newHub(desk);
+        await postToHub(desk, bucket, `models/team/model/tag/${commits[0]}`, [{ tag: 'v1' }]);
+        await desk.change(`hub prune team/model --keep 0 --bucket ${bucket} --yes`);
+        checkEqual((await readAtHub(desk, bucket, 'model/resolve/v1/first')).body, files.first, 'the tagged file');
+        await checkRepository(desk, { bucket, files });
+      },
+    },
+    'hub rm': {
+      'one of two repositories': dangerous(async (desk) => {
+        const hub = await newHub(desk);
+        const other = await newRepository(desk, hub.bucket, 'model2');
+        await desk.refused(`hub rm team/model --bucket ${hub.bucket}`, /wouldDelete/);
+        await checkRepository(desk, hub);
+        await desk.change(`hub rm team/model --bucket ${hub.bucket} --yes`);
+        checkEqual((await readAtHub(desk, hub.bucket, 'model/resolve/main/first')).status, 404, 'the deleted file');
+        await checkRepository(desk, other, 'model2');
+      }),
+    },
+    'hub namespaces': {
+      'only local ones': async (desk) => {
+        const { bucket } = await newStock(desk, {});
+        await desk.change(`hub namespaces --bucket ${bucket} --local team --new-namespaces refuse`);
+        await checkRepository(desk, await newRepository(desk, bucket));
+        const request = { token: rootToken(bucket), body: Buffer.from('{"organization":"other","name":"model"}') };
+        checkEqual((await desk.ask('POST', `_hf/${bucket}/api/repos/create`, request)).status, 403, 'a new namespace');
+        await desk.refused(`hub namespaces --bucket ${bucket} --upstream team`, /--force/);
+      },
+    },
+  },
+};
