@@ -66,9 +66,13 @@ async function writeThrough(
   publish: (temporary: string) => Promise<void>,
 ): Promise<MasterKeys> {
   const temporary = `${path}.new`;
-  await using file = await open(temporary, 'wx', 0o600).catch((cause: unknown) =>
-    Promise.reject(cannot('write', path, cause)),
-  );
+  await using file = await open(temporary, 'wx', 0o600).catch((cause: NodeJS.ErrnoException) => {
+    if (cause.code !== 'EEXIST') throw cannot('write', path, cause);
+    const problem = `another command is changing ${path}, or was interrupted while it did`;
+    throw new CopysetError('request.invalid', `${problem}. If none is running, delete ${temporary} and try again`, {
+      cause,
+    });
+  });
   try {
     const keys = await prepare(file);
     await file.writeFile(printMasterKeys(keys));
