@@ -38,6 +38,8 @@ export type Ask = {
   readonly lastByteAfter?: Promise<void>;
   /** A token of the Hub, which replaces the signature. */
   readonly token?: string;
+  /** The value of `x-amz-content-sha256`, if it is not the hash of the body. */
+  readonly payload?: string;
   /** The service for which the request is signed, if it is not S3. */
   readonly service?: string;
   /** Set for an anonymous request, and for one whose URL or body has the signature. */
@@ -160,6 +162,7 @@ export class S3Client {
     lastByteAfter,
     token,
     isUnsigned,
+    payload,
     service = 's3',
   }: Ask): Promise<S3Answer> {
     const length = body === undefined ? [] : ([['content-length', String(body.byteLength)]] as const);
@@ -168,7 +171,7 @@ export class S3Client {
       target,
       service,
       headers: [['host', this.#url.host], ...length, ...headers],
-      payload: body === undefined ? emptySha256 : sha256Hex(body),
+      payload: payload ?? (body === undefined ? emptySha256 : sha256Hex(body)),
       amzDate: new Date(this.#target.wallMs?.() ?? Date.now()).toISOString().replace(/[-:]|\.\d+/g, ''),
     });
     const asking = request({

@@ -103,9 +103,12 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const { deployment, history, timeline } = world;
   const target = status.targets?.find((each) => each.name === 'nas');
   if (target?.watermarkMs === undefined) return;
-  const watermarkMs = trueTimeOf(deployment.hosts, target.watermarkMs);
+  // A target that is in sync has what its site has, which is everything only if no other site has the bucket.
+  const lacksNothing = target.state === 'in-sync' && target.uncopiedObjects === 0 && deployment.sites.length === 1;
+  const syncedMs = lacksNothing && isSettled(world, status) ? now() - noticeMs : 0;
+  const watermarkMs = Math.max(trueTimeOf(deployment.hosts, target.watermarkMs), syncedMs);
   await excuseTargetMove(world, site, watermarkMs);
-  const where = `at the target, although ${name} gave the watermark ${timeOf(watermarkMs)}`;
+  const where = `at the target, although ${name} called it ${target.state}, with the watermark ${timeOf(target.watermarkMs)}`;
   const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
   const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
   for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-40)) {

@@ -13,8 +13,8 @@ export const noticeMs = 20_000;
 const believedErrorMs = 600_000;
 
 /** Whether `status` has had the time to notice the last fault. */
-export function isSettled({ lastFaultMs }: World, { startedAtMs }: StoreStatus): boolean {
-  return now() - Math.max(lastFaultMs, startedAtMs) > noticeMs;
+export function isSettled({ lastFaultMs, deployment }: World, { startedAtMs }: StoreStatus): boolean {
+  return now() - Math.max(lastFaultMs, trueTimeOf(deployment.hosts, startedAtMs)) > noticeMs;
 }
 
 export function checkClaims(world: World, asked: Node, status: StoreStatus): void {

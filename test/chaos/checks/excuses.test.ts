@@ -184,3 +184,12 @@ test.each([1e6, -1e6])('a clock that was wrong by %d ms changes only the times t
   ]);
   expect([200_000, 210_000].map((sinceMs) => wasClockWrong(hosts, sinceMs))).toEqual([true, false]);
 });
+
+test.each([34, 35])('tokens may fall only after a move of the home with clocks 35 minutes apart (%d)', (minutes) => {
+  const scene = createScene();
+  Object.assign(scene.deployment, { hosts: [{ clockSettings: [{ atMs: 0, aheadMs: minutes * 60_000 }] }] });
+  noteRoles(scene, 'west', statusWith(100));
+  expect(scene.covers('lower tokens', 'east', 100)).toBe(false);
+  noteRoles(scene, 'west', statusWith(100, { home: 'west' }));
+  expect([100, laterMs()].map((atMs) => scene.covers('lower tokens', 'east', atMs))).toEqual([minutes === 35, false]);
+});

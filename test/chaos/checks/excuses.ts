@@ -37,9 +37,16 @@ export function noteRoles(scene: Scene, site: string, status: Report): void {
   for (const view of status?.replication ?? []) {
     excuses.push(...excuseNewEpoch(scene, view));
     const last = roles.get(`${view.bucket} ${site}`);
+    if (last !== undefined && last.view.home !== view.home && wereClocksDistant(scene))
+      excuses.push({ limit: 'distant clocks', bucket: view.bucket, toMs: now() });
     const sinceMs = last !== undefined && textOf(last.view) === textOf(view) ? last.sinceMs : now();
     roles.set(`${view.bucket} ${site}`, { view, atMs: now(), sinceMs });
   }
+}
+
+function wereClocksDistant({ deployment }: Scene): boolean {
+  const errors = deployment.hosts.flatMap(({ clockSettings }) => clockSettings.map(({ aheadMs }) => aheadMs));
+  return Math.max(0, ...errors) - Math.min(0, ...errors) >= 35 * 60_000;
 }
 
 /** An automatic failover has no command, so the test learns of it from the first site that names a new epoch. */

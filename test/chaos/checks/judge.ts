@@ -167,15 +167,15 @@ function judgeLocks(history: History, verdict: Verdict): void {
   for (const tenures of Map.groupBy(history.tenures, ({ bucket }) => bucket).values()) {
     for (const later of tenures) {
       const { bucket, site, token, askedMs, fromMs, toMs } = later;
-      const report = (earlier: Tenure, problem: string) => {
+      const report = (earlier: Tenure, problem: string, other?: Excuse) => {
         const excuses = [earlier, later].map((each) => findExcuse(history, 'two histories', grantOf(each)));
         const text = `At ${timeOf(fromMs)}, site ${site} granted the lock of ${bucket}${problem} at ${earlier.site}.`;
-        conclude(verdict, { promise: 'exclusion', text }, excuses.find(Boolean));
+        conclude(verdict, { promise: 'exclusion', text }, excuses.find(Boolean) ?? other);
       };
       for (const earlier of tenures.filter((each) => each.fromMs < fromMs)) {
         if (fromMs < Math.min(toMs, earlier.toMs)) report(earlier, ', which was held');
         else if (earlier.fromMs < askedMs && earlier.token >= token)
-          report(earlier, ' with no higher token than before');
+          report(earlier, ' with no higher token than before', findExcuse(history, 'lower tokens', grantOf(earlier)));
       }
     }
   }

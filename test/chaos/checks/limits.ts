@@ -9,6 +9,7 @@ import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
  * - `lost writes`: the write may be gone.
  * - `kept copies`: the target may keep its copy of the deleted object.
  * - `repeated writes`: a write that was set aside may return, even after a later delete or overwrite.
+ * - `lower tokens`: later grants of the lock may have a lower token than this one.
  * - `two histories`: conditional writes and locks need not exclude each other.
  */
 export type Effect =
@@ -19,6 +20,7 @@ export type Effect =
   | 'lost writes'
   | 'kept copies'
   | 'repeated writes'
+  | 'lower tokens'
   | 'two histories';
 
 type Limit = { readonly page: string; readonly sentence: string; readonly effects: readonly Effect[] };
@@ -38,6 +40,11 @@ export const limits = {
     page: 'docs/operating/failover.md',
     sentence: 'Until a site hears of a failover, its watermarks and those of its targets and edges leave out',
     effects: ['stale claims'],
+  },
+  'distant clocks': {
+    page: 'docs/locks.md',
+    sentence: 'Higher tokens after a failover or restore need clocks that are less than 35 minutes apart.',
+    effects: ['lower tokens'],
   },
   'restored home': {
     page: 'docs/operating/failover.md',

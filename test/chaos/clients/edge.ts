@@ -103,7 +103,11 @@ export const writeAtEdge: Action = async ({ world, tenant }, random) => {
   const session = new Session(world, tenant, publishedPlan(world), { ...edgeEndpoint(node), site });
   const object = beginWrite(session, random);
   if (!(await write(session, object))) return false;
-  const hasCaughtUp = object.write.returnedMs - object.write.calledMs < 10_000;
+  // The promise holds "unless the edge cannot catch up", which an upstream that is a replica may also prevent.
+  const hasCaughtUp =
+    object.write.returnedMs - object.write.calledMs < 10_000 &&
+    world.lastFaultMs < object.write.calledMs &&
+    (world.history.roles.get(`${publishedBucket} ${site}`)?.view.home ?? site) === site;
   // If the edge has moved meanwhile, nobody knows which site has the write.
   if (site !== (await upstreamOf(world, node))) object.write.returnedMs = Infinity;
   return await readBack(hasCaughtUp && !session.bucket.isEncrypted ? session.as(world.edge.key) : session, object);

@@ -70,7 +70,7 @@ export const attack: Action = async (given, random) => {
   const isAtEdge = given.deal(random, `entrance of ${bucket.name}`, [false, false, true]);
   const session = (isAtEdge ? given.at(edgeEndpoint(pick(random, world.edge.nodes))) : given).as(world.hostile);
   const victim = chooseVictim(session, random);
-  if (victim === undefined || (await session.as(tenantOf(world, victim)).exists(victim)) === undefined) return false;
+  if (victim === undefined || (await session.as(tenantOf(world, victim)).exists(victim)) !== true) return false;
   const disguised = session.as(session.deal(random, 'disguise', await disguisesAt(session, victim)));
   const attacks = attacksOn(session);
   const attempts = [

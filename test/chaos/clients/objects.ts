@@ -1,9 +1,10 @@
 /** What honest tenants do with objects. Each action returns whether the store has carried it out. */
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { crc32 } from 'node:zlib';
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
-import { findText, type S3Answer } from '../../support/client.ts';
-import type { HeaderList } from '../../support/s3-signer.ts';
+import { type Ask, findText, type S3Answer } from '../../support/client.ts';
+import { type HeaderList, unsignedChunks } from '../../support/s3-signer.ts';
 import type { StoredObject } from '../checks/history.ts';
 import { chance, localBucketOf } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
@@ -95,12 +96,30 @@ export async function write(session: Session, object: StoredObject, headers: Hea
   return endWrite(object, await session.s3('PUT', object.key, request));
 }
 
+/** The SDKs of AWS send streams like this, with the checksum of `intact` at the end. */
+function inChunks(body: Buffer, intact = body): Partial<Ask> {
+  const name = 'x-amz-checksum-crc32';
+  const checksum = Buffer.alloc(4);
+  checksum.writeUInt32BE(crc32(intact));
+  const chunks = [body.subarray(0, 10_000), body.subarray(10_000)].filter(({ length }) => length > 0);
+  return {
+    body: unsignedChunks(chunks, [name, checksum.toString('base64')]),
+    payload: 'STREAMING-UNSIGNED-PAYLOAD-TRAILER',
+    headers: [
+      ['content-encoding', 'aws-chunked'],
+      ['x-amz-decoded-content-length', String(body.length)],
+      ['x-amz-trailer', name],
+    ],
+  };
+}
+
 export async function put(session: Session, random: Random, bytes = chooseBytes(session, random)): Promise<boolean> {
   const object = beginWrite(session, random, { bytes });
   const { endpoint, tenant } = session;
   const body = contentOf(object);
   const way = session.deal(random, 'put', [
     () => write(session, object),
+    async () => endWrite(object, await session.s3('PUT', object.key, inChunks(body))),
     () => write(session.as({ ...tenant, proof: 'presigned' }), object),
     async () => endWrite(object, await session.s3('PUT', object.key, { body, headers: [['if-none-match', '*']] })),
     async () => endWrite(object, await session.send(formOf(endpoint, tenant, { ...object, content: body }))),
@@ -130,12 +149,15 @@ export const putAgain: Action = async (session, random) => {
 export const putDamaged: Action = async (session, random) => {
   const object = beginWrite(session, random);
   const body = contentOf(object);
-  const checksum = session.deal(random, 'checksum', [
-    ['content-md5', hash('md5', body, 'base64')],
-    ['x-amz-checksum-sha256', hash('sha256', body, 'base64')],
-  ] as const);
   body.writeUInt8(body.readUInt8(body.length - 1) ^ 1, body.length - 1);
-  const answer = await session.s3('PUT', object.key, { body, headers: [checksum] });
+  const intact = contentOf(object);
+  const request = session.deal<Partial<Ask>>(random, 'checksum', [
+    { ...documentOf(intact), body },
+    { body, headers: [['x-amz-checksum-sha256', hash('sha256', intact, 'base64')]] },
+    { body, payload: hash('sha256', intact) },
+    inChunks(body, intact),
+  ]);
+  const answer = await session.s3('PUT', object.key, request);
   endWrite(object, answer);
   await readBack(session, object);
   return answer.status === 400;

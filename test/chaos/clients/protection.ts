@@ -108,3 +108,25 @@ export const waitForSites: Action = async (session, random) => {
   }
   return false;
 };
+
+/** Everyone may read a public object, but neither change it, nor read its copy or what replaces it. */
+export const publish: Action = async (session, random) => {
+  const { world, tenant, bucket, endpoint } = session;
+  const key = `${tenant.name}/public/${random.integer(2 ** 31)}`;
+  const stranger = session.elsewhere(random, endpoint.site).as({ ...world.hostile, proof: 'none' });
+  const request = session.begin(key);
+  if (!isSuccess(await session.s3('PUT', key, documentOf('public', [['x-amz-acl', 'public-read']])))) return false;
+  const isPublic = isSuccess(await stranger.s3('GET', key));
+  await session.s3('PUT', `${key}-copy`, { headers: [['x-amz-copy-source', `/${bucket.name}/${key}`]] });
+  const answers = [await stranger.s3('PUT', key, documentOf('defaced')), await stranger.s3('GET', `${key}-copy`)];
+  const withdraw = session.deal(random, 'withdrawal', [
+    () => session.s3('PUT', key, documentOf('private')),
+    () => session.s3('PUT', `${key}?acl`, documentOf('', [['x-amz-acl', 'private']])),
+  ]);
+  if (!isSuccess(await withdraw())) return false;
+  answers.push(await stranger.s3('GET', key));
+  const text = `${stranger.endpoint.host.name} has allowed a stranger more than the ACL of ${bucket.name}/${key} does.`;
+  if (answers.some(isSuccess))
+    world.history.breaches.push({ promise: 'isolation', text, reliesOn: [{ ...request, returnedMs: now() }] });
+  return isPublic;
+};

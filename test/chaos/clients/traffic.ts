@@ -24,7 +24,7 @@ import {
   removeInBatch,
 } from './objects.ts';
 import { changeTags, conflict, deleteVersion, overwrite } from './overwrites.ts';
-import { encrypt, lockVersion, waitForSites } from './protection.ts';
+import { encrypt, lockVersion, publish, waitForSites } from './protection.ts';
 import { revoke } from './revocations.ts';
 import { Session } from './session.ts';
 import { copyPart, putInParts, putInTwoParts, uploadSlowly } from './uploads.ts';
@@ -73,6 +73,7 @@ export const actions: Readonly<Record<string, Kind>> = {
   'change of tags': { act: changeTags, fits: isPlain, competes: true },
   'delete of a version': { act: deleteVersion, fits: plainWith(({ versioning }) => versioning === 'enabled') },
   'locked version': { act: lockVersion, fits: plainWith(({ versioning }) => versioning === 'object lock') },
+  'public object': { act: publish, fits: isPlain },
   'encrypted object': { act: encrypt, fits: isPlain },
   'wait for other sites': { act: waitForSites, fits: plainWith(({ mode }) => mode !== 'local') },
   'conditional write': { act: withRival(compareAndSet), fits: isPlain, cards: 3, competes: true },
