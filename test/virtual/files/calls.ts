@@ -256,5 +256,3 @@ type Calls = Pick<typeof realFs, CallName>;
 export const calls = Object.fromEntries(
   callNames.map((name) => [name, call.bind(undefined, name)]),
 ) as unknown as Calls;
-
-export const { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } = calls;

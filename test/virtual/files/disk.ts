@@ -5,7 +5,7 @@ import { after, current, tester } from '../scheduler.ts';
 import { SystemError } from './errors.ts';
 import { addLinks, Directory, File, type Inode, inodesFrom } from './inodes.ts';
 
-export type Access = 'read' | 'write' | 'sync';
+type Access = 'read' | 'write' | 'sync';
 
 let lastDevice = 0;
 
