@@ -1,11 +1,13 @@
 /** Takes the steps of a plan. In a random run they overlap, and in a drill each has a healthy deployment to itself. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
 import { adviseDuringOutage, recover } from './checks/recovery.ts';
 import { checkRedundancy } from './checks/redundancy.ts';
 import { checkSurvival } from './checks/survival.ts';
+import { checkAllNodes } from './checks/watch.ts';
 import { startBurst } from './clients/bursts.ts';
-import { isRunning, untilNoticed } from './faults/fault.ts';
+import { isRunning } from './faults/fault.ts';
 import { faults } from './faults/faults.ts';
 import { untilJobsHaveRun } from './faults/jobs.ts';
 import { strike } from './faults/strike.ts';
@@ -78,9 +80,8 @@ async function endure(world: World, step: Step, { hosts = [] }: Disturbance, ran
   const running = () => world.deployment.nodes.filter(({ host }) => isRunning(host));
   const change = () => Promise.race([Promise.all(startBurst(world, running(), random)), sleep(3_000)]);
   await change();
-  // Without any node there are no jobs, but leases should still expire.
-  if (running().length === 0) await untilNoticed(world);
   await untilJobsHaveRun(world, faults[step.name]?.affects ?? []);
+  await checkAllNodes(world);
   if (step.course === 'advised')
     await adviseDuringOutage(
       world,

@@ -33,11 +33,12 @@ function untilSucceeded(requests: readonly Promise<boolean>[], count: number): P
   return promise;
 }
 
-/** Starts a job, and waits for between 3 and 300 ms. All orders of magnitude are equally likely. */
+/** Starts a job, and waits for a part of its usual duration, which is longer in a cluster. */
 function duringJob(start: (node: Node, call: { signal: AbortSignal }) => AsyncIterable<unknown>): Approach {
-  return (_, victim, random) => {
+  return ({ deployment }, victim, random) => {
+    const delayMs = random.float() * 60 * deployment.site(victim.site).nodes.length;
     const job = Array.fromAsync(start(victim, { signal: AbortSignal.timeout(30_000) }));
-    return Promise.race([sleep(3 * 100 ** random.float(), true), job.catch(() => undefined).then(() => false)]);
+    return Promise.race([sleep(delayMs, true), job.catch(() => undefined).then(() => false)]);
   };
 }
 
