@@ -19,7 +19,7 @@ test('a command and a variant identify a case, and careless arguments belong to 
 });
 
 test('the seeds reach every fault and every careless command, with at most seven nodes', () => {
-  const plans = Array.from({ length: 500 }, (_, seed) => planRun(seed, 30));
+  const plans = Array.from({ length: 1000 }, (_, seed) => planRun(seed, 30, seed % 2 === 0 ? 'real' : 'simulated'));
   const used = new Set(plans.flatMap(({ steps }) => steps.map(({ name }) => name)));
   expect([...Object.keys(faults), ...Object.keys(carelessArguments)].filter((name) => !used.has(name))).toEqual([]);
   expect(Math.max(...plans.map(({ deployment }) => deployment.sites.flatMap(({ nodes }) => nodes).length))).toBe(7);
