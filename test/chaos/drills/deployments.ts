@@ -62,7 +62,7 @@ export const deployments = {
   cluster: deploy([site('east', 3, 1)], locked),
   'coded cluster': deploy([site('east', 3, 2, codedWith('3+3'))]),
   // Only a site with a node to spare gives one up.
-  'four nodes': deploy([site('east', 4, 1)]),
+  'four nodes': deploy([site('east', 4, 1)], { [hubBucket]: { isMirrored: true } }),
   'three sites': deploy([east, west, north], {
     [publishedBucket]: { mode: 'automatic failover', readsLatest: true },
     runs: { mode: 'standby', versioning: 'object lock' },
