@@ -52,7 +52,7 @@ function hasPassedCheck({ status, body }: S3Answer): boolean {
 
 function attackWith({ name, level, method, when = {} }: AnyOperation, hasVersion: boolean): Attack {
   const send: Attack['send'] = (session, victim) => {
-    const upload = when.query?.uploadId && openUploadOf(session);
+    const upload = when.query?.uploadId ? openUploadOf(session) : undefined;
     const values: Record<string, string> = { partNumber: '1', uploadId: upload?.id ?? 'none' };
     const query = Object.entries(when.query ?? {}).map(
       ([key, value]) => `${key}=${value === true ? (values[key] ?? '') : value}`,
