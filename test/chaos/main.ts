@@ -2,7 +2,7 @@
 
 import { randomInt } from 'node:crypto';
 import { appendFile, rm } from 'node:fs/promises';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { root } from '../../tools/process.ts';
 import { readFaults, withPlanted } from '../planted/fault.ts';
 import { Coverage } from './coverage.ts';
@@ -26,6 +26,7 @@ import { shrink } from './shrink.ts';
 type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
   readonly simulated?: boolean;
   readonly seed?: number;
+  readonly aged?: number;
   readonly drills?: RegExp | true;
   readonly list?: boolean;
   readonly shrink?: number;
@@ -61,6 +62,12 @@ const options = new Command('npm run test:chaos --')
   .option('--minutes <M>', 'begin new runs for this long; 0 makes one run, or each drill once', wholeNumber, 0)
   .option('--jobs <N>', 'the number of runs at the same time', wholeNumber, 1)
   .option('--steps <N>', 'the number of faults, commands and checks in a random run', wholeNumber, 40)
+  .addOption(
+    new Option('--aged [N]', 'start real runs with this many old objects')
+      .preset('50000')
+      .argParser(wholeNumber)
+      .conflicts('simulated'),
+  )
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--list', 'print the steps instead of taking them')
   .option(
@@ -132,6 +139,10 @@ function* drillPlans(wanted: RegExp | true): Generator<Plan> {
   }
 }
 
+function withAge(plan: Plan): Plan {
+  return options.aged === undefined ? plan : { ...plan, deployment: { ...plan.deployment, agedObjects: options.aged } };
+}
+
 function withChosenSteps(plan: Plan): Plan {
   if (options.only?.some((number) => number < 1 || number > plan.steps.length))
     refuse(`--only takes numbers from 1 to ${plan.steps.length}.`);
@@ -178,7 +189,9 @@ async function runAll(project: string): Promise<Run[]> {
 if (options.plant !== undefined && mistake === undefined)
   refuse(`--plant takes a number from 1 to ${mistakes.length}.`);
 if (options.jobs === 0) refuse('--jobs must be at least 1.');
-const plans = (options.drills === undefined ? randomPlans() : drillPlans(options.drills)).map(withChosenSteps);
+const plans = (options.drills === undefined ? randomPlans() : drillPlans(options.drills))
+  .map(withChosenSteps)
+  .map(withAge);
 if (options.list) {
   for (const plan of plans)
     console.log([titleOf(plan), ...plan.steps.map((step) => `  ${step.number}. ${describeStep(step)}`)].join('\n'));

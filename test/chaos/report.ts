@@ -17,7 +17,7 @@ export function titleOf({ seed, drill }: Plan): string {
   return drill === undefined ? `Seed ${seed}` : `The drill "${drill}"`;
 }
 
-function commandFor({ backend, seed, drill, drillSeed, steps }: Plan): string {
+function commandFor({ backend, seed, drill, drillSeed, steps, deployment }: Plan): string {
   const last = steps.at(-1)?.number ?? 0;
   const only =
     drill === undefined && steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
@@ -25,7 +25,8 @@ function commandFor({ backend, seed, drill, drillSeed, steps }: Plan): string {
     drill === undefined
       ? `--seed ${seed} --steps ${last}`
       : `--drills '^${drill.replace(/[^\w :,-]/g, '.')}$' --seed ${drillSeed}`;
-  return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}`;
+  const aged = deployment.agedObjects === undefined ? '' : ` --aged ${deployment.agedObjects}`;
+  return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}${aged}`;
 }
 
 export async function describeFailure(plan: Plan, { findings, folder }: Result, plant?: number): Promise<string> {

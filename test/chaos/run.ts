@@ -10,10 +10,12 @@
 import { once } from 'node:events';
 import { pick, type Random, seededRandom } from '../../src/base/random.ts';
 import { until } from '../support/until.ts';
+import { ageStore } from './aged/aged-store.ts';
 import type { Network } from './backends/backend.ts';
 import { targetHostingSite } from './checks/assurances.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
+import { runDeferredChecks } from './checks/deferred.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { sessionAt } from './checks/reader.ts';
@@ -47,7 +49,7 @@ export async function run(plan: Plan, network: Network, folder: string, signal?:
 }
 
 async function runPhases(plan: Plan, network: Network, timeline: Timeline): Promise<void> {
-  const { buckets } = plan.deployment;
+  const { buckets, agedObjects } = plan.deployment;
   const deployment = new Deployment(plan.deployment, network);
   await deployment.start();
   const history = new History();
@@ -61,9 +63,13 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     history,
     disturbances: new Map(),
     unfinished: [],
+    whenHealthy: [],
     lastFaultMs: 0,
   };
   history.target.hostingSites.add(await targetHostingSite(world, (deployment.sites[0] as Site).name));
+
+  const auditOldObjects =
+    agedObjects === undefined ? undefined : await ageStore(world, agedObjects, seededRandom(plan.seed));
 
   const stopClients = new AbortController();
   const clients = runClients(world, seededRandom(plan.seed), stopClients.signal);
@@ -83,8 +89,10 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
   if (timeline.findings.length === 0 && (await recover(world))) {
     timeline.say('No node reports a problem.');
     endExcuses(history.excuses);
-    await checkJobs(world);
+    if (!plan.deployment.hasDefaultPeriods) await checkJobs(world);
     await checkRedundancy(world);
+    await runDeferredChecks(world);
+    await auditOldObjects?.();
     await audit(world, seededRandom(plan.seed + history.objects.length));
   }
   await checkLogs(world);

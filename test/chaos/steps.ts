@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random, seededRandom, shuffled } from '../../src/base/random.ts';
+import { runDeferredChecks } from './checks/deferred.ts';
 import { adviseDuringOutage, recover } from './checks/recovery.ts';
 import { checkRedundancy } from './checks/redundancy.ts';
 import { checkSurvival } from './checks/survival.ts';
@@ -53,7 +54,9 @@ async function takeDrillStep(world: World, step: Step, random: Random): Promise<
   const isEffective = hasTakenEffect(step, before, timeline.counts);
   timeline.count('step of a drill', isEffective);
   if (!isEffective) return timeline.report('test', `Step ${step.number} has had no effect: ${describeStep(step)}.`);
-  if ((await recover(world, step)) && step.kind === 'fault') await checkRedundancy(world, 30);
+  if (!(await recover(world, step))) return;
+  if (step.kind === 'fault') await checkRedundancy(world, 30);
+  await runDeferredChecks(world);
 }
 
 /** A fault that has several stages counts each of them under a name of its own, and all of them must take effect. */

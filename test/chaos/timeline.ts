@@ -6,6 +6,7 @@ export const promises = {
   data: 'No acknowledged write is lost, and no deleted object returns.',
   exclusion: 'Conditional writes and locks exclude each other.',
   retention: 'Nothing expires early, and no locked version goes.',
+  schedule: 'What is due happens: expiry, collection, scrubs, backups and pruning.',
   isolation: "No tenant receives another tenant's bytes, or stops the others.",
   status: '`status` is true.',
   advice: 'Doing what `status` says makes the store healthy again.',

@@ -26,6 +26,8 @@ export type World = Accounts & {
   readonly disturbances: Map<Disturbance, number>;
   /** The commands that should have taken back a setting, but failed. They are repeated after the faults. */
   readonly unfinished: { readonly node: Node; readonly line: string }[];
+  /** The checks that faults have left for the time after the next recovery. */
+  readonly whenHealthy: (() => Promise<void>)[];
   /** When a fault last began or ended. */
   lastFaultMs: number;
 };

@@ -84,6 +84,8 @@ export interface Host {
   restoreEtcd(file: string, flags: readonly string[]): Promise<void>;
   /** Creates a database in the directory, unless it has one. Only real machines can do that. */
   createPostgres(directory: string): Promise<void>;
+  /** Runs a file of the test with Node. Only real machines can do that. */
+  runScript?(file: string, args: readonly string[]): Promise<void>;
 }
 
 /** Machines on a switch. The test reaches all of them, whatever is cut. */
@@ -104,6 +106,8 @@ export interface Network {
   heal(): Promise<void>;
   /** Limits the machine's link in both directions. `Infinity` ends the limit. */
   limit(host: Host, megabitsPerSecond: number): Promise<void>;
+  /** Advances all clocks at once, as if every machine had been suspended. Only the simulation can do that. */
+  leap?(ms: number): void;
 }
 
 /** No packet passes between the two groups. */

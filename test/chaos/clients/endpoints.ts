@@ -46,11 +46,21 @@ export function connect({ host, hasTls, port = 9000 }: Endpoint, key: Key, timeo
 
 const clients = new Map<string, S3Client>();
 
+let hold: Promise<void> | undefined;
+
+/** Makes all new requests wait until the result is disposed of. */
+export function holdRequests(): Disposable {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  hold = promise;
+  return { [Symbol.dispose]: resolve };
+}
+
 /** Sends a request over a connection that stays open. Without an answer, the status is 0 and the body says why. */
 export async function send(endpoint: Endpoint, key: Key, ask: Ask): Promise<S3Answer> {
   const name = `${endpoint.host.name} ${endpoint.port} ${key.accessKeyId} ${key.secretAccessKey}`;
   const client = clients.get(name) ?? connect(endpoint, key);
   clients.set(name, client);
+  await hold;
   return await client
     .ask(ask)
     .catch((error) => ({ status: 0, etag: '', headers: {}, body: Buffer.from(String(error)) }));

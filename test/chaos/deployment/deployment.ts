@@ -18,6 +18,15 @@ export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-g
 
 export const adminPort = 9003;
 
+/** What takes hours by default must happen within a run. */
+const shortPeriods = {
+  'backup-schedule': '* * * * *',
+  'collect-period': '8s',
+  'keep-deleted': '0ms',
+  'lost-after': '20s',
+  'node-lost-after': '30s',
+};
+
 export type Site = {
   readonly name: string;
   readonly plan: SitePlan;
@@ -129,12 +138,7 @@ export class Deployment {
       'master-key-file': this.shared('master.key'),
       'backup-url': this.shared(`backups-${name}`),
       'backup-key-file': this.shared('backup.key'),
-      // What takes hours by default must happen within a run.
-      'backup-schedule': '* * * * *',
-      'collect-period': '8s',
-      'keep-deleted': '0ms',
-      'lost-after': '20s',
-      'node-lost-after': '30s',
+      ...(!this.plan.hasDefaultPeriods && shortPeriods),
       ...(isManaged(plan) && { 'catalog-copy-period': '10s' }),
       ...(plan.hasTls && { 'tls-cert': this.shared('certificate.pem'), 'tls-key': this.shared('key.pem') }),
       ...(plan.hasS3Volumes && { volumes: ['v1', 'v2', 'v3'].map(s3Volume) }),

@@ -36,6 +36,10 @@ export type DeploymentPlan = {
   readonly sites: readonly SitePlan[];
   readonly buckets: readonly BucketPlan[];
   readonly mayForce: boolean;
+  /** Whether background jobs run as rarely as in production. Only leaps in time then make them due. */
+  readonly hasDefaultPeriods?: boolean;
+  /** The number of old objects with which the first site starts. */
+  readonly agedObjects?: number;
   /** Without a fleet, the edge is a single machine. */
   readonly fleet?: FleetPlan;
   /** If this option of all sites is set, a trainer saves large files that are similar to each other. */

@@ -101,14 +101,14 @@ async function addCheckpointRule(deployment: Deployment): Promise<void> {
   });
 }
 
-/** No run lasts long enough for these rules and this retention to end. */
+/** No run lasts long enough for these rules and this retention to end, but a wrong clock is beyond them. */
 const documents = {
   lifecycle: `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status><Filter/>
-    <Expiration><Days>30</Days></Expiration>
-    <NoncurrentVersionExpiration><NoncurrentDays>20</NoncurrentDays></NoncurrentVersionExpiration>
+    <Expiration><Days>500</Days></Expiration>
+    <NoncurrentVersionExpiration><NoncurrentDays>400</NoncurrentDays></NoncurrentVersionExpiration>
     </Rule></LifecycleConfiguration>`,
   objectLock: `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>
-    <Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule></ObjectLockConfiguration>`,
+    <Mode>COMPLIANCE</Mode><Days>500</Days></DefaultRetention></Rule></ObjectLockConfiguration>`,
   encryption: `<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>
     <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault>
     </Rule></ServerSideEncryptionConfiguration>`,

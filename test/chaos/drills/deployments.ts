@@ -82,6 +82,8 @@ export const deployments = {
   'unequal racks': deploy([site('east', 4, 1, { racks: ['a/r1', 'a/r2', 'b/r1', 'b/r1'] })]),
   'unequal zones': deploy([site('east', 4, 2, { racks: ['a/r1', 'b/r1', 'c/r1', 'a/r2'], ...codedWith('3+3') })]),
   'managed cluster': deploy([site('east', 3, 1, { catalog: 'managed etcd' })]),
+  'server with default periods': { ...deploy([east], locked), hasDefaultPeriods: true },
+  'sites with default periods': { ...deploy([site('east', 3, 1), west]), hasDefaultPeriods: true },
 } satisfies Record<string, DeploymentPlan>;
 
 export type DeploymentName = keyof typeof deployments;

@@ -10,6 +10,9 @@ import { machineFaults } from './machines.ts';
 import { memberFaults } from './members.ts';
 import { oldCopyFaults } from './old-copies.ts';
 import { sickDiskFaults } from './sick-disks.ts';
+import { quotaFaults } from './quotas.ts';
+import { restoreFaults } from './restores.ts';
+import { timeFaults } from './time.ts';
 
 export const faults: Readonly<Record<string, Fault>> = {
   ...machineFaults,
@@ -22,4 +25,7 @@ export const faults: Readonly<Record<string, Fault>> = {
   ...oldCopyFaults,
   ...memberFaults,
   ...fleetFaults,
+  ...timeFaults,
+  ...quotaFaults,
+  ...restoreFaults,
 };

@@ -62,6 +62,10 @@ export class RealHost implements Host {
     return run([...this.machine.under, 'sh', '-ec', `cd ${this.path()}; ${script}`]);
   }
 
+  async runScript(file: string, args: readonly string[]): Promise<void> {
+    await run([...this.machine.under, process.execPath, file, ...args]);
+  }
+
   boot(): void {
     this.state = 'running';
     for (const [name, server] of this.servers) {

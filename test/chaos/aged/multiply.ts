@@ -1,0 +1,37 @@
+/**
+ * A program that adds the old objects to a catalog, because as many uploads would take too long. It runs on a node's
+ * machine. With SQLite, the server must be stopped.
+ *
+ * Usage: multiply.ts DIRECTORY COUNT TIME_MS [CATALOG_URL]
+ */
+import { present } from '../../../src/base/assert.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { versionCodec, versionKey, versionsIn } from '../../../src/store/catalog/records/version.ts';
+import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import type { Kv } from '../../../src/store/kv/kv.ts';
+import { openDatabase } from '../../../src/store/startup/catalog/shared-catalog.ts';
+import { putRecords } from '../../support/many-records.ts';
+import { withCatalog } from '../../support/stopped-catalog.ts';
+import { agedBucket, modelPrefix, oldObject } from './old-objects.ts';
+
+const [directory = '', count, agedAtMs, url] = process.argv.slice(2);
+const batchSize = 10_000;
+
+async function multiply(kv: Kv): Promise<void> {
+  const { id } = (await findBucket(kv, agedBucket)).record;
+  const models = await collectRecords(kv, versionCodec, versionsIn(id, modelPrefix));
+  for (let first = 0; first < Number(count); first += batchSize) {
+    const puts = Array.from({ length: Math.min(batchSize, Number(count) - first) }, (_, at) => {
+      const { key, model, modifiedAtMs } = oldObject(first + at, Number(agedAtMs));
+      const version = { ...present(models[model], 'a real object'), key, modifiedAtMs, stamp: 1024 * modifiedAtMs };
+      return { key: versionKey(id, version), value: versionCodec.encode(version) };
+    });
+    await putRecords(kv, puts);
+  }
+}
+
+if (url === undefined) await withCatalog(directory, multiply);
+else {
+  const database = await openDatabase(url, directory);
+  await multiply(database.kv).finally(() => database.close());
+}

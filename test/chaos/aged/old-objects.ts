@@ -1,0 +1,25 @@
+/** The objects of an aged store. They share the blocks of a few real ones, and each follows from its number. */
+import { dayMs } from '../../../src/base/units.ts';
+
+export const agedBucket = 'aged';
+export const modelCount = 200;
+export const modelPrefix = 'models/';
+
+/** A rule deletes the objects below this prefix after this many days. */
+export const expiry = { prefix: 'logs/', days: 365 };
+
+export function modelKey(number: number): string {
+  return `${modelPrefix}${String(number).padStart(4, '0')}`;
+}
+
+/** The ages reach two years. None is close to that of the rule, which covers about one object in a hundred. */
+export function oldObject(number: number, agedAtMs: number) {
+  const days = 20 + 30 * (number % 24);
+  const isLog = number % 101 === 0;
+  return {
+    key: `${isLog ? expiry.prefix : 'data/'}${Math.floor(number / 1000)}/${number}`,
+    model: number % modelCount,
+    modifiedAtMs: agedAtMs - days * dayMs,
+    isDue: isLog && days > expiry.days,
+  };
+}

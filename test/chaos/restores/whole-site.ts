@@ -1,0 +1,62 @@
+/** Restores a site on a new machine, which gets only the backups and the files with the keys. */
+import { command, eventually } from '../checks/deferred.ts';
+import { objectsOf, sessionAt } from '../checks/reader.ts';
+import { isSuccess } from '../clients/endpoints.ts';
+import { uniqueName } from '../clients/own-bucket.ts';
+import { addDisk, type Site } from '../deployment/deployment.ts';
+import type { Node } from '../deployment/node.ts';
+import { localBucketOf } from '../deployment/plan.ts';
+import type { World } from '../world.ts';
+import { backupUrlOf, checkRestored, type Snapshot } from './snapshots.ts';
+
+const inheritedOptions = ['master-key-file', 'backup-key-file', 'backup-url', 'tls-cert', 'tls-key'];
+
+/** The tenants read their objects in these buckets with their old keys. Then the machine is switched off for good. */
+export async function restoreElsewhere(world: World, site: Site, snapshot: Snapshot, buckets: readonly string[]) {
+  const { deployment } = world;
+  const host = await deployment.addHost(uniqueName('new'));
+  deployment.hosts.splice(deployment.hosts.indexOf(host), 1);
+  const volumes = [await addDisk(host), await addDisk(host), await addDisk(host)];
+  const options = Object.fromEntries(Object.entries(site.options).filter(([name]) => inheritedOptions.includes(name)));
+  // The machine runs, but its server starts only with the next boot.
+  host.boot();
+  const node = await deployment.installNode(host, site.name, { ...options, volumes });
+  try {
+    await command(world, node, `backup restore ${backupUrlOf(world, site.name)} --at ${snapshot.id}`);
+    // What the command has reported as restored must be durable.
+    await host.cutPower();
+    host.boot();
+    await eventually(
+      world,
+      'start of a restored site',
+      async () => ((await node.isReady()) ? undefined : 'it is not ready.'),
+      'data',
+    );
+    for (const bucket of buckets) {
+      for (const tenant of world.tenants) {
+        const objects = objectsOf(world, bucket).filter(
+          (each) => each.tenant === tenant.name && each.site === site.name,
+        );
+        await checkRestored(sessionAt(world, node, bucket, tenant), objects, snapshot);
+      }
+    }
+    await checkIsApart(world, node);
+  } finally {
+    await host.kill();
+  }
+}
+
+/** Keys keep their limits, and the copy must not pass for the original. */
+async function checkIsApart(world: World, node: Node): Promise<void> {
+  const { timeline, hostile } = world;
+  if (isSuccess(await sessionAt(world, node, localBucketOf(node.site), hostile).s3('GET', '?list-type=2')))
+    timeline.report('isolation', `In the restored site, ${hostile.name} can list the objects of all tenants.`);
+  const { group, replication = [], lifecycle = [], targets = [] } = (await node.status()) ?? {};
+  const duties = [group ?? [], replication, lifecycle, targets].flat();
+  if (duties.length > 0) timeline.report('data', `The restored site has kept ${JSON.stringify(duties)}.`);
+  if ((await node.paste('copyset backup create', 30_000)).code === 0)
+    timeline.report(
+      'data',
+      `The restored site writes to the backups of ${node.site}, although it has not adopted them.`,
+    );
+}
