@@ -136,3 +136,14 @@ test('a job that always fails after some progress stays reported', async () => {
   for (await pass(2 * minuteMs); clock.monotonicMs() < 3 * minuteMs; await pass(1_000))
     expect(root.failing()).toHaveLength(1);
 });
+
+test('an endless round that fails once an hour is not reported, and resumes after the usual pause', async () => {
+  const { root, clock, start, pass } = setUp();
+  const { pauses } = start({ isEndless: true }, async (_, { noteProgress }) => {
+    for (let minute = 0; minute < 60; minute++) await clock.sleep(minuteMs).then(noteProgress);
+    await fail();
+  });
+  await pass(2.5 * hourMs);
+  expect(root.failing()).toEqual([]);
+  expect(pauses()).toEqual([hourMs + 1_000, hourMs + 1_000]);
+});

@@ -22,6 +22,8 @@ export type JobRules = {
   readonly isUrgent?: boolean;
   /** `status` has a more specific issue for the failures of this job, so the runner only logs them. */
   readonly hasOwnIssue?: boolean;
+  /** A round runs until something goes wrong. So one that has made progress for a minute counts as a success. */
+  readonly isEndless?: boolean;
   /** How long a round may go without progress before it is reported. */
   readonly stalledAfterMs?: number;
   /** For a round that waits for other work: returns the monotonic time at which that work last advanced. */
@@ -214,7 +216,11 @@ class RunningJob implements BackgroundJob {
   }
 
   #noteProgress(): void {
-    if (this.#round !== undefined) this.#round.advancedAtMs = this.#parts.clock.monotonicMs();
+    const round = this.#round;
+    if (round === undefined) return;
+    const { clock, rules } = this.#parts;
+    round.advancedAtMs = clock.monotonicMs();
+    if (rules.isEndless === true && round.advancedAtMs - round.beganAtMs >= reportAfterMs) this.#failures = undefined;
   }
 
   /** A failure that repeats is logged only once. */

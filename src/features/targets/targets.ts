@@ -162,7 +162,13 @@ export class Targets {
       const { runTarget } = await import('./run-target.ts');
       const round: Round = ({ signal }, control) => runTarget(this.#parts, name, signal, control);
       // With an old catalog, the round copies nothing. It records the pause, so that a scan follows.
-      const rules: JobRules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, stalledAfterMs: hourMs };
+      const rules: JobRules = {
+        on: 'coordinator',
+        withOldCatalog: 'run',
+        pauseMs,
+        stalledAfterMs: hourMs,
+        isEndless: true,
+      };
       this.#jobs.set(
         name,
         this.#runner.group({ subject: { target: name } }).every('copying to a target', rules, round),
