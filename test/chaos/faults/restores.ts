@@ -49,7 +49,7 @@ export const restoreFaults: Record<string, Fault> = {
   },
   'restore of a whole site': {
     variants: ['beside the original', 'without the original'],
-    drillsOn: ['coded server', 'cluster and replica'],
+    drillsOn: ['coded server', 'two sites'],
     begin: async (world, random, variant) => {
       const { sites } = world.deployment;
       const site = world.plan.drill === undefined ? pick(random, sites) : (sites[0] as Site);

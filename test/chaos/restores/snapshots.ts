@@ -97,8 +97,11 @@ export class SnapshotWatch {
     });
   }
 
-  /** Restores the site's own bucket from the snapshots that `choose` returns. */
-  async restore(choose: (all: SnapshotStatus[]) => SnapshotStatus[]): Promise<void> {
+  /**
+   * Restores the site's own bucket from the snapshots that `choose` returns. A time selects the last snapshot before
+   * it, but is refused if the store has doubted its date since.
+   */
+  async restore(by: 'time' | 'id', choose: (all: SnapshotStatus[]) => SnapshotStatus[]): Promise<void> {
     const world = this.#world;
     const node = await readyNode(this.#site);
     const { storeId } = (await node.status()) ?? {};
@@ -115,8 +118,7 @@ export class SnapshotWatch {
     for (const snapshot of choose(usable)) {
       const { id } = snapshot;
       const into = uniqueName('restored');
-      // A time must select the last snapshot before it.
-      const at = this.#hadWrongClock ? id : new Date(snapshot.atMs + 1).toISOString();
+      const at = by === 'id' ? id : new Date(snapshot.atMs + 1).toISOString();
       await command(
         world,
         node,

@@ -22,6 +22,9 @@ export const noon = 0.5;
  */
 export const stops = [1 - 1 / 16, 2 - 1 / 16, 2 + 1 / 16, 4 - 1 / 16, 4 + 1 / 16, 9.5, 16.5, 29.5, 37.5] as const;
 
+/** These are enough to show that a trouble does no harm. No leap exceeds the 14 days that a store believes. */
+export const fewStops = [2 - 1 / 16, 4 + 1 / 16, 16.5, 29.5, 37.5] as const;
+
 export class Calendar {
   readonly #world: World;
   readonly #zeroMs = Math.ceil(now() / dayMs) * dayMs;

@@ -141,7 +141,9 @@ export class Cohort {
       // Uploads are not replicated.
       const uploads = isHome && bucket === this.plain.bucket ? await bucket.at(node).uploads() : [];
       for (const specimen of specimens.filter(({ kind }) => isHome || kind !== 'upload')) {
-        const isSame = ({ key, id }: Pick<Specimen, 'key' | 'id'>) => key === specimen.key && id === specimen.id;
+        // The id of an upload gets the name of its site when the bucket is replicated.
+        const isSame = ({ key, id }: Pick<Specimen, 'key' | 'id'>) =>
+          key === specimen.key && id.startsWith(specimen.id);
         const version = versions.find(isSame);
         const exists = version !== undefined || uploads.some(isSame);
         const { kind, key, id, safeDay, dueDay, hiddenDay = Number.NaN } = specimen;

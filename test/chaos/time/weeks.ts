@@ -13,7 +13,7 @@ import { localBucketOf } from '../deployment/plan.ts';
 import { SnapshotWatch } from '../restores/snapshots.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
-import { Calendar, confirmDates, hasTrueDate, maxRunDays, noon, stops } from './calendar.ts';
+import { Calendar, confirmDates, fewStops, hasTrueDate, maxRunDays, noon, stops } from './calendar.ts';
 import { liveBytesOf, untilBackedUp, untilCompacted, untilCompared, untilScrubbed } from './chores.ts';
 import { Cohort } from './cohort.ts';
 import { type Credential, checkCredential, issueCredentials } from './credentials.ts';
@@ -78,7 +78,8 @@ export class Weeks {
     const { sites } = world.deployment;
     const isWell = ({ nodes }: Site) => 2 * nodes.filter(({ host }) => troubled.includes(host)).length < nodes.length;
     const wellSites = this.#isDrill ? sites.filter(isWell) : [];
-    const days = this.#isDrill ? stops : stops.slice(0, pick(this.#random, [3, 5, 7, stops.length]));
+    const all = troubled.length === 0 ? stops : fewStops;
+    const days = this.#isDrill ? all : all.slice(0, 2 + this.#random.integer(all.length));
     for (const day of days) {
       if (world.timeline.findings.length > 0) break;
       await this.#calendar.leapTo(day);
@@ -92,7 +93,7 @@ export class Weeks {
       await Promise.all(sites.map((site) => this.#visit(site, wellSites.includes(site)).catch(ignoreUnavailable)));
       if (Math.floor(day) === 1 && hasTrueDate(this.home)) await this.cohort?.intervene().catch(ignoreUnavailable);
     }
-    world.whenHealthy.push(() => this.#checkAfterwards(troubled.length === 0));
+    world.whenHealthy.push(() => this.#checkAfterwards(this.#isDrill && troubled.length === 0));
     return Math.floor(this.#calendar.today);
   }
 
@@ -137,7 +138,7 @@ export class Weeks {
     await untilCompacted(this.#world, site);
   }
 
-  async #checkAfterwards(restoresAll: boolean): Promise<void> {
+  async #checkAfterwards(wasAllWell: boolean): Promise<void> {
     const { cohort } = this;
     await confirmDates(this.#world);
     if (cohort?.isIntact) {
@@ -146,7 +147,9 @@ export class Weeks {
       for (const site of holders) await cohort.untilUpToDate(site);
       for (const site of holders) await cohort.checkContents(site);
     }
-    const count = this.#isDrill && restoresAll ? Infinity : 2;
-    await this.#snapshots.get(this.home)?.restore((all) => shuffled(this.#random, all).slice(0, count));
+    const count = wasAllWell ? Infinity : 2;
+    await this.#snapshots
+      .get(this.home)
+      ?.restore(wasAllWell ? 'time' : 'id', (all) => shuffled(this.#random, all).slice(0, count));
   }
 }
