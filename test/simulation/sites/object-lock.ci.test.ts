@@ -141,3 +141,16 @@ test('a home whose clock is set forward cannot end compliance retention in a rep
     sites.site('c').clockErrorMs = 2 * dayMs;
     await sites.settled('a', 'b', 'c');
   }));
+
+test('a writer that waits for the end of a retention is not told to rejoin, which it cannot do', () =>
+  tellRoles(multiPrimary, async (sites) => {
+    const { version, compliance, lock } = await begin(sites);
+    await lock('a', compliance);
+    await sites.settled('a', 'b', 'c');
+    sites.site('a').clockErrorMs = 2 * dayMs;
+    await sites.client('a').delete(bucket, 'key', version);
+    expect(await sites.stoppedIn('b')).not.toContain('rejoin');
+    expect((await sites.status('b')).links.flatMap(({ remedy }) => remedy ?? [])).toEqual([]);
+    for (const site of 'bc') sites.site(site).clockErrorMs = 2 * dayMs;
+    await sites.settled('a', 'b', 'c');
+  }));

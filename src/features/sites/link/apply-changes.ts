@@ -79,7 +79,9 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   });
   const request = { cause: 'replication', changes, stamps } as const;
   const plan = await planVersions(kv, run.bucket, request, run.call).catch((error: unknown) => {
-    throw isCopysetError(error, 'object.locked') ? wouldBreakRetention(run.ends, String(error.details.key)) : error;
+    throw isCopysetError(error, 'object.locked')
+      ? wouldBreakRetention(run.ends, String(error.details.key), run.bucket)
+      : error;
   });
   // A removed version may be kept for undo, and then still needs its master key.
   const removed = effects.filter(({ isRemoval }) => isRemoval).map(({ version }) => version);

@@ -2,7 +2,7 @@
 
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { type LinkRemedy, linkRemedies } from '../../../clients/admin/replication-status.ts';
-import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
@@ -48,14 +48,18 @@ export function diverged(link: LinkEnds, what: string, { hasDropped = false } = 
   );
 }
 
-export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
+/** A writer cannot rejoin, so it can only wait. */
+export function wouldBreakRetention(link: LinkEnds, key: string, { sites }: ReplicatedBucket): CopysetError {
+  const lines = [
+    `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${plain(key)}, but by`,
+    `the date of site ${link.replica} it still lasts. Check the clocks of both sites. After a long stop, the status of`,
+    `site ${link.replica} asks you to confirm the date. The link continues when the retention has ended there`,
+  ];
+  if (isWriter(sites)) return stop(...lines);
   return stopUntil(
     'wait-or-rejoin',
-    `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${plain(key)}, ` +
-      `but by the`,
-    `clock of site ${link.replica} it still lasts. Check the clocks of both sites. The link continues when the`,
-    `retention has ended. If site ${link.replica} accepts no writes, \`copyset bucket rejoin ${link.bucket}\` there`,
-    'sets the version aside instead',
+    `${lines.join(' ')}.`,
+    `To set the version aside instead, run \`copyset bucket rejoin ${link.bucket}\` in site ${link.replica}`,
   );
 }
 
