@@ -34,6 +34,7 @@ import { setUp } from './deployment/setup.ts';
 import { untilJobsHaveRun } from './faults/jobs.ts';
 import type { Plan } from './plan.ts';
 import { takeSteps } from './steps.ts';
+import { skipPauseOfCollection } from './time/calendar.ts';
 import { now, type Outcome, Timeline } from './timeline.ts';
 import type { World } from './world.ts';
 
@@ -117,6 +118,9 @@ async function writeToEveryBucket(world: World, random: Random): Promise<void> {
 
 /** The jobs must work again. They come before the audit, which thus finds what a collection has wrongly deleted. */
 async function checkJobs(world: World): Promise<void> {
-  for (const job of await untilJobsHaveRun(world, ['collection']))
-    world.timeline.report('status', `No node reports a problem, but there is no ${job}.`);
+  const findMissing = async () => new Set(await untilJobsHaveRun(world, ['collection']));
+  let missing = await findMissing();
+  if (missing.size > 0 && (await skipPauseOfCollection(world)) && (await recover(world)))
+    missing = missing.intersection(await findMissing());
+  for (const job of missing) world.timeline.report('status', `No node reports a problem, but there is no ${job}.`);
 }

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { dayMs, hourMs } from '../../../src/base/units.ts';
-import { command } from '../checks/deferred.ts';
+import { command, ignoreUnavailable, readyNode } from '../checks/deferred.ts';
 import { insist } from '../checks/reader.ts';
 import type { Site } from '../deployment/deployment.ts';
 import { now } from '../timeline.ts';
@@ -51,17 +51,27 @@ export class Calendar {
     // A job that spans a leap seems to have taken days, and so its next run is postponed. Only random runs allow that.
     if (plan.drill !== undefined) await insist(20_000, async () => (await this.#isIdle()) || undefined);
     deployment.network.leap?.(this.msOf(day) - now());
+    timeline.count('leap in time');
     this.#world.lastFaultMs = now();
-    timeline.say(`Time leaps to ${this.dateOf(day).slice(0, 10)}, which is day ${Math.floor(day)}.`);
+    timeline.say(`Time leaps to ${this.dateOf(day).slice(0, 10)}.`);
     // Every lease has ended, so the nodes of a site must find each other again.
     await sleep(deployment.sites.some(({ nodes }) => nodes.length > 1) ? 8_000 : 4_000);
   }
 
   async #isIdle(): Promise<boolean> {
-    const statuses = await Promise.all(this.#world.deployment.nodes.map((node) => node.status()));
+    const ask = async (site: Site) => (await readyNode(site).catch(ignoreUnavailable))?.status();
+    const statuses = await Promise.all(this.#world.deployment.sites.map(ask));
     const jobs = statuses.flatMap((status) => status?.jobs ?? []);
     return jobs.every(({ kind, state }) => state !== 'running' || kind === 'repair');
   }
+}
+
+/** A collection that spans a leap is followed by the longest pause. Returns false if time has never leapt. */
+export async function skipPauseOfCollection(world: World): Promise<boolean> {
+  if (world.timeline.counts['leap in time'] === undefined) return false;
+  const calendar = new Calendar(world);
+  await calendar.leapTo(calendar.today + (6 * hourMs) / dayMs);
+  return true;
 }
 
 /** Whether new objects get about the true date in this site. */
