@@ -68,7 +68,7 @@ export class SnapshotWatch {
   }
 
   get #hadWrongClock(): boolean {
-    return this.#site.nodes.some(({ host }) => host.hadWrongClock);
+    return this.#site.nodes.some(({ host }) => host.clockSettings.some(({ aheadMs }) => aheadMs !== 0));
   }
 
   /** Reports the snapshots that were pruned too early since the last call. The operator must not have removed any. */
