@@ -30,4 +30,6 @@ export type World = Accounts & {
   readonly whenHealthy: (() => Promise<void>)[];
   /** When a fault last began or ended. */
   lastFaultMs: number;
+  /** The time to which the clocks have last leapt, if they have. */
+  lastLeapMs?: number;
 };

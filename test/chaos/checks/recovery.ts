@@ -14,6 +14,7 @@ import { untilNoticed } from '../faults/fault.ts';
 import { applyRemedy, permittedRemedies } from '../operator/advice.ts';
 import { runLine } from '../operator/run-line.ts';
 import type { Step } from '../plan.ts';
+import { skipPauseOfScrub } from '../time/calendar.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { insist } from './reader.ts';
@@ -33,7 +34,7 @@ const passingWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconne
 type Obstacle = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
 
 /** Returns whether the deployment is healthy, and all links have delivered what was written before this call. */
-export async function recover(world: World, step?: Step): Promise<boolean> {
+export async function recover(world: World, step?: Step, { maySkipTime = true } = {}): Promise<boolean> {
   const { deployment, plan } = world;
   for (const { node, line } of world.unfinished.splice(0)) {
     await insist(30_000, async () => (await node.isReady()) || undefined);
@@ -46,6 +47,14 @@ export async function recover(world: World, step?: Step): Promise<boolean> {
     const statuses = await Promise.all(deployment.nodes.map((node) => node.status()));
     const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs));
     if (obstacles.length === 0) return true;
+    if (
+      maySkipTime &&
+      world.lastLeapMs !== undefined &&
+      obstacles.every(({ text }) => /job "[a-z ]*scrubber"/.test(text))
+    ) {
+      await skipPauseOfScrub(world, world.lastLeapMs);
+      return await recover(world, step, { maySkipTime: false });
+    }
     if (now() > Math.min(changedMs + patienceMs, startedMs + 3 * patienceMs)) return giveUp(world, statuses, obstacles);
     for (const { id, issue } of obstacles.filter(({ id }) => !attempts.has(id))) {
       attempts.set(id, { count: 0, dueMs: now() + (issue?.code === 'site.failed_over' ? 3_000 : hesitationMs) });

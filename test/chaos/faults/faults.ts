@@ -9,9 +9,9 @@ import { fullDiskFaults } from './full-disks.ts';
 import { machineFaults } from './machines.ts';
 import { memberFaults } from './members.ts';
 import { oldCopyFaults } from './old-copies.ts';
-import { sickDiskFaults } from './sick-disks.ts';
 import { quotaFaults } from './quotas.ts';
 import { restoreFaults } from './restores.ts';
+import { sickDiskFaults } from './sick-disks.ts';
 import { timeFaults } from './time.ts';
 
 export const faults: Readonly<Record<string, Fault>> = {

@@ -51,7 +51,7 @@ export class Calendar {
     // A job that spans a leap seems to have taken days, and so its next run is postponed. Only random runs allow that.
     if (plan.drill !== undefined) await insist(20_000, async () => (await this.#isIdle()) || undefined);
     deployment.network.leap?.(this.msOf(day) - now());
-    timeline.count('leap in time');
+    this.#world.lastLeapMs = now();
     this.#world.lastFaultMs = now();
     timeline.say(`Time leaps to ${this.dateOf(day).slice(0, 10)}.`);
     // Every lease has ended, so the nodes of a site must find each other again.
@@ -68,10 +68,21 @@ export class Calendar {
 
 /** A collection that spans a leap is followed by the longest pause. Returns false if time has never leapt. */
 export async function skipPauseOfCollection(world: World): Promise<boolean> {
-  if (world.timeline.counts['leap in time'] === undefined) return false;
+  if (world.lastLeapMs === undefined) return false;
   const calendar = new Calendar(world);
   await calendar.leapTo(calendar.today + (6 * hourMs) / dayMs);
   return true;
+}
+
+/**
+ * A scrub that has failed at two stops has failed for days, and so waits for an hour. This leap ends shortly before the
+ * next attempt, because no node has a lease right after a leap.
+ */
+export async function skipPauseOfScrub(world: World, lastLeapMs: number): Promise<void> {
+  const waitMs = now() - lastLeapMs + 30_000;
+  const calendar = new Calendar(world);
+  await calendar.leapTo(calendar.today + Math.max(30_000, hourMs - waitMs) / dayMs);
+  await sleep(waitMs);
 }
 
 /** Whether new objects get about the true date in this site. */
