@@ -42,11 +42,14 @@ export function judgeOutages(facts: OutageFacts): Outages {
     links.some(({ from, to, remedy }) => from === home && to === group.self && remedy === 'failover'),
   );
   const byLostHome = Map.groupBy(withoutHome, ({ home }) => home);
+  // A site that has lost buckets needs a failover first. Until then, `failback` is refused.
+  const needsFailover = (site: string) =>
+    byLostHome.has(site) || replication.some(({ home, hold }) => home === site && hold === 'restored');
   return {
     issues: [
       ...down.map((site) => describeOutage(site, facts)),
       ...byLostHome.entries().map(([site, buckets]) => describeLostHome(site, buckets)),
-      ...present.flatMap(({ name }) => (byLostHome.has(name) ? [] : describeReturn(name, facts))),
+      ...present.flatMap(({ name }) => (needsFailover(name) ? [] : describeReturn(name, facts))),
     ],
     down,
     withoutHome: bucketsOf(withoutHome),
