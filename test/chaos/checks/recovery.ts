@@ -76,7 +76,9 @@ export async function recover(world: World, step?: Step, { maySkipTime = true } 
 }
 
 function remediesFor(world: World, issue: Issue): Remedy[] {
-  return permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
+  const remedies = permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
+  // The first command only "tries again". If the message names one that removes the cause, that is the remedy.
+  return issue.code === 'backup.failed' && remedies.length > 1 ? remedies.slice(1) : remedies;
 }
 
 function giveUp({ timeline }: World, statuses: readonly unknown[], obstacles: readonly Obstacle[]): false {
