@@ -81,7 +81,7 @@ export class SnapshotWatch {
     const needed = this.#hadWrongClock ? new Set(all.filter(isYoung)) : retained(all, now());
     for (const snapshot of gone) {
       this.#world.timeline.count('check: pruned snapshot');
-      const text = `Site ${this.#site.name} has pruned its snapshot of ${new Date(snapshot.atMs).toISOString()} too early.`;
+      const text = `${this.#site.name} has pruned its snapshot of ${new Date(snapshot.atMs).toISOString()} too early.`;
       if (needed.has(snapshot)) this.#world.timeline.report('retention', text);
     }
     for (const { id } of listed) if (!this.#firstSeenMs.has(id)) this.#firstSeenMs.set(id, now());

@@ -169,7 +169,8 @@ export async function intervene(plain: Collection, versioned: Collection, calend
   await plain.reschedule('logs/renewed', 3, ({ key, content }) => plain.bucket.must('PUT', key, content));
   await plain.reschedule('untagged', Infinity, ({ key }) => plain.bucket.must('DELETE', `${key}?tagging=`));
   await versioned.reschedule('replaced', 5, ({ key }) => versioned.write(key, stays));
-  const longer = `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${calendar.dateOf(16)}</RetainUntilDate></Retention>`;
+  const date = calendar.dateOf(16);
+  const longer = `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
   for (const key of ['locked', `${besiegedPrefix}a`])
     await versioned.reschedule(key, 16, ({ id }) =>
       versioned.bucket.must('PUT', `${key}?retention=&versionId=${id}`, longer),
