@@ -160,7 +160,10 @@ export const issueCodes = {
   'encryption.key_missing': problem('A server lacks a master key.', 'Give it the complete master key file.'),
   'encryption.keys_failed': problem('The master key file or the key service cannot be used.', 'Repair it.'),
 
-  'backup.failed': problem('The last backup failed, or a backup is overdue.', 'Run `copyset backup create`.'),
+  'backup.failed': problem(
+    'The last backup failed, or a backup is overdue.',
+    'Remove the cause that the message names, and run `copyset backup create`.',
+  ),
   'backup.incomplete': problem(
     'The last backup lacks objects that the store could not read.',
     'Restore or delete them, and run `copyset backup create`.',

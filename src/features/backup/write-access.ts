@@ -64,8 +64,10 @@ export async function inspect(
   if (isEmpty && last.snapshot !== undefined && !startsAnew && !repository.isInVolume)
     throw new CopysetError('precondition_failed', `All earlier backups have disappeared from ${url}`, {
       details: {
-        hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`',
-        commands: ['copyset backup create --adopt'],
+        hint:
+          'if its disk is not mounted, mount it and run `copyset backup create`; ' +
+          'to begin again there, run `copyset backup create --adopt`',
+        commands: ['copyset backup create', 'copyset backup create --adopt'],
       },
     });
   return { snapshots, damaged, last };

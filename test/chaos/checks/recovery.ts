@@ -26,7 +26,7 @@ const hesitationMs = 10_000;
 /** These remedies are for a site or a node that is gone for good, which none is. */
 const forLostMachines = /^copyset (site invite|node forget)/;
 /** These issues name several commands, which are not alternatives. */
-const sequences = ['backup.drill_failed', 'backup.prune_failed'];
+const sequences = ['backup.failed', 'backup.drill_failed', 'backup.prune_failed'];
 /** These warnings must end, by themselves or through their remedies. */
 const passingWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconnected|volume\.(failing|unbalanced))/;
 
@@ -76,9 +76,7 @@ export async function recover(world: World, step?: Step, { maySkipTime = true } 
 }
 
 function remediesFor(world: World, issue: Issue): Remedy[] {
-  const remedies = permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
-  // The first command only "tries again". If the message names one that removes the cause, that is the remedy.
-  return issue.code === 'backup.failed' && remedies.length > 1 ? remedies.slice(1) : remedies;
+  return permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
 }
 
 function giveUp({ timeline }: World, statuses: readonly unknown[], obstacles: readonly Obstacle[]): false {

@@ -2,12 +2,16 @@
 import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { followAdvice } from '../../support/advice.ts';
+import { followAdvice, untilReported } from '../../support/advice.ts';
 import { failure, startWithBackups } from './support.ts';
 
 async function filesOf(url: string, folder: string, start = ''): Promise<string[]> {
   const names = (await readdir(join(url, folder))).filter((name) => name.startsWith(start));
   return names.map((name) => join(url, folder, name));
+}
+
+async function commandsFor(...asked: Parameters<typeof untilReported>): Promise<string[]> {
+  return (await untilReported(...asked)).commands.map(({ line }) => line.replace('copyset backup ', ''));
 }
 
 test('snapshots that share a lost catalog file are named, and the advice gives them up', async () => {
@@ -55,6 +59,7 @@ test('a drill fails if the last snapshot has disappeared', async () => {
   const last = await create();
   for (const file of await filesOf(url, 'snapshots', last)) await rm(file);
   expect(await run('verify')).toMatchObject(failure(`snapshot ${last}, the last one of this store, has disappeared`));
+  expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create', 'verify']);
   await followAdvice('backup.drill_failed', site.directory, { choose: ['create', 'verify'] });
 });
 
@@ -80,6 +85,9 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   await goBack();
   await site.start(settings);
   expect(await run('verify')).toMatchObject(failure('has taken over the backups'));
-  await run('create', '--adopt', '--force');
+  expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create --adopt --force', 'verify']);
+  expect(await run('create')).toMatchObject(failure('another copy'));
+  expect(await commandsFor('backup.failed', site.directory)).toEqual(['create --adopt --force']);
+  await followAdvice('backup.failed', site.directory);
   expect((await run('verify')).code).toBe(0);
 });

@@ -163,18 +163,20 @@ async function requireOwnBackups({ context, storeId }: BackupParts, repository: 
   const last = (await readRecord(context.kv, repositoryCodec, repositoryKey(url), job))?.record.snapshot;
   if (last === undefined) return;
   const { snapshots, damaged } = await repository.snapshots(job);
+  const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
+  if (snapshots.at(-1)?.storeId !== storeId || other !== undefined) {
+    const problem = `another store or a copy of this one has taken over the backups in ${url}`;
+    const command = 'copyset backup create --adopt --force';
+    const hint =
+      'to check them anyway, name their URL and --backup-key-file. ' +
+      `To take them back, so that the other one can make no more backups there, run \`${command}\``;
+    throw new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
+  }
   if (![...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) {
     const problem = `snapshot ${shortId(last)}, the last one of this store, has disappeared from ${url}`;
     const hint = 'find out what deletes files there, and run `copyset backup create`';
     throw new CopysetError('not_found', problem, { details: { hint, commands: ['copyset backup create'] } });
   }
-  const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
-  if (snapshots.at(-1)?.storeId !== storeId || other !== undefined)
-    throw new CopysetError(
-      'precondition_failed',
-      `another store or a copy of this one has taken over the backups in ${url}`,
-      { details: { hint: 'to check them anyway, name their URL and --backup-key-file' } },
-    );
 }
 
 /** Makes the next backup store again what is damaged. The backups of another store are left alone. */

@@ -110,10 +110,20 @@ function missingKeysIssue(keys: readonly string[]): Issue {
 }
 
 function pruningIssue({ error, commands = [] }: BackupRun): Issue {
-  return issue('backup.prune_failed', {}, (offer) => {
-    for (const line of commands) offer(line);
-    return `Old backups could not be removed: ${error}. ${offer('copyset backup prune')} tries again.`;
+  return issue('backup.prune_failed', {}, (offer, show) => {
+    const retry = adviseRetry('copyset backup prune', commands, { offer, show });
+    return `Old backups could not be removed: ${error}.${retry}`;
   });
+}
+
+/**
+ * Offers the commands that the error has named, and only then the failed one, which is refused while the cause lasts.
+ * Returns a sentence to append, unless the error already says in which form to repeat the command.
+ */
+function adviseRetry(failed: string, named: readonly string[], { offer, show }: Record<'offer' | 'show', Offer>) {
+  for (const line of named) (line === 'copyset backup ls' ? show : offer)(line);
+  if (named.some((line) => line.startsWith(failed))) return '';
+  return ` ${named.length > 0 ? 'After that, ' : ''}${offer(failed)} tries again.`;
 }
 
 function unfinishedRestore(url: string): Issue {
@@ -158,14 +168,14 @@ function troubleOf(
   { commands = [] }: BackupRun,
 ): Issue[] {
   if (error === undefined && !isOverdue) return [];
-  const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
-  const describe = (offer: Offer) => {
+  const create = 'copyset backup create';
+  const command = kind === 'backup' ? create : 'copyset backup verify';
+  const describe = (offer: Offer, show: Offer) => {
     if (error === undefined) return `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`;
     const isDamaged = kind === 'drill' && unreadable > 0;
-    const repair = isDamaged ? `${offer('copyset backup create')} saves these objects again. After that, ` : '';
-    const again = `${repair}${offer(command)} tries again.`;
-    for (const line of commands) offer(line);
-    return `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${again}`;
+    const repair = isDamaged ? ` \`${create}\` saves these objects again.` : '';
+    const retry = adviseRetry(command, isDamaged ? [create, ...commands] : commands, { offer, show });
+    return `The last ${kind} failed: ${error.replace(/\.$/, '')}.${repair}${retry}`;
   };
   return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
 }
