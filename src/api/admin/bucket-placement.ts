@@ -114,7 +114,21 @@ async function prepareClass(
   const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
   if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
   const classId = await classWithRule(storage.context.kv, { copies, rule }, options);
-  return { classId, copies, writeQuorum: copies === bucket.copies ? bucket.writeQuorum : defaultQuorum(copies) };
+  return { classId, copies, writeQuorum: quorumFor(bucket, copies) };
+}
+
+/** A quorum that the operator has raised stays, as far as the new number of copies allows. */
+function quorumFor(bucket: BucketRecord, copies: number): number {
+  if (copies === bucket.copies) return bucket.writeQuorum;
+  return Math.max(defaultQuorum(copies), hasRaisedQuorum(bucket) ? Math.min(bucket.writeQuorum, copies) : 0);
+}
+
+function hasRaisedQuorum({ copies, writeQuorum }: BucketRecord): boolean {
+  return writeQuorum > defaultQuorum(copies);
+}
+
+export function describeLostQuorum({ name, writeQuorum }: BucketRecord): string {
+  return `Writes to bucket ${name} would no longer wait until ${writeQuorum} copies are durable.`;
 }
 
 function parseKind(placement: string): string | undefined {
@@ -143,7 +157,10 @@ async function refuseRisks(
   if (after.layouts.every((layout) => printClass(layout) === printClass(current))) return;
   const loss = weakening({ volumes, layouts: [current] }, after);
   const overfilled = await whyOverfilled(storage, bucket, after.layouts[0] as ClassLayout, options);
-  const risks = [loss && `Bucket ${bucket.name} ${loss}.`, overfilled].filter((risk) => risk !== undefined);
+  const lowersQuorum =
+    code === undefined ? quorumFor(bucket, wanted.copies) < bucket.writeQuorum : hasRaisedQuorum(bucket);
+  const lostQuorum = lowersQuorum && !isCodedClass(classOf(bucket)) ? describeLostQuorum(bucket) : undefined;
+  const risks = [loss && `Bucket ${bucket.name} ${loss}.`, lostQuorum, overfilled].filter((risk) => risk !== undefined);
   if (risks.length > 0) throw needsForce(risks);
 }
 

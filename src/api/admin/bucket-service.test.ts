@@ -136,6 +136,20 @@ test('a refusal names all risks, and a forced conversion that waits for room can
   await time.run(work(), 60_000, 'a reversed conversion');
 });
 
+test('a write quorum is lowered only with --force', async () => {
+  const storage = await startPlacedStorage('xra xra xra xra xra xra');
+  const service = bucketService({ store: storage.store, storage, prepareCode, jobs: new Jobs(systemClock) });
+  const [bucket, loss] = ['models', /no longer wait until 4 copies.*--force/];
+  await service.createBucket({ bucket, copies: 4 });
+  await service.setBucket({ bucket, writeQuorum: 4 });
+  await expect(service.setBucket({ bucket, writeQuorum: 3 })).rejects.toThrow(loss);
+  await expect(service.setBucket({ bucket, writeQuorum: 1 })).rejects.toThrow('must be 2 to 4');
+  await expect(Array.fromAsync(service.placeBucket({ bucket, erasure: '3+3' }))).rejects.toThrow(loss);
+  await Array.fromAsync(service.placeBucket({ bucket, copies: 5 }));
+  expect(await service.listBuckets({})).toMatchObject([{ copies: 5, writeQuorum: 4 }]);
+  expect(await service.setBucket({ bucket, writeQuorum: 3, force: true })).toMatchObject({ writeQuorum: 3 });
+});
+
 test('the command of a conversion can be repeated after a disk was lost', async () => {
   const memory = await startMemoryStorage({ volumes: 4 });
   const service = bucketService({

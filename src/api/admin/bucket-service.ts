@@ -3,8 +3,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { codeOfClass, printCode } from '../../base/erasure-code.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { codeOfClass, isCodedClass, printCode } from '../../base/erasure-code.ts';
+import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import type { BucketService, BucketStatus } from '../../clients/admin/contract.ts';
 import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
@@ -13,9 +13,15 @@ import { requestQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
 import { countForQuota } from '../../store/maintenance/pending-quotas.ts';
-import { changeBucket } from '../../store/object/buckets.ts';
+import { changeBucket, minQuorum } from '../../store/object/buckets.ts';
 import type { Storage } from '../../store/startup/storage.ts';
-import { changePlacement, type PlacementParts, prepareNewBucket, printPlacement } from './bucket-placement.ts';
+import {
+  changePlacement,
+  describeLostQuorum,
+  type PlacementParts,
+  prepareNewBucket,
+  printPlacement,
+} from './bucket-placement.ts';
 import { BucketSizes } from './bucket-sizes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -72,7 +78,8 @@ export function bucketService(
         return statusOf(bucket, isProbed ? maxCounted : undefined, options);
       });
     },
-    setBucket: async ({ bucket, ...set }, options) => {
+    setBucket: async ({ bucket, force, ...set }, options) => {
+      if (force !== true) refuseLowerQuorum((await findBucket(kv, bucket, options)).record, set.writeQuorum);
       const change = { options: withoutUndefined(set) };
       // Only `md5Etags` is replicated. An operator must be able to change the other options while a site is down.
       if (set.md5Etags === undefined) await changeBucket(storage.context, bucket, { ...options, change });
@@ -99,6 +106,12 @@ export function bucketService(
       return status;
     },
   };
+}
+
+/** An invalid quorum is left to `changeBucket`, because --force would not help. */
+function refuseLowerQuorum(bucket: BucketRecord, wanted = bucket.writeQuorum): void {
+  const isValid = wanted >= minQuorum(bucket.copies) && !isCodedClass(classOf(bucket));
+  if (isValid && wanted < bucket.writeQuorum) throw needsForce([describeLostQuorum(bucket)]);
 }
 
 /** Removes undefined values. */

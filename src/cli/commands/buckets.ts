@@ -108,14 +108,14 @@ const bucketSet = defineCommand({
   name: 'bucket set',
   text: 'change the write quorum, the block size or the ETags of future writes; `bucket placement` changes the copies',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['writeQuorum', 'blockBytes', 'md5Etags', 'dir', 'json'],
+  options: ['writeQuorum', 'blockBytes', 'md5Etags', 'force', 'dir', 'json'],
   run: async (call, { connect, output }) => {
     const settings = settingsOf(call);
     if (Object.keys(settings).length === 0)
       throw new CopysetError('request.invalid', 'nothing to change: use --write-quorum, --block-bytes or --md5-etags');
-    printBuckets(output, [
-      await connect(call.options.dir).setBucket({ bucket: parseBucket(call.args[0] ?? ''), ...settings }),
-    ]);
+    const { dir, force } = call.options;
+    const input = { bucket: parseBucket(call.args[0] ?? ''), ...settings, ...(force && { force }) };
+    printBuckets(output, [await connect(dir).setBucket(input)]);
     return exitCodes.ok;
   },
 });

@@ -283,8 +283,11 @@ export type BucketService = HubService & {
     },
     options?: CallOptions,
   ): Promise<readonly BucketStatus[]>;
-  /** Changes the given settings for later writes. */
-  setBucket(input: BucketSettings & { readonly bucket: string }, options?: CallOptions): Promise<BucketStatus>;
+  /** Changes the given settings for later writes. A lower write quorum needs `force`. */
+  setBucket(
+    input: BucketSettings & { readonly bucket: string; readonly force?: boolean },
+    options?: CallOptions,
+  ): Promise<BucketStatus>;
   /**
    * Changes the bucket's copies or erasure code, and which kinds of volumes store it. New objects follow at once, and
    * the job moves existing objects online. Rejects with `precondition_failed` if the volumes cannot hold them safely.

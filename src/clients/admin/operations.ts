@@ -195,7 +195,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'List the buckets with their settings and sizes',
     input: { withoutCounting: flag, countAtMost: whole(1), prefix: maybeText, after: maybeText, limit: whole(1) },
   },
-  setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
+  setBucket: {
+    ...change,
+    summary: 'Change the settings of a bucket',
+    input: { bucket, ...bucketSettings, force: flag },
+  },
   placeBucket: {
     ...job,
     summary: 'Change the copies or the erasure code of a bucket, or move it to other kinds of volumes',

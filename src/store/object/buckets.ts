@@ -175,6 +175,10 @@ function checkDocuments({ policy = '', cors = '', publicAccessBlock = '' }: Buck
   });
 }
 
+export function minQuorum(copies: number): number {
+  return Math.min(copies, 2);
+}
+
 /** The default write quorum is a majority of the copies, and at least 2 if there are two or more copies. */
 export function defaultQuorum(copies: number): number {
   return copies === 1 ? 1 : Math.max(2, Math.floor(copies / 2) + 1);
@@ -191,8 +195,8 @@ function checkOptions({ limits }: ObjectContext, options: Omit<BucketOptions, 'm
   const { copies, writeQuorum, blockBytes } = options;
   const problem =
     (!within(copies, 1, 5) && `copies must be 1 to 5, not ${copies}`) ||
-    (!within(writeQuorum, Math.min(copies, 2), copies) &&
-      `writeQuorum must be ${Math.min(copies, 2)} to ${copies}, not ${writeQuorum}`) ||
+    (!within(writeQuorum, minQuorum(copies), copies) &&
+      `writeQuorum must be ${minQuorum(copies)} to ${copies}, not ${writeQuorum}`) ||
     (!within(blockBytes, minBlockBytes, maxBlockBytes) &&
       `blockBytes must be ${minBlockBytes} to ${maxBlockBytes}, not ${blockBytes}`);
   if (problem) throw new CopysetError('request.invalid', problem, { details: { reason: 'bucket-options' } });

@@ -51,6 +51,7 @@ function lostProtection(before: Settings, after: Settings): string[] {
     if (current === undefined) return [];
     return lossesOf(old.name, {
       'some of its redundancy': current.copies < old.copies,
+      'some of its write quorum': current.writeQuorum < old.writeQuorum,
       'object lock': old.objectLock !== undefined && current.objectLock === undefined,
       'its default encryption': old.encryption !== undefined && current.encryption === undefined,
     });

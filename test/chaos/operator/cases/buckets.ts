@@ -64,6 +64,12 @@ export const buckets: Topic = {
         await putFiles(desk, bucket, newFiles(['large'], 1_100_000));
         checkEqual((await desk.rows(`object locations ${bucket}/large`)).length, 1, 'the number of blocks');
       },
+      'a lower write quorum': onlyInDrills(async (desk) => {
+        const { bucket } = await newStock(desk, {}, { copies: 3, writeQuorum: 3 });
+        const line = `bucket set ${bucket} --write-quorum 2`;
+        await desk.refused(line, /--force/);
+        checkEqual((await desk.value<{ writeQuorum: number }>(`${line} --force`)).writeQuorum, 2, 'the write quorum');
+      }),
     },
     'bucket quota': {
       'a limit, and none': async (desk) => {
