@@ -160,7 +160,8 @@ async function runAndPrint(project: string, plan: Plan): Promise<Run> {
   coverage.record(plan, result.counts);
   const line = JSON.stringify({ seed: plan.drillSeed ?? seed, drill, ...result });
   if (options.results !== undefined) await appendFile(options.results, `${line}\n`);
-  const cost = `${Math.round(result.seconds)} s, with ${Math.round(result.cpuSeconds ?? 0)} s of CPU time`;
+  const unit = backend === 'simulated' ? 's of virtual time' : 's';
+  const cost = `${Math.round(result.seconds)} ${unit}, with ${Math.round(result.cpuSeconds ?? 0)} s of CPU time`;
   console.log(
     hasFailed(result) ? await describeFailure(plan, result, options.plant) : `${titleOf(plan)} has passed in ${cost}.`,
   );

@@ -10,6 +10,7 @@ import type { Plan } from './plan.ts';
 import { type Counts, promises } from './timeline.ts';
 
 const maxExamples = 3;
+const maxListedSteps = 10;
 
 export type Run = Result & { readonly plan: Plan };
 
@@ -19,8 +20,11 @@ export function titleOf({ seed, drill }: Plan): string {
 
 function commandFor({ backend, seed, drill, drillSeed, steps, deployment }: Plan): string {
   const last = steps.at(-1)?.number ?? 0;
+  // Without --only, a run fails unless both a fault and a command take effect, which a few steps cannot ensure.
   const only =
-    drill === undefined && steps.length === last ? '' : ` --only ${steps.map(({ number }) => number).join()}`;
+    drill === undefined && steps.length === last && (last === 0 || last > maxListedSteps)
+      ? ''
+      : ` --only ${steps.map(({ number }) => number).join()}`;
   const choice =
     drill === undefined
       ? `--seed ${seed} --steps ${last}`

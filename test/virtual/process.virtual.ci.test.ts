@@ -1,6 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect, test } from 'vitest';
+import { computeInSteps } from '../../src/base/async/steps.ts';
 import { ThreadShares } from '../../src/store/disk/os/thread-shares.ts';
+import { ownTurn } from '../../src/store/volume/segment/index-steps.ts';
 import { addMachine } from './machine.ts';
 import { VirtualProcess } from './process.ts';
 import { leap, sleep } from './scheduler.ts';
@@ -60,6 +62,21 @@ test('the disk calls of a killed process keep no threads from the next one', asy
   for (let call = 0; call < 100; call++) void killed.run(() => threads.run('/disk', () => sleep(10)));
   killed.exit(null);
   expect(await Promise.race([threads.run('/disk', async () => 'done'), sleep(100)])).toBe('done');
+});
+
+test.for([
+  ['a long computation', (): Promise<unknown> => computeInSteps(Array(2_000).keys())],
+  ['the scan of a segment', ownTurn],
+] as const)('processes that are killed during %s do not block the next one', async ([, work]) => {
+  const repeat = (): Promise<void> => work().then(repeat);
+  for (let kill = 0; kill < 5; kill++) {
+    const killed = new VirtualProcess(machine);
+    void killed.run(repeat);
+    await sleep(1);
+    killed.exit(null);
+  }
+  const next = new VirtualProcess(machine).run(work).then(() => 'done');
+  expect(await Promise.race([next, sleep(60_000)])).toBe('done');
 });
 
 const nextStall = () =>

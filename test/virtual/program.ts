@@ -41,7 +41,7 @@ function hurryingStopwatch(): { monotonicMs: () => number } {
   return { monotonicMs };
 }
 
-// All processes share the program's modules, and these two have queues, which a killed process would block for good.
+// These two queues do not use `perThread`, because they are on the path of every request.
 separate(threadTime, () => threadTimeOf(hurryingStopwatch()));
 separate(ThreadShares.prototype, () => new ThreadShares());
 

@@ -5,6 +5,7 @@
  */
 import { type Clock, systemClock } from '../clock.ts';
 import { type Computation, mapping } from '../computation.ts';
+import { perThread } from '../per-thread.ts';
 import { type CallOptions, throwIfAborted } from './abort.ts';
 import { TeamSemaphore } from './team-semaphore.ts';
 import { type threadTime, threadTimeOf } from './thread-time.ts';
@@ -36,11 +37,14 @@ export class Steps {
 }
 
 /** A half-built result takes memory, so a team finishes two long computations before it continues with others. */
-const longComputations = new TeamSemaphore('long computations', {
-  capacity: Number.POSITIVE_INFINITY,
-  capacityOfTeam: 2,
-  maxWaitersOfTeam: 4096,
-});
+const longComputations = perThread(
+  () =>
+    new TeamSemaphore('long computations', {
+      capacity: Number.POSITIVE_INFINITY,
+      capacityOfTeam: 2,
+      maxWaitersOfTeam: 4096,
+    }),
+);
 const pausesOfLongComputation = 3;
 
 /** Runs a computation that yields wherever it may pause, and resolves with its result. It uses the real clock. */
@@ -49,7 +53,7 @@ export async function computeInSteps<T>(computation: Iterator<unknown, T>, { sig
   using held = new DisposableStack();
   for (let pauses = 0; ; ) {
     if (steps.isPauseDue()) {
-      if (++pauses === pausesOfLongComputation) held.use(await longComputations.acquire(1, { signal }));
+      if (++pauses === pausesOfLongComputation) held.use(await longComputations().acquire(1, { signal }));
       await steps.pause({ signal });
     }
     const next = computation.next();

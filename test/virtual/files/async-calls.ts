@@ -12,6 +12,8 @@ import { isRealPath, realFs } from './real.ts';
 const usualMs = { sync: 3, other: 0.2 };
 
 function later(name: CallName, file: unknown, ...rest: unknown[]): Promise<unknown> {
+  // `doctor --report` reads all sources. With an event for each, a stray file among them would change the run.
+  if (typeof file !== 'number' && isRealPath(absolute(file))) return Promise.try(call, name, file, ...rest);
   return new Promise((resolve, reject) => {
     const descriptor = typeof file === 'number' ? descriptors.get(file) : undefined;
     const disk = typeof file === 'number' ? (descriptor?.inode.disk ?? rootDisk()) : diskAt(absolute(file));

@@ -1,11 +1,11 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { open, rename, rm, writeFile } from 'node:fs/promises';
+import { open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
 import { diskConformance } from '../../../src/store/disk/disk.conformance.ts';
 import { openOsDisk } from '../../../src/store/disk/os/os-disk.ts';
 import { VirtualProcess } from '../process.ts';
-import { tester } from '../scheduler.ts';
+import { nowMs, tester } from '../scheduler.ts';
 import { mountDisk, type VirtualDisk } from './disk.ts';
 
 diskConformance('a virtual disk', async () => {
@@ -100,4 +100,10 @@ test('a file occupies its disk until it has no name and is closed', async () => 
   expect(disk.freeBytes).toBe(0);
   await file.close();
   expect(disk.freeBytes).toBe(2 ** 20);
+});
+
+test('reading a real file takes no time, so a stray file among the sources cannot change a run', async () => {
+  const beforeMs = nowMs();
+  await readFile(import.meta.filename);
+  expect(nowMs()).toBe(beforeMs);
 });

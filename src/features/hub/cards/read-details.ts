@@ -4,6 +4,7 @@ import { Steps } from '../../../base/async/steps.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { perThread } from '../../../base/per-thread.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Details, parseDetails, printDetails } from '../../../clients/hub/format/details.ts';
 import { hashOf } from '../../../clients/hub/format/documents.ts';
@@ -17,7 +18,7 @@ const maxReadBytes = MiB / 2;
 const maxCached = 128;
 
 /** The printed details, by the keys and hashes of the files from which they come. */
-const cache = new BoundedMap<string, string>(maxCached);
+const cache = perThread(() => new BoundedMap<string, string>(maxCached));
 
 /** Uses only the files that the sender may read, and never makes a mirror fetch one. */
 export async function readDetails(call: HubCall, revision: Revision): Promise<Details> {
@@ -28,7 +29,7 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   if (files.every((each) => each === undefined)) return {};
   const nameOf = (used: readonly Found[]) =>
     JSON.stringify([call.bucket.name, ...used.map((each) => each && [each.key, hashOf(each.file)])]);
-  const cached = cache.get(nameOf(files));
+  const cached = cache().get(nameOf(files));
   if (cached !== undefined) return parseDetails(cached);
   // A file that cannot be read must not keep clients from the other files of the revision.
   const texts = await Promise.all(files.map((each) => readBeginning(call, each).catch(throwIfBug)));
@@ -37,7 +38,7 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   if (steps.isPauseDue()) await steps.pause(call);
   // Another request may have parsed the same texts meanwhile.
   const name = nameOf(files.map((each, at) => (texts[at] === undefined ? undefined : each)));
-  const details = getOrCreate(cache, name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
+  const details = getOrCreate(cache(), name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
   return parseDetails(details);
 }
 

@@ -19,6 +19,7 @@ import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId, parseId } from '../../../base/ids.ts';
 import { memoize } from '../../../base/memoize.ts';
+import { perThread } from '../../../base/per-thread.ts';
 import type { PooledBuffer } from '../../../store/object/store.ts';
 import { errorReply, hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
@@ -42,7 +43,7 @@ const tokenLifetimeMs = 3600_000;
  */
 const fileSlotsOf = memoize((clock: Clock) => {
   const shares = { capacityBytes: 2 * filesAtOnce, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
-  return new MemoryBudget({ ...shares, clock, maxWaitMs: 20_000 });
+  return perThread(() => new MemoryBudget({ ...shares, clock, maxWaitMs: 20_000 }));
 });
 
 type Upload = { readonly repository: Repository; readonly session: XetSession };
@@ -151,7 +152,7 @@ async function storeFiles(call: HubCall, upload: Upload, files: readonly ShardFi
 
 function fileSlots({ clock, bucket }: HubCall) {
   const { requester } = bucket.options;
-  const budget = fileSlotsOf(clock);
+  const budget = fileSlotsOf(clock)();
   return requester === undefined ? budget : budget.forRequester(requester);
 }
 

@@ -3,6 +3,7 @@
 import { runForTeam, serverTeam } from '../../../base/async/current-team.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { afterTurn, type Clock } from '../../../base/clock.ts';
+import { perThread } from '../../../base/per-thread.ts';
 
 /** Work that yields how many records it has handled since it last yielded. Other code may run at each yield. */
 export type Work = Iterable<number>;
@@ -10,15 +11,13 @@ export type Work = Iterable<number>;
 /** Work on fewer records never pauses, so an ordinary request does not wait behind other volumes. */
 export const recordsPerCheck = 1024;
 
-/** Resolves in an iteration of the event loop in which it resolves for no other caller. A thread has one such loop. */
-export const ownTurn = newTurnQueue();
+const turns = perThread(() => ({ last: Promise.resolve() }));
 
-function newTurnQueue(): () => Promise<void> {
-  let last = Promise.resolve();
-  return () => {
-    last = last.then(() => new Promise<void>(afterTurn));
-    return last;
-  };
+/** Resolves in an iteration of the event loop in which it resolves for no other caller. A thread has one such loop. */
+export function ownTurn(): Promise<void> {
+  const queue = turns();
+  queue.last = queue.last.then(() => new Promise<void>(afterTurn));
+  return queue.last;
 }
 
 export class IndexSteps {

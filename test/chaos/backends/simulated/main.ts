@@ -5,25 +5,24 @@
 import { createHash } from 'node:crypto';
 import { appendFileSync, openSync, readdirSync, readFileSync, statSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { traceEvents } from '../../../virtual/event-loop.ts';
 import { installPlatform } from '../../../virtual/install.ts';
 import { tester, traceDigest } from '../../../virtual/scheduler.ts';
 import { watchForEndlessLoop, watchForStalls } from '../../../virtual/watchdog.ts';
 import type { Plan } from '../../plan.ts';
+import { withoutStacks } from './stacks.ts';
 
 const [folder = ''] = process.argv.slice(2);
 const plan = JSON.parse(readFileSync(join(folder, 'plan.json'), 'utf8')) as Plan;
 
-/** Covers all events and all logs. Stack traces in the logs name the project's folder, which must not matter. */
+/** Covers all events and all logs. */
 function digestOfRun(): string {
-  const project = new URL('../../../..', import.meta.url);
   const digest = createHash('sha256').update(traceDigest());
   for (const name of readdirSync(folder).sort()) {
     if (!name.endsWith('.log')) continue;
     const text = readFileSync(join(folder, name), 'utf8').replaceAll(folder, '');
-    digest.update(text.replaceAll(project.href, '').replaceAll(fileURLToPath(project), ''));
+    digest.update(withoutStacks(text));
   }
   return digest.digest('hex').slice(0, 16);
 }
