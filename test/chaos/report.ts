@@ -96,7 +96,10 @@ export function describeDrills(runs: readonly Run[]): string {
     cpuSeconds.toFixed(0),
   ]);
   const head = ['drill', 'result', 'steps that took effect', 'jobs', 'remedies', 'excuses', 'seconds', 'CPU seconds'];
-  return markdownTable(head, rows.sort());
+  return markdownTable(
+    head,
+    rows.sort(([left = ''], [right = '']) => left.localeCompare(right, 'en')),
+  );
 }
 
 export function describeCost(runs: readonly Result[]): string {

@@ -29,7 +29,7 @@ function firstPlanWith(hasFeatures: (plan: DeploymentPlan) => unknown): Plan {
     const plan = planRun(seed, 4, 'real');
     if (hasFeatures(plan.deployment) && plan.deployment.sites.flatMap(({ nodes }) => nodes).length === 3) return plan;
   }
-  throw new Error(`no seed has ${hasFeatures}`);
+  throw new Error(`no seed has ${hasFeatures.toString()}`);
 }
 
 test.skipIf(missing !== undefined)(

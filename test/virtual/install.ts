@@ -21,9 +21,9 @@ export async function installPlatform({ seed, folder }: Options): Promise<void> 
   installThreads();
   refuseRealWork();
   const { installFiles } = await import('./files/install.ts');
-  await installFiles(folder);
+  installFiles(folder);
   const { installNetwork } = await import('./network/install.ts');
-  await installNetwork();
+  installNetwork();
   const { installEtcd } = await import('./etcd/install.ts');
-  await installEtcd();
+  installEtcd();
 }

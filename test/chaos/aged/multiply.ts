@@ -33,5 +33,9 @@ async function multiply(kv: Kv): Promise<void> {
 if (url === undefined) await withCatalog(directory, multiply);
 else {
   const database = await openDatabase(url, directory);
-  await multiply(database.kv).finally(() => database.close());
+  try {
+    await multiply(database.kv);
+  } finally {
+    await database.close();
+  }
 }

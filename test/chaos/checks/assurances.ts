@@ -40,7 +40,7 @@ export async function checkWatermarks(world: World, asked: Node, status: StoreSt
   checkClaims(world, asked, status);
   const { replication = [] } = status;
   const reads = replication.flatMap((view) =>
-    view.links.map((link) => checkLink(world, view.bucket, link, strongestClaim(world, asked, status, view, link))),
+    view.links.map((link) => checkLink(world, view.bucket, link, strongestClaim(world, asked, status, { view, link }))),
   );
   await Promise.all([...reads, checkRefusals(world, asked, replication), checkTarget(world, asked, status)]);
 }
@@ -52,8 +52,7 @@ function strongestClaim(
   world: World,
   asked: Node,
   status: StoreStatus,
-  view: BucketReplicationStatus,
-  link: LinkStatus,
+  { view, link }: { readonly view: BucketReplicationStatus; readonly link: LinkStatus },
 ): Claim {
   const { from, to, state, pendingChanges, watermarkMs = 0 } = link;
   const asOfMs = trueTimeOf(world.deployment.hosts, watermarkMs);
@@ -108,7 +107,8 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const syncedMs = lacksNothing && isSettled(world, status) ? now() - noticeMs : 0;
   const watermarkMs = Math.max(trueTimeOf(deployment.hosts, target.watermarkMs), syncedMs);
   await excuseTargetMove(world, site, watermarkMs);
-  const where = `at the target, although ${name} called it ${target.state}, with the watermark ${timeOf(target.watermarkMs)}`;
+  const watermark = timeOf(target.watermarkMs);
+  const where = `at the target, although ${name} called it ${target.state}, with the watermark ${watermark}`;
   const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
   const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
   for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-40)) {

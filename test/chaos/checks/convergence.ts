@@ -38,7 +38,7 @@ async function describeCopy(session: Session): Promise<Set<string>> {
   );
   for (const setting of settings) {
     const { status, body } = await session.s3('GET', `?${setting}`);
-    lines.add(`the ${setting} ${status === 200 ? body : status}`);
+    lines.add(`the ${setting} ${status === 200 ? body.toString() : status}`);
   }
   return lines;
 }

@@ -21,9 +21,9 @@ export type Attack = {
   readonly name: string;
   /** Whether a key that may read everything must be refused, too. */
   readonly changes: boolean;
-  send(session: Session, victim: StoredObject): Promise<S3Answer>;
+  readonly send: (session: Session, victim: StoredObject) => Promise<S3Answer>;
   /** By default, an attack has got through if its request succeeds. */
-  hasGotThrough?(answer: S3Answer): boolean;
+  readonly hasGotThrough?: (answer: S3Answer) => boolean;
 };
 
 export const loot = 'mallory/loot';
@@ -46,7 +46,7 @@ function hasPassedCheck({ status, body }: S3Answer): boolean {
     status >= 200 &&
     status < 500 &&
     status !== 403 &&
-    !/NoSuchBucket<|(Invalid|Expired)Token|RequestTimeout/.test(`${body}`)
+    !/NoSuchBucket<|(Invalid|Expired)Token|RequestTimeout/.test(body.toString())
   );
 }
 

@@ -46,7 +46,7 @@ function freshnessOf(session: Session, { headers }: S3Answer, calledMs: number, 
     return { ...session.readAsOf(calledMs), site, onlyFrom: bucket.readsLatest ? undefined : site };
   // "The age of a view trusts the edge's clock", and the watermark of an upstream that is a replica.
   if (wasClockWrong(deployment.hosts, history.edgeViewMs.get(endpoint.host.name) ?? 0)) return undefined;
-  const where = `at ${endpoint.host.name}, whose view was said to be ${age} seconds old`;
+  const where = `at ${endpoint.host.name}, whose view was said to be ${String(age)} seconds old`;
   const onlyFrom = history.multiPrimary.has(bucket.name) ? site : undefined;
   return { ...session.readAsOf(calledMs - 1000 * Number(age)), kind: 'assurance', site, where, onlyFrom } as const;
 }
@@ -64,7 +64,7 @@ export async function readThroughEdge(world: World, node: Node, key: Tenant, obj
   if (isBarred && answer.status === 200)
     timeline.report('isolation', `The edge's own key has read the encrypted object ${object.key} at ${node.name}.`);
   const isPresent =
-    isBarred && answer.status === 403 && /encrypted/.test(`${answer.body}`) ? true : session.presenceIn(answer);
+    isBarred && answer.status === 403 && answer.body.includes('encrypted') ? true : session.presenceIn(answer);
   if (isPresent === undefined || site === undefined || site !== (await upstreamOf(world, node))) return isPresent;
   const claim = history.isIndependent(object.bucket, site) ? undefined : freshnessOf(session, answer, calledMs, site);
   timeline.count('check: freshness of the edge', claim !== undefined);

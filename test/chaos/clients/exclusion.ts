@@ -40,8 +40,10 @@ export function withRival(action: Action): Action {
     (await Promise.all([action(session, random), action(session.elsewhere(random), random)])).includes(true);
 }
 
+type TextWrite = { readonly key: string; readonly text: string; readonly headers: HeaderList };
+
 /** Writes the text with one of the operations that accept conditions and tokens. */
-async function writeText(session: Session, random: Random, key: string, text: string, headers: HeaderList) {
+async function writeText(session: Session, random: Random, { key, text, headers }: TextWrite) {
   const body = Buffer.from(text);
   const way = session.deal(random, `write with ${headers[0]?.[0]}`, ['put', 'put', 'put', 'copy', 'upload']);
   const upload = way === 'upload' ? await uploadParts(session, key, [{ body }]) : undefined;
@@ -61,7 +63,7 @@ export const compareAndSet: Action = async (session, random) => {
   const condition =
     current.value === undefined ? (['if-none-match', '*'] as const) : (['if-match', current.etag] as const);
   const calledMs = now();
-  const answer = await writeText(session, random, key, value, [condition]);
+  const answer = await writeText(session, random, { key, text: value, headers: [condition] });
   const isRefused = answer.status === 412;
   world.history.registers.push({
     kind: isRefused ? 'refused' : 'write',
@@ -118,7 +120,7 @@ async function useOldToken(session: Session, random: Random, fence: string, endi
   const headers = [['x-amz-meta-copyset-lock', fence]] as const;
   const late = session.begin(key);
   const answers = [
-    await writeText(session, random, key, 'late', headers),
+    await writeText(session, random, { key, text: 'late', headers }),
     await session.s3('DELETE', key, { headers }),
     await deleteInBatch(session, [`<Key>${key}</Key>`], headers),
   ];

@@ -26,7 +26,7 @@ export async function listAll(session: Session, kind: keyof typeof listings, pre
   const entries: Entry[] = [];
   const query = new URLSearchParams(`${listings[kind].query}&prefix=${prefix}&max-keys=${pageKeys}`);
   for (let pages = 0; pages < 1000; pages++) {
-    const { status, body } = await session.s3('GET', `?${query}`);
+    const { status, body } = await session.s3('GET', `?${query.toString()}`);
     if (status !== 200) return undefined;
     const page = body.toString();
     for (const entry of page.match(/<(Contents|Version|DeleteMarker)>.*?<\/\1>/gs) ?? []) {

@@ -42,7 +42,7 @@ export async function assumeRole(session: Session, role: string, narrowing?: str
     target: '/',
     service: 'sts',
     headers,
-    body: Buffer.from(`${form}`),
+    body: Buffer.from(form.toString()),
   });
   const [accessKeyId, secretAccessKey, sessionToken] = ['AccessKeyId', 'SecretAccessKey', 'SessionToken'].map((name) =>
     findText(body.toString(), name),
@@ -112,7 +112,8 @@ export async function checkRevocation(world: World, site: string, { key, how, re
   const checks = (await entrancesOf(world, site, key)).map(async (session) => {
     world.timeline.count('check: a revoked key');
     if (!(await isAdmitted(session))) return;
-    const text = `At ${timeOf(now())}, ${session.endpoint.host.name} admitted a guest whose ${how} at ${timeOf(request.returnedMs)}.`;
+    const { name } = session.endpoint.host;
+    const text = `At ${timeOf(now())}, ${name} admitted a guest whose ${how} at ${timeOf(request.returnedMs)}.`;
     world.history.breaches.push({ promise: 'isolation', text, reliesOn: [request] });
   });
   await Promise.all(checks);

@@ -137,7 +137,8 @@ export class Session {
     if (!answer.body.equals(contentOf(object).subarray(range?.[0], range && range[1] + 1)))
       this.reportWrong(object, 'bytes');
     for (const [name, value] of Object.entries({ ...object.headers, ...(object.etag && { etag: object.etag }) }))
-      if (answer.headers[name] !== value) this.reportWrong(object, `${name} (${answer.headers[name]}, not ${value})`);
+      if (answer.headers[name] !== value)
+        this.reportWrong(object, `${name} (${String(answer.headers[name])}, not ${value})`);
     return answer;
   }
 

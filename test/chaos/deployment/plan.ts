@@ -173,7 +173,8 @@ export function describeDeployment(plan: DeploymentPlan): string[] {
       ? 'volumes in S3'
       : `disks of ${nodes.map((disks) => disks.join('+')).join(' / ')} MiB`;
     const size = nodes.length === 1 ? 'one server' : `${nodes.length} nodes`;
-    return `Site ${name} has ${list(size, racks && `the racks ${racks.join(' ')}`, catalog, volumes, hasTls && 'TLS', balancer)}.`;
+    const parts = list(size, racks && `the racks ${racks.join(' ')}`, catalog, volumes, hasTls && 'TLS', balancer);
+    return `Site ${name} has ${parts}.`;
   };
   const describeBucket = (bucket: BucketPlan) => {
     const settings = list(

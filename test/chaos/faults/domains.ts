@@ -45,7 +45,7 @@ export const domainFaults: Record<string, Fault> = {
       const victims = domains.slice(0, count).flat();
       const claim = `\`status\` has called the ${level} of ${namesOf(victims)} spare`;
       const hasOnlyCopies = await cutPower(safe, victims);
-      if (!hasOnlyCopies) await expectService(world, site, 'reads', claim, random);
+      if (!hasOnlyCopies) await expectService(world, site, { kind: 'reads', despite: claim }, random);
       const end = async () => {
         // The system disks stay, because an operator must replace the members of an external etcd by hand. Faults that
         // have come since then cannot have relied on these nodes, which were down.

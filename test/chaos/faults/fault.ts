@@ -15,7 +15,7 @@ export type Job = 'backup' | 'collection' | 'repair' | 'scrub' | 'lifecycle' | '
 
 export type Fault = {
   /** Whether the fault can happen in such a deployment. By default it can. */
-  fits?(plan: DeploymentPlan): boolean;
+  readonly fits?: (plan: DeploymentPlan) => boolean;
   readonly isSlowness?: boolean;
   /** The reason why the simulation cannot have this fault. */
   readonly needsRealProcesses?: string;

@@ -36,7 +36,12 @@ const fullDisk: Fault = {
       await expectInStatus(world, node, `that ${subject} is full`, ({ issues }) =>
         issues.some(({ code }) => codes.test(code)),
       );
-      await expectService(world, world.deployment.site(node.site), 'reads', `${subject} is only full`, random);
+      await expectService(
+        world,
+        world.deployment.site(node.site),
+        { kind: 'reads', despite: `${subject} is only full` },
+        random,
+      );
     }
     for (const command of isSystem ? needyCommands : []) await runLine(world, node, `copyset ${command}`);
     if (chance(random, 0.5)) {

@@ -63,8 +63,7 @@ async function statusIfSafe({ nodes }: Site): Promise<StoreStatus | undefined> {
 export async function expectService(
   world: World,
   site: Site,
-  kind: 'reads' | 'writes',
-  despite: string,
+  { kind, despite }: { readonly kind: 'reads' | 'writes'; readonly despite: string },
   random: Random,
 ): Promise<void> {
   const running = site.nodes.filter(({ host }) => isRunning(host));

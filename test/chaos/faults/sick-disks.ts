@@ -42,9 +42,10 @@ function sickDisk(ailments: Record<string, Ailment>, { isObvious }: { readonly i
       const name = `the disk ${disk} of ${node.name}`;
       const cure = node.host.afflictDisk(disk, ailments[variant] as Ailment);
       world.timeline.say(`From now on, ${name} ${variant}.`);
-      await expectService(world, site, 'reads', `only ${name} ${variant}`, random);
+      await expectService(world, site, { kind: 'reads', despite: `only ${name} ${variant}` }, random);
       // In a random run, the operator may have chosen a write quorum that needs every disk.
-      if (world.plan.drill !== undefined) await expectService(world, site, 'writes', `only ${name} ${variant}`, random);
+      if (world.plan.drill !== undefined)
+        await expectService(world, site, { kind: 'writes', despite: `only ${name} ${variant}` }, random);
       else await Promise.all(startBurst(world, site.nodes, random));
       if (isObvious)
         await expectInStatus(

@@ -15,7 +15,7 @@ let unclearUntilMs = 0;
 async function readSettings({ admin, host }: Node) {
   if (host.state !== 'running') return undefined;
   const call = { signal: AbortSignal.timeout(1_000) };
-  const withoutGroup = (error: { readonly code?: string }) => {
+  const withoutGroup = (error: Error & { readonly code?: string }) => {
     if (error.code !== 'precondition_failed') throw error;
     return undefined;
   };

@@ -16,7 +16,7 @@ export type Credential = {
   readonly name: string;
   readonly expiryMs: number;
   readonly key: typeof rootKey;
-  askAt(node: Node): Ask;
+  readonly askAt: (node: Node) => Ask;
 };
 
 const urlLifeMs = 3.5 * dayMs;

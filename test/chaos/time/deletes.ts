@@ -74,7 +74,7 @@ export class Deletes {
     const labels = [`bucket="${name}"`, `to="${this.#replica.name}"`, 'state="dropped"'];
     await eventually(world, `log that is ${state} for a silent site`, async () => {
       const values = await metricOf(await readyNode(this.#home), 'copyset_link_backlog', ...labels);
-      return values.includes(1) === (state === 'dropped') ? undefined : `the metric of ${name} is [${values}].`;
+      return values.includes(1) === (state === 'dropped') ? undefined : `the metric of ${name} is [${values.join()}].`;
     });
   }
 

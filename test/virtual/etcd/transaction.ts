@@ -96,7 +96,7 @@ function runOperation(draft: Draft, { request }: RequestOp): string {
       return bytesField(3, deleteRange(draft, request.value));
     case 'requestTxn':
       return bytesField(4, runBranch(draft, request.value));
-    default:
+    case undefined:
       throw notModelled('empty operations');
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { PathLike } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { type Callback, callBack } from '../callback.ts';
 import { absolute, type CallName, call, callNames } from './calls.ts';
 import { descriptors } from './descriptors.ts';
 import { diskAt, rootDisk } from './disk.ts';
@@ -47,7 +48,7 @@ class FileHandle {
   readonly sync = this.#method('fsyncSync');
   readonly truncate = this.#method('ftruncateSync');
   readonly utimes = this.#method('futimesSync');
-  readonly appendFile = this.writeFile;
+  readonly appendFile = this.writeFile.bind(this);
 
   async read(buffer: Uint8Array, ...span: unknown[]) {
     return { buffer, bytesRead: await this.#method('readSync')(buffer, ...span) };
@@ -109,8 +110,8 @@ async function* glob(pattern: string, options: { cwd?: string } = {}): AsyncGene
 
 function withCallback(name: CallName) {
   return (file: unknown, ...rest: unknown[]): void => {
-    const done = rest.pop() as (error: unknown, ...results: unknown[]) => void;
-    later(name, file, ...rest).then((result) => done(null, result, rest[0]), done);
+    const done = rest.pop() as Callback;
+    callBack(done, async () => [await later(name, file, ...rest), rest[0]]);
   };
 }
 

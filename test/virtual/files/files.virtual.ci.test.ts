@@ -24,7 +24,7 @@ async function outcomesOf<T>(work: (disk: VirtualDisk) => unknown, look: () => T
     disk.losePower();
     seen.add(look());
   }
-  return [...seen].sort();
+  return [...seen].sort((left, right) => (left < right ? -1 : 1));
 }
 
 async function sync(path: string): Promise<void> {

@@ -3,6 +3,7 @@ import dgram from 'node:dgram';
 import dns, { type LookupAddress, type LookupOptions } from 'node:dns';
 import { EventEmitter } from 'node:events';
 import { isIP } from 'node:net';
+import { type Callback, callBack } from '../callback.ts';
 import { findMachine } from '../machine.ts';
 import { after, current } from '../scheduler.ts';
 import { systemError } from './internals.ts';
@@ -35,11 +36,10 @@ async function lookup(name: string, options?: LookupOptions): Promise<LookupAddr
 }
 
 function lookupWithCallback(name: string, ...rest: unknown[]): void {
-  const done = rest.pop() as (error: unknown, ...found: unknown[]) => void;
-  lookup(name, rest[0] as LookupOptions | undefined).then(
-    (found) => (Array.isArray(found) ? done(null, found) : done(null, found.address, found.family)),
-    done,
-  );
+  callBack(rest.pop() as Callback, async () => {
+    const found = await lookup(name, rest[0] as LookupOptions | undefined);
+    return Array.isArray(found) ? [found] : [found.address, found.family];
+  });
 }
 
 /** The program uses UDP only to learn its own address, so this socket cannot send. */

@@ -21,7 +21,8 @@ type Chunk = { readonly chunk: Buffer | string; readonly encoding: BufferEncodin
 
 /** Linux gives up after this many attempts, which take 127 seconds. */
 const connectAttempts = 7;
-const { _writeGeneric: writeNatively, _destroy: destroyNatively } = Socket.prototype as InnerSocket;
+const writeNatively = Reflect.get(Socket.prototype as InnerSocket, '_writeGeneric');
+const destroyNatively = Reflect.get(Socket.prototype as InnerSocket, '_destroy');
 const idleTimers = new WeakMap<Socket, ScheduledEvent>();
 
 function targetOf([first, second]: readonly unknown[]): Target {

@@ -1,6 +1,7 @@
 /** Randomness from the seed, and computations that Node would leave to other threads or to the garbage collector. */
 import { Transform } from 'node:stream';
 import zlib from 'node:zlib';
+import { type Callback, callBack } from '../callback.ts';
 import { replaceModule } from '../modules.ts';
 import { random, randomBytes } from '../random.ts';
 import { after, outside } from '../scheduler.ts';
@@ -13,12 +14,7 @@ function withCallback(compute: (...args: never[]) => unknown) {
   return (...args: unknown[]): unknown => {
     const done = args.at(-1);
     if (typeof done !== 'function') return compute(...(args as never[]));
-    after(poolMs, () => {
-      Promise.try(compute, ...(args.slice(0, -1) as never[])).then(
-        (result) => done(null, result),
-        (error: unknown) => done(error),
-      );
-    });
+    after(poolMs, () => callBack(done as Callback, async () => [compute(...(args.slice(0, -1) as never[]))]));
     return undefined;
   };
 }

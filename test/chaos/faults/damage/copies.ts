@@ -19,7 +19,9 @@ import { type Fault, isRunning, pickIfAny } from '../fault.ts';
 import { chooseSafeSite, expectInStatus, expectSuccess, patienceMs } from '../safe-site.ts';
 import { allHarms, type Harm, inflict, watchForReplacement } from './harms.ts';
 
-async function harmFiles(world: World, folder: string, files: RegExp, harm: Harm, random: Random): Promise<string[]> {
+type Damage = { readonly files: RegExp; readonly harm: Harm };
+
+async function harmFiles(world: World, folder: string, { files, harm }: Damage, random: Random): Promise<string[]> {
   const candidates = (await filesBelow(folder)).filter((path) => files.test(relative(folder, path)));
   const paths = inflict(harm, candidates, random);
   world.timeline.say(`In ${folder}, ${paths.length} files that match ${files} are harmed: ${harm}.`);
@@ -42,11 +44,12 @@ const damagedBackup: Fault = {
     if (kind === 'index') {
       for (const { host } of site.nodes) {
         await host.kill();
-        await harmFiles(world, host.outerPath(systemDisk, 'data', 'backup-cache'), /^index-/, harm, random);
+        await harmFiles(world, host.outerPath(systemDisk, 'data', 'backup-cache'), { files: /^index-/, harm }, random);
         host.boot();
       }
     } else {
-      await harmFiles(world, folder, kind === 'packs' ? /^packs\/\w+$/ : /^(catalog|snapshots)\/.*\.1$/, harm, random);
+      const files = kind === 'packs' ? /^packs\/\w+$/ : /^(catalog|snapshots)\/.*\.1$/;
+      await harmFiles(world, folder, { files, harm }, random);
       // A scheduled backup may have come in between, and replaced what was missing.
       const isFound = (await run('verify')) !== 0;
       world.timeline.count('fault: damage that a server has met', isFound);
@@ -124,7 +127,8 @@ const damagedEdge: Fault = {
     const log = followLog(node);
     if (manner !== 'in use') await node.host.kill();
     const harm = manner === 'in use' ? pick(random, allHarms) : manner;
-    const paths = await harmFiles(world, node.host.outerPath(systemDisk, 'data'), filesOfEdge[kind], harm, random);
+    const files = filesOfEdge[kind];
+    const paths = await harmFiles(world, node.host.outerPath(systemDisk, 'data'), { files, harm }, random);
     const replacements = paths.map(watchForReplacement);
     if (manner === 'in use') {
       // These reads may come from memory, so a restart follows.

@@ -141,7 +141,7 @@ async function damageFiles(world: World, { site, volume }: SafeSite, chosen: Cas
 
 async function readAfterStart(world: World, site: Site, random: Random): Promise<void> {
   for (const node of site.nodes) await insist(patienceMs, async () => (await node.isReady()) || undefined);
-  await expectService(world, site, 'reads', 'only redundant data is damaged', random);
+  await expectService(world, site, { kind: 'reads', despite: 'only redundant data is damaged' }, random);
 }
 
 /** Returns the output. A scrub fails if it cannot repair the damage, which `status` must then show. */

@@ -86,7 +86,7 @@ export const buckets: Topic = {
         const { bucket } = await newStock(desk, {});
         await desk.change(`bucket versioning ${bucket} on`);
         const body = newContent();
-        const version = (await desk.request('PUT', `${bucket}/a`, { body })).headers['x-amz-version-id'];
+        const version = String((await desk.request('PUT', `${bucket}/a`, { body })).headers['x-amz-version-id']);
         await desk.change(`bucket versioning ${bucket} off`);
         await putFiles(desk, bucket, newFiles(['a']));
         checkEqual((await listVersions(desk, bucket))[0]?.versionId, 'null', 'the id of the newest version');
@@ -104,7 +104,7 @@ export const buckets: Topic = {
       'a folder': async (desk) => {
         const { bucket } = await newStock(desk);
         const rows = await desk.rows<{ key?: string; prefix?: string }>(`ls s3://${bucket}/a/`);
-        checkEqual(rows.map(({ key, prefix }) => key ?? prefix).sort(), ['a/1', 'a/2', 'a/deep/'], 'the listing');
+        checkEqual(rows.map(({ key, prefix }) => key ?? prefix ?? '').sort(), ['a/1', 'a/2', 'a/deep/'], 'the listing');
       },
     },
     cat: {

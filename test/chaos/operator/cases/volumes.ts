@@ -154,7 +154,7 @@ export const volumes: Topic = {
     'volume ls': {
       'all disks': onlyInDrills(async (desk) => {
         const paths = desk.site.nodes.flatMap(({ host }, at) =>
-          desk.site.plan.nodes[at]?.map((_, disk) => host.path(`disk${disk + 1}`, 'copyset')),
+          (desk.site.plan.nodes[at] ?? []).map((_, disk) => host.path(`disk${disk + 1}`, 'copyset')),
         );
         checkEqual(
           (await desk.rows<VolumeStatus>('volume ls')).map(({ path }) => path).sort(),
