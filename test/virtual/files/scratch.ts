@@ -1,13 +1,24 @@
 import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync } from 'node:fs';
+import { accessSync, constants, mkdtempSync, statfsSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { holdTime } from '../event-loop.ts';
 
+/** In a container, /dev/shm may be read-only, or so small that SQLite would fill it and change the run. */
+function hasRoom(folder: string): boolean {
+  try {
+    accessSync(folder, constants.W_OK);
+    const { bavail, bsize } = statfsSync(folder);
+    return bavail * bsize >= 2 ** 30;
+  } catch {
+    return false;
+  }
+}
+
 /** Makes a real folder, in memory if possible. It is removed when the simulation ends, even by SIGKILL. */
 export function makeScratchFolder(): string {
-  const folder = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'copyset-virtual-'));
+  const folder = mkdtempSync(join(hasRoom('/dev/shm') ? '/dev/shm' : tmpdir(), 'copyset-virtual-'));
   // Real work is allowed only while the time stands still.
   const release = holdTime();
   // The shell's input ends with this process.
