@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, vi } from 'vitest';
+import { vi } from 'vitest';
 import { type AdminClient, connectAdmin } from '../../src/clients/admin/client.ts';
 import { S3Client } from './client.ts';
 import { type CopysetProgram, launchDev, type Ready } from './dev-process.ts';
@@ -76,14 +76,6 @@ export class DevSite {
   async restartNodes(): Promise<void> {
     this.program.signal('SIGUSR2');
     await vi.waitUntil(() => this.nodes.every((node) => node.isRunning), patiently);
-  }
-
-  /** Waits until every node says that all nodes are up, all copies exist, and nothing is wrong. */
-  async untilSafe(): Promise<void> {
-    const nodes = this.nodes.map(({ name }) => ({ name, state: 'up' }));
-    const safe = { safety: 'safe', problems: [], isRebalancing: false, nodes };
-    for (const { admin } of this.nodes)
-      await vi.waitFor(async () => expect(await admin.status()).toMatchObject(safe), patiently);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

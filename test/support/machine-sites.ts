@@ -8,20 +8,11 @@ import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { launchSingleEtcd, launchSinglePostgres } from '../store/cluster/machines/databases.ts';
 import type { AnyMachine } from '../store/cluster/machines/machine.ts';
-import { whyNoNetwork } from '../store/cluster/machines/network.ts';
+import { type SiteNetwork, whyNoNetwork } from '../store/cluster/machines/network.ts';
 import { patiently } from '../store/cluster/machines/site.ts';
 import { S3Client, type S3Target } from './client.ts';
 import { CopysetProgram } from './dev-process.ts';
 import type { NamedSite } from './linked-sites.ts';
-
-/** A `VirtualNetwork`, or a real `Network` for a test that needs real processes. */
-export type SiteNetwork = {
-  add(name: string): Promise<AnyMachine>;
-  cut(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
-  removeRoutes(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
-  dropPackets(from: readonly AnyMachine[], to: readonly AnyMachine[]): Promise<void>;
-  heal(): Promise<void>;
-};
 
 export type SitePlan = {
   readonly name: string;
@@ -138,12 +129,6 @@ export async function startEdge(machine: AnyMachine, token: string, ...flags: re
   await new CopysetProgram(['edge', 'serve', '--token', token, ...own, ...flags], machine).printed('\n');
   const target = { ...key, endpoint: `http://${machine.address}:9000` };
   return { machine, target, client: new S3Client(target), admin: connectAdmin(join(machine.files, 'edge')) };
-}
-
-/** Waits until every node says that all nodes are up, all copies exist, and nothing is wrong. */
-export async function untilSafe({ nodes }: Site): Promise<void> {
-  const safe = { safety: 'safe', problems: [], isRebalancing: false, nodes: nodes.map(() => ({ state: 'up' })) };
-  for (const { admin } of nodes) await expect.poll(() => admin.status(), patiently).toMatchObject(safe);
 }
 
 export function machinesOf(...sites: readonly Site[]): AnyMachine[] {

@@ -28,7 +28,7 @@ const content = seededRandom(1).bytes(140_000);
 const letters = 'abcdefgh';
 
 export const block: BlockAddress = { name: nameBlock([content], 'blake3'), classId, fragment: 0 };
-export const noRest = async () => undefined;
+const noRest = async () => undefined;
 
 const rightFragments = await encodeBlock(code, block, [content]);
 const wrongFragments = await encodeBlock(code, block, [content.toReversed()]);

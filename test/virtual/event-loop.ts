@@ -101,7 +101,7 @@ export function holdTime(): () => void {
 export const isTimeHeld = (): boolean => holds > 0;
 
 /** Describes each further event in a line. That makes a run several times slower. */
-export function traceEvents(write: (line: string) => void): void {
+export function traceEvents(write: typeof tracer): void {
   tracer = write;
 }
 

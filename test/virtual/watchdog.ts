@@ -8,13 +8,17 @@ const periodMs = 10_000;
 const maxEventsInPeriod = 500_000;
 const shownEvents = 12;
 
-export type ThreadData = { readonly progress: Float64Array; readonly file: string; readonly maxCpuSeconds: number };
+export type ThreadData = {
+  readonly progress: Float64Array;
+  readonly file: string | number;
+  readonly maxCpuSeconds: number;
+};
 
 /**
  * Kills this process if it computes for that long within one virtual second, and writes its stack to the file. It also
  * kills it when its parent has gone. Call this before `installPlatform`, because it starts a real thread.
  */
-export function watchForEndlessLoop(file: string, maxCpuSeconds = 60): void {
+export function watchForEndlessLoop(file: string | number, maxCpuSeconds = 60): void {
   const workerData: ThreadData = { progress, file, maxCpuSeconds };
   new Worker(new URL('./watchdog-thread.ts', import.meta.url), { workerData, execArgv: [] }).unref();
 }
@@ -28,8 +32,8 @@ type Stalls = {
 };
 
 /** Reports a test that waits for ever, and a program that repeats something without a pause. */
-export function watchForStalls({ position, patienceMs, report }: Stalls): void {
-  let [lastPosition, lastEvents, waitedMs] = [position(), 0, 0];
+export function watchForStalls({ position, patienceMs, report }: Stalls): Disposable {
+  let [lastPosition, lastEvents, waitedMs] = [position(), progress[0] ?? 0, 0];
   const check = () => {
     const [events = 0] = progress;
     const isSpinning = events - lastEvents > maxEventsInPeriod;
@@ -37,16 +41,18 @@ export function watchForStalls({ position, patienceMs, report }: Stalls): void {
     lastPosition = position();
     lastEvents = events;
     if (isSpinning) reportNextEvents(report);
-    else if (waitedMs < patienceMs) after(periodMs, check, tester);
+    else if (waitedMs < patienceMs) next = after(periodMs, check, tester);
     else report(new Error(`The run hangs: it has got no further for ${patienceMs / 60_000} virtual minutes.`));
   };
-  after(periodMs, check, tester);
+  let next = after(periodMs, check, tester);
+  return { [Symbol.dispose]: () => next.cancel() };
 }
 
 function reportNextEvents(report: Stalls['report']): void {
   const lines: string[] = [];
   traceEvents((line) => {
     if (lines.push(line) !== shownEvents) return;
+    traceEvents(undefined);
     report(new Error(`Something is repeated without a pause. The latest events are:\n${lines.join('')}`));
   });
 }

@@ -6,6 +6,7 @@ import { waiting } from '../../store/cluster/operated-site.ts';
 import { startVirtualNodes, type VirtualNode } from '../../store/cluster/virtual-nodes.ts';
 import type { S3Answer, S3Client } from '../../support/client.ts';
 import { sized } from '../../support/size.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 import { fenceOf, locksAt } from './support.ts';
 
 const contenders = 20;
@@ -80,7 +81,7 @@ test(`twenty contenders keep a counter exact during ${kills} kills of nodes`, as
       await afterSteps();
       if (kill === kills - 1) break;
       await site.restartNodes();
-      await site.untilSafe();
+      await untilSafe(site);
     }
     isOver = true;
   };

@@ -1,6 +1,7 @@
 /** A second Copyset as the upstream of a mirror, and a client that reads from the mirror. */
 import { hash } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { get, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseRevisionName } from '../../../src/cli/hub/hub-location.ts';
@@ -52,8 +53,11 @@ export class Reader {
   }
 
   get(path: string, range?: string): Promise<Response> {
-    const headers = { authorization: `Bearer ${this.#token}`, ...(range && { range: `bytes=${range}` }) };
-    return fetch(`${this.#endpoint}/${path}`, { headers });
+    return fetch(`${this.#endpoint}/${path}`, { headers: this.#headers(range) });
+  }
+
+  #headers(range?: string): Record<string, string> {
+    return { authorization: `Bearer ${this.#token}`, ...(range && { range: `bytes=${range}` }) };
   }
 
   /** Resolves with the body, or with the status and the name of an error. */
@@ -67,7 +71,11 @@ export class Reader {
   download(path: string, range?: string) {
     const read = async () => {
       const pieces: Uint8Array[] = [];
-      for await (const piece of (await this.get(path, range)).body ?? []) {
+      // The simulated `fetch` would return only after the last byte.
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        get(`${this.#endpoint}/${path}`, { headers: this.#headers(range), agent: false }, resolve).on('error', reject);
+      });
+      for await (const piece of response) {
         pieces.push(piece);
         download.bytes += piece.byteLength;
       }

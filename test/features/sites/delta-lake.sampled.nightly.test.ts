@@ -12,14 +12,13 @@ import { expect, test } from 'vitest';
 import { type Random, seededRandom, shuffled } from '../../../src/base/random.ts';
 import type { PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { dataLibraries } from '../../api/s3/stock-clients/support/data-libraries.ts';
-import { Network } from '../../store/cluster/machines/network.ts';
+import { Network, type SiteNetwork } from '../../store/cluster/machines/network.ts';
 import { patiently } from '../../store/cluster/machines/site.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
 import {
   clientOf,
   machinesOf,
   type Site,
-  type SiteNetwork,
   startSite,
   untilInSync,
   watchingLogs,

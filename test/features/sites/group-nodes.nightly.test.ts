@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { patiently, startDevSite } from '../../support/dev-site.ts';
 import { TestSite } from '../../support/joined-sites.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 
 test("all nodes switch to the group's root key, even one that was down", async () => {
   await using a = await TestSite.start('a');
@@ -15,5 +16,5 @@ test("all nodes switch to the group's root key, even one that was down", async (
   await b.restartNodes();
   await third.clientWith(a.server.credentials).createBucket('after-restart');
   await expect.poll(async () => (await a.admin.listSites()).sites[1]?.addresses, patiently).toHaveLength(3);
-  await b.untilSafe();
+  await untilSafe(b);
 });

@@ -6,7 +6,8 @@ import type { AdminClient } from '../../../src/clients/admin/client.ts';
 import { patiently } from '../../store/cluster/machines/site.ts';
 import { S3Client } from '../../support/client.ts';
 import { joinGroup } from '../../support/linked-sites.ts';
-import { type Site, type SiteNode, startEdge, startSite, untilSafe } from '../../support/machine-sites.ts';
+import { type Site, type SiteNode, startEdge, startSite } from '../../support/machine-sites.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 const network = new VirtualNetwork();

@@ -9,14 +9,14 @@ import { mapBounded } from '../../../src/base/async/promises.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { launchSingleEtcd } from '../../store/cluster/machines/databases.ts';
 import { run } from '../../store/cluster/machines/machine.ts';
-import { Network } from '../../store/cluster/machines/network.ts';
-import { patiently, Site, type SiteNode, whyNoSite } from '../../store/cluster/machines/site.ts';
+import { Network, whyNoNetwork } from '../../store/cluster/machines/network.ts';
+import { patiently, Site, type SiteNode } from '../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../support/dev-process.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 import { Director, directorImage, whyNoDirectors } from './directors.ts';
 import { countReads, withReadOnlyKey } from './proxy.ts';
 
-const missing = whyNoSite() ?? whyNoEtcd() ?? whyNoDirectors();
+const missing = whyNoNetwork() ?? whyNoEtcd() ?? whyNoDirectors();
 
 /** The addresses in the first network of a test. The test itself is the client. */
 const [client, stranger, shared] = ['198.18.1.1', '198.18.1.99', '198.18.1.100'];
@@ -147,7 +147,7 @@ describe.skipIf(missing)(`LVS${missing ? `, skipped: ${missing}` : ''}`, () => {
     await expectTables(50, 30, 20);
 
     // The node that the watcher asks loses the catalog, but keeps running.
-    await network.cut([first.machine], database.machines);
+    await site.network.cut([first.machine], database.machines);
     const installed = () => readFile(file, 'utf8');
     await expect.poll(installed, patiently).toContain('Node node1 is left out');
     await network.heal();

@@ -20,7 +20,7 @@ const settingsHours = [3, 6, 3, 0, -3, 0, 3, 0];
 const versioned = 'versioned';
 const unversioned = 'unversioned';
 const buckets = [versioned, unversioned];
-const loadWriters = 3;
+const loadWriters = 2;
 /** The largest difference between two readings of the same moment. HTTP has whole seconds. */
 const nearMs = 2_000;
 const folder = '/tmp/store';
@@ -82,14 +82,14 @@ async function setOverAndOver(store: ClockedStore, client: S3Client, kept: Kept[
   const finishLast = await startUnfinishedWork(store, client, { buckets, round: settingsHours.length });
   for (const [round, hours] of settingsHours.entries()) {
     const finish = await startUnfinishedWork(store, client, { buckets, round });
-    await wait(300);
+    await wait(20);
     store.clock.set(hours);
     urls.push(store.signUrl(`/${versioned}/signed`));
     await expectSignaturesByTheClock(store, client);
     await expectTimesByTheClock(client, `made-${round}`);
     for (const url of urls) await expectUrl(store, url);
     kept.push(...(await finish()));
-    await wait(300);
+    await wait(20);
   }
   kept.push(...(await finishLast()));
 }

@@ -17,7 +17,7 @@ type Ask = Parameters<S3Client['ask']>[0];
 const keysPerWriter = 4;
 const smallBytes = 20_000;
 const largeBytes = 1_500_000;
-const pauseMs = 4;
+const pauseMs = 40;
 
 export class VersionWriter {
   readonly #bucket: string;

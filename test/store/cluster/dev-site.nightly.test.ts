@@ -10,6 +10,7 @@ import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
 import { openDevSite, patiently } from '../../support/dev-site.ts';
 import { runCommand } from '../../support/run-command.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 
 const content = Buffer.from('weights');
 let folder: string;
@@ -56,7 +57,7 @@ test('a site keeps its data when it is killed, stopped, given a new root key, an
 
   await using third = await openDevSite(directory, ['--nodes', '3']);
   expect(third.ready.accessKeyId).toBe(replaced.last.accessKeyId);
-  await third.untilSafe();
+  await untilSafe(third);
   expect((await third.nodes[2].s3.get('models', 'a'))?.body).toEqual(content);
 });
 

@@ -5,6 +5,7 @@ import { expect, test } from 'vitest';
 import { remedyByHand } from '../../support/advice.ts';
 import { refusal } from '../../support/client.ts';
 import { runWithText } from '../../support/run-command.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 import { waiting } from './operated-site.ts';
 import { startVirtualNodes, type VirtualNode } from './virtual-nodes.ts';
 
@@ -50,7 +51,7 @@ test('writes need two nodes, and nodes that return get the copies that they have
   expect((await third.command('status')).last).toMatchObject({ survives: { nodesForReads: 0, nodesForWrites: -1 } });
 
   await remedyByHand('node.down', third.directory, () => site.restartNodes());
-  await site.untilSafe();
+  await untilSafe(site);
   await Promise.all([second.kill(), third.kill()]);
   await expectAllObjects(first);
 });

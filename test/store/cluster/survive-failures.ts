@@ -1,18 +1,15 @@
 /**
  * Breaks a site of three nodes in one way after the other while clients work and garbage is collected. Then it checks
  * that what the clients saw is linearizable, and that every acknowledged object is intact. The seed chooses the
- * settings, the order of starts and failures, and the requests; the timing differs from run to run.
+ * number of disks, the order of starts and failures, and the requests.
  */
-import { mkdtemp, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom, shuffled } from '../../../src/base/random.ts';
 import { traceTo } from '../../support/seeds.ts';
 import { RecordedClients } from '../linearizability/recorded-clients.ts';
 import type { DatabaseKind } from './machines/databases.ts';
 import { type FailureName, failures } from './machines/failures.ts';
-import { Network } from './machines/network.ts';
+import type { SiteNetwork } from './machines/network.ts';
 import { patiently, Site, type SiteNode, type SiteSettings } from './machines/site.ts';
 import { ObjectClients, type Wait } from './object-clients.ts';
 
@@ -21,6 +18,10 @@ export type Plan = {
   readonly volumes: 'disks' | 'engine';
   readonly failures: readonly FailureName[];
   readonly seed: number;
+  readonly tls: boolean;
+  readonly threads: number;
+  /** Multiplies the pauses of the busiest clients and of garbage collection, which decide what a simulation costs. */
+  readonly slowness?: number;
 };
 
 /** What the clients of the nodes that had to serve noticed of a failure. All times include repeated attempts. */
@@ -44,30 +45,31 @@ export type Outcome = {
 
 type Clients = { readonly recorded: RecordedClients; readonly objects: ObjectClients };
 
-/** Rejects if a guarantee was broken. The logs of all machines are then kept in a temporary folder. */
-export async function surviveFailures(plan: Plan): Promise<Outcome> {
+/** Rejects if a guarantee was broken, and then prints the logs. */
+export async function surviveFailures(network: SiteNetwork, plan: Plan): Promise<Outcome> {
   const random = seededRandom(plan.seed);
   trace(`a site with ${plan.database.name} is being installed`);
   const settings = randomSettings(plan, random);
-  await using network = await Network.create();
   const site = await Site.install(network, await plan.database.start(network), settings);
   try {
     await startNodes(site, plan.seed, random);
     trace(`the site has started with ${JSON.stringify(settings)}`);
-    return { settings, ...(await workAndCheck(site, shuffled(random, plan.failures), random)) };
+    return { settings, ...(await workAndCheck(site, plan, random)) };
   } catch (error) {
-    console.error(`The settings were ${JSON.stringify(settings)}, and the logs are in ${await keepLogs(site)}.`);
+    console.error(`The settings were ${JSON.stringify(settings)}.`);
+    for (const { name, log } of [...site.nodes, ...site.database.machines])
+      if (log) console.error(`The end of the log of ${name}:\n${log.slice(-4_000)}`);
     throw error;
   }
 }
 
-function randomSettings({ volumes }: Plan, random: Random): SiteSettings {
-  const collection = { 'collect-period': '250ms', 'keep-deleted': '0ms' };
+function randomSettings({ volumes, tls, threads, slowness = 1 }: Plan, random: Random): SiteSettings {
+  const collection = { 'collect-period': `${250 * slowness}ms`, 'keep-deleted': '0ms' };
   return {
     nodes: 3,
     volumes: volumes === 'engine' ? volumes : pick(random, [1, 2]),
-    tls: pick(random, [false, true]),
-    options: { ...collection, threads: pick(random, [0, 2]), 'block-bytes': '1MiB', 'log-level': 'info' },
+    tls,
+    options: { ...collection, threads, 'block-bytes': '1MiB', 'log-level': 'info' },
   };
 }
 
@@ -80,7 +82,8 @@ async function startNodes(site: Site, seed: number, random: Random): Promise<voi
   await site.whole();
 }
 
-async function workAndCheck(site: Site, names: readonly FailureName[], random: Random) {
+async function workAndCheck(site: Site, plan: Plan, random: Random) {
+  const names = shuffled(random, plan.failures);
   const { nodes } = site;
   const servers = {
     clients: nodes.map((node) => node.client()),
@@ -89,7 +92,7 @@ async function workAndCheck(site: Site, names: readonly FailureName[], random: R
   };
   // Each kind of client has its own generator, so that their timing does not change the choice of failures.
   const ownRandom = () => seededRandom(random.integer(2 ** 32));
-  const recorded = new RecordedClients(servers, ownRandom(), { clients: 4, maxPauseMs: 100 });
+  const recorded = new RecordedClients(servers, ownRandom(), { clients: 4, maxPauseMs: 100 * (plan.slowness ?? 1) });
   const objects = new ObjectClients(nodes, ownRandom());
   const delays = new Map<FailureName, Delay>();
   let verifiedObjects = 0;
@@ -157,10 +160,4 @@ function trace(text: string): void {
 /** The number of blocks for each pass of garbage collection that has deleted some. */
 function collectedBlocks(nodes: readonly SiteNode[]): number[] {
   return nodes.flatMap(({ log }) => [...log.matchAll(/"deletedBlocks":(\d+)/g)].map(([, blocks]) => Number(blocks)));
-}
-
-async function keepLogs({ nodes, database }: Site): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-logs-'));
-  for (const { name, log } of [...nodes, ...database.machines]) await writeFile(join(folder, `${name}.log`), log);
-  return folder;
 }

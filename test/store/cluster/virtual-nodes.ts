@@ -4,7 +4,7 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { freePort } from '../../../tools/engines/child.ts';
 import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { runCommand } from '../../support/run-command.ts';
-import { untilSettled } from './operated-site.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 import { ServedSite } from './served-site.ts';
 
 export type VirtualNode = Awaited<ReturnType<typeof startNode>>;
@@ -17,15 +17,10 @@ export async function startVirtualNodes(count: number, ...args: readonly string[
   const volumes = args.includes('--volumes') ? [] : ['--volumes', '2'];
   const starts = Array.from({ length: count }, (_, at) => startNode(site, `node${at + 1}`, [...volumes, ...args]));
   const nodes = (await Promise.all(starts)) as [VirtualNode, VirtualNode, VirtualNode, ...VirtualNode[]];
-  const untilSafe = async () => {
-    for (const { admin } of nodes)
-      await untilSettled(admin, { problems: [], nodes: nodes.map(() => ({ state: 'up' })) });
-  };
-  await untilSafe();
+  await untilSafe({ nodes });
   return {
     nodes,
     key: site.key,
-    untilSafe,
     restartNodes: () => Promise.all(nodes.filter(({ isRunning }) => !isRunning).map((node) => node.restart())),
     [Symbol.asyncDispose]: () => stack.disposeAsync(),
   };

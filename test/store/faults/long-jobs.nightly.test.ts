@@ -1,4 +1,4 @@
-/** A long repair queue and a long scrub, in real processes. */
+/** A long scrub in a real process, whose reads the kernel counts. */
 import { randomBytes } from 'node:crypto';
 import { mkdtempDisposable, readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -7,29 +7,8 @@ import { expect, test, vi } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';
-import { patiently, startDevSite } from '../../support/dev-site.ts';
+import { patiently } from '../../support/dev-site.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
-
-test('status sums up a long queue while a node is down, and repair empties it later', {
-  timeout: 300_000,
-}, async () => {
-  await using site = await startDevSite();
-  const [first, second, third] = site.nodes;
-  await first.s3.createBucket('models');
-  await third.kill('SIGTERM');
-  const put = (key: number, body: Uint8Array) => vi.waitFor(() => first.s3.put('models', `${key}`, body), patiently);
-  for (const [from, to] of [
-    [0, 1_200],
-    [1_200, 1_300],
-  ] as const) {
-    for (let at = from; at < to; at += 20)
-      await Promise.all(Array.from({ length: 20 }, (_, key) => put(at + key, randomBytes(5_000))));
-    const classes = [{ incompleteBlocks: expect.closeTo(to, -2) as unknown, survives: { volumes: 1 } }];
-    await expect.poll(() => second.admin.status(), patiently).toMatchObject({ safety: 'degraded', classes });
-  }
-  await site.restartNodes();
-  await site.untilSafe();
-});
 
 async function bytesRead({ ready }: DevProcess): Promise<number> {
   return Number(/rchar: (\d+)/.exec(await readFile(`/proc/${ready.pid}/io`, 'utf8'))?.[1]);

@@ -6,8 +6,8 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sd
 import { expect, test } from 'vitest';
 import { firstFormatLevel } from '../../../src/base/format-level.ts';
 import { CopysetProgram, copyset } from '../../support/dev-process.ts';
+import { fakeTimeVariables } from '../../support/faketime.ts';
 import { until } from '../../support/until.ts';
-import { FakeClock, type FakeTime, findFakeTime } from '../clock/fake-clock.ts';
 import { allLocks, keysOf, openedBy } from './locks.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import { etcdOf } from './members-support.ts';
@@ -142,11 +142,7 @@ test('a stolen voter is locked out by a new site key and a new root key', async 
 test('a node that was off for twelve years rejoins', async () => {
   // etcd ignores a faked clock, so the site is created in the past, and returns in the present.
   await using site = await ManagedSite.create();
-  const clock = new FakeClock(findFakeTime() as FakeTime, join(site.root, 'clock'));
-  clock.set(-12 * 365 * 24);
-  const past = {
-    under: [...clock.under.filter((word) => !word.includes('NO_CACHE')), 'FAKETIME_FORCE_MONOTONIC_FIX=0'],
-  };
+  const past = { under: ['env', ...fakeTimeVariables(), 'FAKETIME=-12y'] };
   const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
   for (const machine of [a, b, c]) {
     const command = machine === a ? ['init'] : ['join', site.invitation];

@@ -2,6 +2,7 @@
 import { type AddressInfo, isIPv6, Server, type ServerOpts, Socket } from 'node:net';
 import { Server as TlsServer } from 'node:tls';
 import type { VirtualMachine } from '../machine.ts';
+import { refuse } from '../runtime/unsimulated.ts';
 import { after, current } from '../scheduler.ts';
 import { Endpoint } from './endpoint.ts';
 import { Handle } from './handle.ts';
@@ -53,6 +54,7 @@ export class Listener {
 
   /** The connection is established at once, even if the process is paused. */
   accept(caller: Endpoint, address?: AddressInfo): void {
+    if (this.#server instanceof TlsServer) refuse('A connection to a server with a certificate');
     const endpoint = new Endpoint(this.owner.machine);
     endpoint.address = address;
     const handle = new Handle(endpoint, this.owner);
@@ -117,7 +119,6 @@ function bindPort(address: string, port: number): AddressInfo {
 
 /** Node.js calls this after it has checked the arguments of `listen`. The port of a Unix socket is -1. */
 function listen(this: InnerServer, address: string | null, port: number): void {
-  if (this instanceof TlsServer) throw new Error('TLS with certificates is not simulated; use real processes');
   try {
     this._handle = new Listener(this, port === -1 ? bindPath(address ?? '') : bindPort(address ?? '0.0.0.0', port));
   } catch (error) {

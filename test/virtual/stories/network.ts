@@ -8,7 +8,7 @@ import { sleep } from '../scheduler.ts';
 import { onMachine, programsOn } from './children.ts';
 
 // An import would give the real modules.
-const { mkdirSync, rmSync } = process.getBuiltinModule('node:fs');
+const { mkdirSync, mkdtempSync, rmSync } = process.getBuiltinModule('node:fs');
 const { spawn } = process.getBuiltinModule('node:child_process');
 
 export class StoryMachine {
@@ -60,6 +60,8 @@ const unwrap = (machines: Machines) => machines.map(({ name }) => findMachine(na
 
 /** The test reaches every machine whatever is cut. `await using` ends all programs and deletes their files. */
 export class VirtualNetwork {
+  /** For the files that all machines read. */
+  readonly folder = mkdtempSync('/tmp/network-');
   readonly #machines: StoryMachine[] = [];
 
   async add(name: string): Promise<StoryMachine> {

@@ -7,15 +7,19 @@ import { afterEach, aroundAll } from 'vitest';
 import { holdTime } from '../event-loop.ts';
 import { installPlatform } from '../install.ts';
 import { tester } from '../scheduler.ts';
+import { watchForEndlessLoop } from '../watchdog.ts';
 import { installChildren } from './children.ts';
+import { failHangingStories } from './hangs.ts';
 import { installWaits } from './waits.ts';
 
 const { COPYSET_SEED, COPYSET_TRACE } = process.env;
+watchForEndlessLoop(process.stderr.fd);
 await installPlatform({ seed: Number(COPYSET_SEED ?? 1), folder: fileURLToPath(new URL('.', import.meta.url)) });
 // The platform has removed all of the program's variables, but these two belong to the tests.
 Object.assign(process.env, COPYSET_SEED && { COPYSET_SEED }, COPYSET_TRACE && { COPYSET_TRACE });
 await installChildren();
 installWaits();
+failHangingStories();
 
 const uncaught: unknown[] = [];
 tester.listeners.removeAllListeners().on('uncaughtException', (error) => uncaught.push(error));

@@ -10,9 +10,9 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { findPostgres } from '../../../../src/store/startup/catalog/local-postgres.ts';
 import { root } from '../../../../tools/process.ts';
-import { type FakeTime, findFakeTime } from '../../../store/clock/fake-clock.ts';
 import { asUser } from '../../../store/cluster/machines/databases.ts';
 import { type Machine, run } from '../../../store/cluster/machines/machine.ts';
+import { fakeTimeVariables } from '../../../support/faketime.ts';
 import { now } from '../../timeline.ts';
 import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
 
@@ -142,11 +142,9 @@ export class RealHost implements Host {
   get #withClock(): string[] {
     return [
       'env',
-      `LD_PRELOAD=${(findFakeTime() as FakeTime).library}`,
+      ...fakeTimeVariables(),
       `FAKETIME_TIMESTAMP_FILE=${this.path('clock')}`,
       'FAKETIME_CACHE_DURATION=1',
-      'DONT_FAKE_MONOTONIC=1',
-      'FAKETIME_FORCE_MONOTONIC_FIX=0',
       'NO_FAKE_STAT=1',
     ];
   }

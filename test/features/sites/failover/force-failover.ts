@@ -11,6 +11,7 @@
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom } from '../../../../src/base/random.ts';
 import type { FailoverStep } from '../../../../src/clients/admin/failover-service.ts';
+import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { findText, type S3Client } from '../../../support/client.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
@@ -18,7 +19,6 @@ import {
   clientOf,
   machinesOf,
   type Site,
-  type SiteNetwork,
   startSite,
   untilInSync,
   watchingLogs,

@@ -1,10 +1,11 @@
 /** Sites whose buckets have a synchronous standby and fail over automatically, and the writes that probe them. */
 import { expect } from 'vitest';
 import type { AnyMachine } from '../../../store/cluster/machines/machine.ts';
+import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { recordedBuckets } from '../../../store/linearizability/recorded-clients.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
-import { clientOf, type Site, type SiteNetwork, type SiteNode } from '../../../support/machine-sites.ts';
+import { clientOf, type Site, type SiteNode } from '../../../support/machine-sites.ts';
 import { type SteadyWrite, SteadyWrites } from '../../../support/steady-writes.ts';
 
 /** All nodes together get one probe in this time, so that a larger group does not overload the machine. */

@@ -12,13 +12,13 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
+import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { RecordedClients, type Verdict } from '../../../store/linearizability/recorded-clients.ts';
 import {
   launchDatabase,
   machinesOf,
   type Site,
-  type SiteNetwork,
   type SitePlan,
   startSite,
   watchingLogs,

@@ -6,17 +6,11 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom, shuffled } from '../../../../src/base/random.ts';
+import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import { bytesOf } from '../../../support/load/content.ts';
-import {
-  machinesOf,
-  type Site,
-  type SiteNetwork,
-  type SiteNode,
-  startSite,
-  watchingLogs,
-} from '../../../support/machine-sites.ts';
+import { machinesOf, type Site, type SiteNode, startSite, watchingLogs } from '../../../support/machine-sites.ts';
 import { trace } from '../../../support/seeds.ts';
 import { VirtualNetwork } from '../../../virtual/stories/network.ts';
 import { type AuditCounts, Auditor } from './auditor.ts';

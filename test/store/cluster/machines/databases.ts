@@ -10,9 +10,9 @@ import { installIfPossible } from '../../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { until } from '../../../support/until.ts';
-import type { AnyMachine, Machine } from './machine.ts';
+import type { AnyMachine } from './machine.ts';
 
-export type Database<M = Machine> = {
+export type Database<M = AnyMachine> = {
   /** For the option `catalog`. */
   readonly url: string;
   readonly machines: readonly M[];

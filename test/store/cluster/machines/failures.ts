@@ -2,8 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { pick, type Random } from '../../../../src/base/random.ts';
+import { hourMs } from '../../../../src/base/units.ts';
 import { defaultLeaseMs as leaseMs } from '../../../../src/store/catalog/lease.ts';
-import type { Machine } from './machine.ts';
+import type { AnyMachine } from './machine.ts';
 import { patiently, type Site, type SiteNode } from './site.ts';
 
 export type Scene = {
@@ -27,7 +28,7 @@ async function othersServe({ serve, others }: Scene): Promise<void> {
 }
 
 /** Cuts the links between the group and all other machines. Clients still reach the group. */
-function isolate({ network, nodes, database, engine }: Site, group: readonly Machine[]): Promise<void> {
+function isolate({ network, nodes, database, engine }: Site, group: readonly AnyMachine[]): Promise<void> {
   const all = [...machinesOf(nodes), ...database.machines, ...(engine ? [engine] : [])];
   const rest = all.filter((machine) => !group.includes(machine));
   return network.cut(group, rest);
@@ -78,10 +79,10 @@ export const failures = {
   'clock stepped': async (scene) => {
     const hours = pick(scene.random, [-25, -1, 1, 25]);
     for (const aheadHours of [hours, -hours]) {
-      scene.victim.clock.set(aheadHours);
+      scene.victim.setClock(aheadHours * hourMs);
       await Promise.all([scene.serve(scene.others), sleep(leaseMs)]);
     }
-    scene.victim.clock.set(0);
+    scene.victim.setClock(0);
   },
   'all nodes killed': async ({ site: { nodes }, serve }) => {
     await Promise.all(nodes.map(({ machine }) => machine.killPrograms()));
@@ -120,3 +121,4 @@ export const failures = {
 } as const satisfies Record<string, Failure>;
 
 export type FailureName = keyof typeof failures;
+export const failureNames = Object.keys(failures) as FailureName[];

@@ -8,7 +8,7 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installIfPossible } from '../../../../tools/engines/debian.ts';
-import { Machine, run } from './machine.ts';
+import { type AnyMachine, Machine, run } from './machine.ts';
 
 const require = createRequire(import.meta.url);
 
@@ -49,6 +49,18 @@ function leaveRealNetwork(): void {
   const unshare = koffi.load(null).func('int unshare(int flags)');
   if (unshare(cloneNewNet) !== 0) throw new Error(`unshare failed with error ${koffi.errno()}`);
 }
+
+/** A `VirtualNetwork`, or a real `Network` for a test that needs real processes. */
+export type SiteNetwork = {
+  /** All machines can read the files in it. */
+  readonly folder: string;
+  add(name: string): Promise<AnyMachine>;
+  cut(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
+  removeRoutes(left: readonly AnyMachine[], right: readonly AnyMachine[]): Promise<void>;
+  dropPackets(from: readonly AnyMachine[], to: readonly AnyMachine[]): Promise<void>;
+  blockConnections(from: readonly AnyMachine[], to: readonly AnyMachine[]): Promise<void>;
+  heal(): Promise<void>;
+};
 
 export class Network {
   /** A temporary folder. All machines see the files in it, except each other's own files. */

@@ -1,20 +1,20 @@
 /**
- * A site whose nodes run on machines of their own. All of them run the same `copyset serve` with the same configuration
- * file, which names neither a node nor a port between nodes.
+ * A site whose nodes run `copyset serve` on real or simulated machines of their own. Their configuration names neither
+ * a node nor a port between nodes.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { assert } from '../../../../src/base/assert.ts';
 import { type AdminClient, connectAdmin } from '../../../../src/clients/admin/client.ts';
 import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
 import { S3Client } from '../../../support/client.ts';
 import { CopysetProgram, whenReady } from '../../../support/dev-process.ts';
 import { volumesIn } from '../../../support/remote-volumes.ts';
 import { testCertificate } from '../../../support/test-certificate.ts';
-import { FakeClock, type FakeTime, findFakeTime } from '../../clock/fake-clock.ts';
 import type { Database } from './databases.ts';
-import type { Machine } from './machine.ts';
-import { type Network, whyNoNetwork } from './network.ts';
+import type { AnyMachine } from './machine.ts';
+import type { SiteNetwork } from './network.ts';
 
 export type SiteSettings = {
   readonly nodes: number;
@@ -31,27 +31,20 @@ const checkMs = 1_000;
 /** The limit for everything that must happen sooner or later. It is meant for an overloaded machine. */
 export const patiently = { timeout: 120_000, interval: 300 };
 
-/** Returns undefined if a site can run here, otherwise the reason. */
-export function whyNoSite(): string | undefined {
-  const fakeTime = findFakeTime();
-  return whyNoNetwork() ?? ('missing' in fakeTime ? fakeTime.missing : undefined);
-}
-
 export class SiteNode {
   readonly name: string;
-  readonly machine: Machine;
-  readonly clock: FakeClock;
+  readonly machine: AnyMachine;
   readonly admin: AdminClient;
   readonly #config: string;
   readonly #tls: boolean;
   readonly #programs: CopysetProgram[] = [];
+  #clockAheadMs = 0;
 
-  constructor(machine: Machine, { config, tls }: { readonly config: string; readonly tls: boolean }) {
+  constructor(machine: AnyMachine, { config, tls }: { readonly config: string; readonly tls: boolean }) {
     this.name = machine.name;
     this.machine = machine;
     this.#config = config;
     this.#tls = tls;
-    this.clock = new FakeClock(findFakeTime() as FakeTime, `${config}.${machine.name}-clock`);
     this.admin = connectAdmin(join(machine.files, 'data'));
   }
 
@@ -64,12 +57,18 @@ export class SiteNode {
   client(): S3Client {
     const endpoint = `${this.#tls ? 'https' : 'http'}://${this.machine.address}:9000`;
     const ca = this.#tls ? testCertificate.cert : undefined;
-    return new S3Client({ ...key, endpoint, ca, wallMs: () => this.clock.wallMs() });
+    return new S3Client({ ...key, endpoint, ca, wallMs: () => Date.now() + this.#clockAheadMs });
+  }
+
+  setClock(aheadMs: number): void {
+    assert(this.machine.setClock !== undefined, 'the machine is simulated');
+    this.machine.setClock(aheadMs);
+    this.#clockAheadMs = aheadMs;
   }
 
   /** Returns before the node serves. */
   start(...args: readonly string[]): void {
-    const under = [...this.machine.under, ...this.clock.under];
+    const { under } = this.machine;
     this.#programs.push(new CopysetProgram(['serve', '--config', this.#config, ...args], { under }));
   }
 
@@ -92,11 +91,11 @@ export class SiteNode {
 }
 
 export class Site {
-  readonly network: Network;
+  readonly network: SiteNetwork;
   readonly database: Database;
   readonly nodes: readonly SiteNode[];
   /** The machine with the S3 endpoint, if the volumes are there. */
-  readonly engine: Machine | undefined;
+  readonly engine: AnyMachine | undefined;
   readonly #volumes: number;
 
   private constructor(parts: Pick<Site, 'network' | 'database' | 'nodes' | 'engine'>, volumes: number) {
@@ -108,14 +107,13 @@ export class Site {
   }
 
   /** Installs the nodes, but does not start them. They end with the network. */
-  static async install(network: Network, database: Database, settings: SiteSettings): Promise<Site> {
+  static async install(network: SiteNetwork, database: Database, settings: SiteSettings): Promise<Site> {
     const names = Array.from({ length: settings.nodes }, (_, at) => `node${at + 1}`);
     const machines = await Promise.all(names.map((name) => network.add(name)));
-    const { local } = machines[0] as Machine;
     const disks = Array.from({ length: Number(settings.volumes) || 0 }, (_, at) => `disk${at + 1}`);
     for (const { files } of machines) for (const disk of disks) await mkdir(join(files, disk));
     const engine = settings.volumes === 'engine' ? await network.add('engine') : undefined;
-    const volumes = engine ? await startEngine(engine, network) : disks.map((disk) => join(local, disk, 'copyset'));
+    const shared = engine && (await startEngine(engine, network));
     const write = async (name: string, text: string) => {
       await writeFile(join(network.folder, name), text);
       return join(network.folder, name);
@@ -125,19 +123,21 @@ export class Site {
       'tls-key': await write('key.pem', testCertificate.key),
     };
     const options = {
-      dir: join(local, 'data'),
       catalog: database.url,
       listen: '0.0.0.0:9000',
       'metrics-listen': '0.0.0.0:9101',
       'root-access-key-id': key.accessKeyId,
       'root-secret-key-file': await write('secret', key.secretAccessKey),
-      volumes,
       ...(settings.tls ? certificate : {}),
       ...settings.options,
     };
-    const config = await write('copyset.yaml', JSON.stringify(options));
-    const nodes = machines.map((machine) => new SiteNode(machine, { config, tls: settings.tls }));
-    return new Site({ network, database, nodes, engine }, volumes.length * (engine ? 1 : nodes.length));
+    const nodes: SiteNode[] = [];
+    for (const machine of machines) {
+      const volumes = shared ?? disks.map((disk) => join(machine.local, disk, 'copyset'));
+      const text = JSON.stringify({ dir: join(machine.local, 'data'), volumes, ...options });
+      nodes.push(new SiteNode(machine, { config: await write(`${machine.name}.yaml`, text), tls: settings.tls }));
+    }
+    return new Site({ network, database, nodes, engine }, shared?.length ?? disks.length * nodes.length);
   }
 
   /** Waits until every node is ready, and reaches all other nodes and all volumes. */
@@ -166,7 +166,7 @@ export class Site {
 }
 
 /** Starts another Copyset as the S3 endpoint. Each of the volumes stands for an engine of its own. */
-async function startEngine({ address, local, under }: Machine, { folder }: Network): Promise<readonly object[]> {
+async function startEngine({ address, local, under }: AnyMachine, { folder }: SiteNetwork): Promise<readonly object[]> {
   const args = ['dev', '--json', '--listen', `${address}:9000`, '--dir', join(local, 'data'), '--volumes', '1'];
   const { ready } = await whenReady(new CopysetProgram(args, { under }));
   const urlOf = await volumesIn(ready, folder);

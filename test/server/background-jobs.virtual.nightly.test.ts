@@ -1,20 +1,20 @@
-/** What the runner of background jobs does in a real server. */
+/** What the runner of background jobs does in a whole server. */
 
 import { rm, writeFile } from 'node:fs/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { missingMark } from '../../src/store/catalog/history.ts';
-import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { startEtcd } from '../../tools/engines/etcd.ts';
 import { notifying, Receiver } from '../features/events/receiver.ts';
 import { ServedSite } from '../store/cluster/served-site.ts';
 import { testFolder } from '../store/encryption/support.ts';
 import { remedyByHand, untilReported } from '../support/advice.ts';
 import { TestSite } from '../support/joined-sites.ts';
-import { skipTime } from '../support/skip-time.ts';
 import { withCatalog } from '../support/stopped-catalog.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 import { TestEdge } from '../support/test-edge.ts';
+import { leap } from '../virtual/scheduler.ts';
 
 const patiently = { timeout: 30_000 };
 
@@ -29,7 +29,7 @@ test('a job that keeps failing is in the status and the metrics until it recover
   await expect.poll(() => site.log.join(), patiently).toContain('certificate of the S3 API');
   expect(await samples()).toBeNull();
 
-  skipTime(60_000);
+  leap(60_000);
   const sample = 'copyset_jobs_failing{name="certificate of the S3 API",reason="request.invalid"} 1';
   await expect.poll(samples, patiently).toContain(sample);
   const { message } = await remedyByHand('job.failing', site.directory, () =>
@@ -49,13 +49,12 @@ test('an edge reports its own failing job', async () => {
   await rm(pem);
   const job = 'certificate of the S3 API';
   await expect.poll(() => edge.log.join(), patiently).toContain(job);
-  skipTime(60_000);
+  leap(60_000);
   const read = () => edge.status.issues?.filter(({ code }) => code === 'job.failing');
   await expect.poll(read, patiently).toMatchObject([{ about: { job }, message: expect.stringContaining(pem) }]);
 });
 
-test('a node reports the failing job of another node', { timeout: 240_000 }, async ({ skip }) => {
-  skip(whyNoEtcd() !== undefined, whyNoEtcd());
+test('a node reports the failing job of another node', async () => {
   const etcd = await startEtcd();
   onTestFinished(() => etcd.stop());
   await using site = await ServedSite.create(`etcd://${etcd.endpoint}/copyset`);
@@ -84,7 +83,7 @@ test('events wait until the operator has accepted an old catalog', async () => {
   await expect
     .poll(async () => (await site.admin.status()).webhooks?.[0]?.waiting, patiently)
     .toBeGreaterThanOrEqual(3);
-  skipTime(60_000);
+  leap(60_000);
   expect((await untilReported('webhook.behind', site.directory)).message).toContain('the catalog is old');
   expect(receiver.lines).toEqual([]);
   await site.admin.acceptOldCatalog({});

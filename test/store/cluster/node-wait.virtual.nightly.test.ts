@@ -2,13 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { rename } from 'node:fs/promises';
 import { describe, expect, test } from 'vitest';
-import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { commandOn, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
-
-describe.skipIf(missing !== undefined)(`node wait${missing ? `, skipped: ${missing}` : ''}`, () => {
+describe('node wait', () => {
   const catalog = withEtcd();
 
   test('waits for repairs although a disk of its node is offline, and refuses if waiting cannot help', async () => {

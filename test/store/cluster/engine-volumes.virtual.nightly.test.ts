@@ -1,33 +1,31 @@
 /** Nodes without disks share the volumes in a storage engine, and hand them to each other. */
 
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { describe, expect, test } from 'vitest';
+import { hourMs } from '../../../src/base/units.ts';
 import { S3Client } from '../../support/client.ts';
-import { startDev } from '../../support/dev-process.ts';
+import { launchDev, whenReady } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
-import { FakeClock, findFakeTime } from '../clock/fake-clock.ts';
+import { VirtualNetwork } from '../../virtual/stories/network.ts';
+import { launchSingleEtcd } from './machines/databases.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
-const fakeTime = findFakeTime();
 const waiting = { timeout: 60_000, interval: 250 };
 
-describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skipped: ${missing}` : ''}`, () => {
-  let etcd: RunningEtcd;
-  beforeAll(async () => {
-    etcd = await startEtcd();
-  });
-  afterAll(() => etcd.stop());
-
+describe('nodes without disks', () => {
   /** The volumes are in one engine, so every block has one copy, and no request can avoid its volume. */
-  async function siteOnEngine(stack: AsyncDisposableStack, name: string, names = ['v1', 'v2', 'v3', 'v4']) {
-    const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/${name}`));
-    const engine = stack.use(await startDev(join(site.folder, 'engine'), '--volumes', '1'));
-    const volumes = names.map(await volumesIn(engine.ready, site.folder));
-    return { site, engine, args: ['--volumes', volumes.join()] };
+  async function siteOnEngine(stack: AsyncDisposableStack, names = ['v1', 'v2', 'v3', 'v4']) {
+    const network = stack.use(new VirtualNetwork());
+    const site = stack.use(await ServedSite.create(launchSingleEtcd(await network.add('db'))));
+    const { address, local, under } = await network.add('engine');
+    const engine = await whenReady(launchDev(local, ['--volumes', '1', '--listen', `${address}:9000`], { under }));
+    const volumes = names.map(await volumesIn(engine.ready, site.folder)).join();
+    const start = async (name: string, ...more: string[]) => {
+      const machine = await network.add(name);
+      return { ...(await site.start(name, { args: ['--volumes', volumes, ...more], machine })), machine };
+    };
+    return { start, engine };
   }
 
   const ownersOf = async (node: ServedNode) =>
@@ -44,10 +42,10 @@ describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skippe
 
   test('share the volumes, read directly, and no request fails while volumes change hands', async () => {
     await using stack = new AsyncDisposableStack();
-    const { site, args } = await siteOnEngine(stack, 'share');
-    const first = await site.start('first', { args });
+    const { start } = await siteOnEngine(stack);
+    const first = await start('first');
     await first.client.createBucket('models');
-    const second = await site.start('second', { args });
+    const second = await start('second');
     do {
       await writeAndRead(second, first, 'moving');
       await wait(100);
@@ -68,7 +66,7 @@ describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skippe
 
     await first.stop('SIGKILL');
     await writeAndRead(second, second, 'after-kill');
-    const third = await site.start('third', { args });
+    const third = await start('third');
     await expect.poll(() => ownersOf(third), waiting).toEqual(['second', 'second', 'third', 'third']);
     await Promise.all([second.stop(), writeAndRead(third, third, 'during-stop')]);
     expect(await third.client.list('models')).toHaveLength(5 * 12);
@@ -76,41 +74,36 @@ describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skippe
 
   test('the next owner opens a volume only once', async () => {
     await using stack = new AsyncDisposableStack();
-    const { site, engine, args } = await siteOnEngine(stack, 'once', ['v1']);
+    const { start, engine } = await siteOnEngine(stack, ['v1']);
     const client = stack.use(new S3Client(engine.ready));
     // Each opening takes a new token, and counts its renewals from the beginning.
     const lease = async () =>
       JSON.parse(String((await client.get('volumes', 'v1/owner.json'))?.body).split('\n')[0] ?? '');
-    const first = await site.start('first', { args });
-    const second = await site.start('second', { args });
+    const first = await start('first');
+    const second = await start('second');
     const { token } = await lease();
     await first.stop('SIGKILL');
     await expect.poll(lease, waiting).toSatisfy((now) => now.token > token && now.renewal > 8);
     expect([(await lease()).token, await ownersOf(second)]).toEqual([token + 1, ['second']]);
   });
 
-  test.skipIf('missing' in fakeTime)(
-    'a node whose clock is too wrong for the engine hands over its volumes',
-    async () => {
-      if ('missing' in fakeTime) return;
-      await using stack = new AsyncDisposableStack();
-      const { site, args } = await siteOnEngine(stack, 'clock');
-      const clock = new FakeClock(fakeTime, join(site.folder, 'clock'));
-      const wrong = await site.start('wrong', { args, under: clock.under });
-      await wrong.client.createBucket('models');
-      const right = await site.start('right', { args });
-      await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'wrong', 'wrong']);
-      clock.set(5);
-      await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'right', 'right']);
-      await writeAndRead(right, right, 'alone');
-    },
-  );
+  test('a node whose clock is too wrong for the engine hands over its volumes', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { start } = await siteOnEngine(stack);
+    const wrong = await start('wrong');
+    await wrong.client.createBucket('models');
+    const right = await start('right');
+    await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'wrong', 'wrong']);
+    wrong.machine.setClock(5 * hourMs);
+    await expect.poll(() => ownersOf(right), waiting).toEqual(['right', 'right', 'right', 'right']);
+    await writeAndRead(right, right, 'alone');
+  });
 
   test('if a firewall blocks the node ports, one node gets all volumes, and the other one takes over', async () => {
     await using stack = new AsyncDisposableStack();
-    const { site, args } = await siteOnEngine(stack, 'firewall');
-    const blocked = { args: [...args, '--node-listen', '127.0.0.1:0', '--node-address', '127.0.0.1:1'] };
-    const nodes = await Promise.all([site.start('a', blocked), site.start('b', blocked)]);
+    const { start } = await siteOnEngine(stack);
+    const blocked = ['--node-listen', '127.0.0.1:0', '--node-address', '127.0.0.1:1'];
+    const nodes = await Promise.all([start('a', ...blocked), start('b', ...blocked)]);
     const hasAll = async (node: ServedNode) => (await ownersOf(node)).every((owner) => owner === node.name);
     await expect.poll(() => Promise.all(nodes.map(hasAll)), waiting).toContain(true);
     const [serving, spare] = (await hasAll(nodes[0])) ? nodes : [nodes[1], nodes[0]];

@@ -3,25 +3,19 @@
 import { randomBytes } from 'node:crypto';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
-import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';
+import { withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
 const waiting = { timeout: 60_000, interval: 250 };
 const oneDisk = { args: ['--volumes', '1'] };
 
-describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}` : ''}`, () => {
-  let etcd: RunningEtcd;
-  beforeAll(async () => {
-    etcd = await startEtcd();
-  });
-  afterAll(() => etcd.stop());
-  const catalog = (name: string) => `etcd://${etcd.endpoint}/${name}`;
+describe('a site', () => {
+  const catalog = withEtcd();
 
   const untilSafe = (node: ServedNode) =>
     expect

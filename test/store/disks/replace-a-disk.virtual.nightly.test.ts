@@ -1,14 +1,11 @@
 /** Runs every command of docs/operating/replace-a-disk.md, in its order, on a store with four disks. */
 import { mkdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { startDev } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
-
-/** Each command is a process and waits for its copies. */
-vi.setConfig({ testTimeout: 300_000 });
 
 const page = new URL('../../../docs/operating/replace-a-disk.md', import.meta.url);
 
@@ -32,8 +29,9 @@ test('every command of the page works, no object is lost, and nothing is left of
     }
     await dev.end();
     await using again = await startDev(store);
-    const { volumes, problems } = await again.status();
-    expect(problems).toEqual([]);
+    // A start waits only for a quorum of journals, so the last one may still be opening.
+    await expect.poll(async () => (await again.status()).problems, { timeout: 1_000 }).toEqual([]);
+    const { volumes } = await again.status();
     expect(volumes.map(({ path }) => path).toSorted()).toEqual([1, 2, 5, 6].map(disk));
     await again.end();
     expect(again.err).toBe('');

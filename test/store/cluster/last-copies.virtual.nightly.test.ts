@@ -1,13 +1,10 @@
 /** A block that was written while one node was down has all its copies on the other two. No layout shows that. */
 import { randomBytes } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { commandOn, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
-
-describe.skipIf(missing !== undefined)(`two nodes that are down${missing ? `, skipped: ${missing}` : ''}`, () => {
+describe('two nodes that are down', () => {
   const catalog = withEtcd();
 
   test('are not forgotten while they have the only copies of a recent write', async () => {

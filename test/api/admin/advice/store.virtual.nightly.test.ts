@@ -12,8 +12,8 @@ import { expectDiagnosis, followAdvice, remedyByHand, untilReported } from '../.
 import { TestSite } from '../../../support/joined-sites.ts';
 import { runCommand } from '../../../support/run-command.ts';
 import { copiesOn, flipByte } from '../../../support/segment-frames.ts';
-import { skipTime } from '../../../support/skip-time.ts';
 import { download } from '../../../support/test-edge.ts';
+import { leap } from '../../../virtual/scheduler.ts';
 
 const Bucket = 'models';
 const Body = randomBytes(100_000);
@@ -173,7 +173,7 @@ test('a target gets its directory back, loses an object that it cannot take, and
 
   await site.admin.limitTarget({ name: 'nas', bytesPerSecond: 1_024 });
   await put('slow', { Body: randomBytes(2_000_000) });
-  skipTime(16 * 60_000);
+  leap(16 * 60_000);
   await remedyByHand('replication.behind', site.directory, () => site.admin.limitTarget({ name: 'nas' }));
 });
 
@@ -202,7 +202,7 @@ test('a receiver comes back, and the events that it has missed are reported for 
   await receiver.kill();
   await Promise.all(Array.from({ length: 110 }, (_, at) => s3.putObject({ Bucket, Key: `${at}`, Body: 'x' })));
   await untilReported('webhook.missed_events', site.directory);
-  skipTime(60_000);
+  leap(60_000);
   await remedyByHand('webhook.behind', site.directory, () => receiver.listen());
-  await remedyByHand('webhook.missed_events', site.directory, () => skipTime(dayMs));
+  await remedyByHand('webhook.missed_events', site.directory, () => leap(dayMs));
 });

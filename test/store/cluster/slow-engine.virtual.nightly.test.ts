@@ -3,13 +3,12 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
-import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { UnrulyProxy } from '../../support/unruly-proxy.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
 const waiting = { timeout: 240_000, interval: 500 };
 
 /** Every block has one copy, so no request can avoid its volume. */
@@ -41,7 +40,7 @@ async function writeAndRead(writer: ServedNode, reader: ServedNode, prefix: stri
   await Promise.all([1_000, 20_000, 300_000, 1_200_000].map(check));
 }
 
-describe.skipIf(missing !== undefined)(`a site on a slow engine${missing ? `, skipped: ${missing}` : ''}`, () => {
+describe('a site on a slow engine', () => {
   test('fails no request when the engine slows down, and reports no problem', async () => {
     await using stack = new AsyncDisposableStack();
     const { start, slowDown } = await siteBehindProxy(stack);
@@ -85,5 +84,5 @@ describe.skipIf(missing !== undefined)(`a site on a slow engine${missing ? `, sk
     expect([...safeties]).not.toContain('lost');
     expect(await b.client.get('models', 'first-0')).toBeDefined();
     await writeAndRead(b, b, 'second');
-  }, 600_000);
+  });
 });

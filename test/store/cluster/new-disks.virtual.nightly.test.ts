@@ -2,19 +2,16 @@
 import { cp, mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { followAdvice, remedyByHand } from '../../support/advice.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { TcpProxy } from '../../support/tcp-proxy.ts';
 import { commandOn, fill, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
-if (missing !== undefined) test.skip(`new disks: skipped: ${missing}`);
-
 const twoDisks = { args: ['--volumes', '2'] };
 
-describe.skipIf(missing !== undefined)('a machine', () => {
+describe('a machine', () => {
   const catalog = withEtcd();
 
   test('that has new disks is repaired with `node replace` or `volume replace`', async () => {

@@ -1,21 +1,19 @@
-/** A coded bucket on seven real nodes, which lose one for good and then as many as the code allows, and one more. */
+/** A coded bucket on seven nodes, which lose one for good and then as many as the code allows, and one more. */
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { trace } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
 import { commandOn, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd();
 const remaining = ['a', 'b', 'c', 'd', 'e', 'f'];
 /** Without a pair, reads rely on the fragments of the other four nodes. Only the full size thus reads from all six. */
 const pairs = [0, 2, 4].slice(0, sized({ sample: 1, full: 3 })).map((at) => remaining.slice(at, at + 2));
 const args = ['--volumes', '1', '--node-lost-after', '15s'];
 
-describe.skipIf(missing !== undefined)(`seven nodes with 4+2${missing ? `, skipped: ${missing}` : ''}`, () => {
+describe('seven nodes with 4+2', () => {
   const catalog = withEtcd();
 
   test('repair an erased node, then survive any two more, and lose nothing with a third', async () => {

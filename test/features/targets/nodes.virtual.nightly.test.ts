@@ -1,11 +1,11 @@
-/** The coordinator of a real site is killed, and then paused until it is deposed, while it copies to two targets. */
+/** The coordinator of a site is killed, and then paused until it is deposed, while it copies to two targets. */
 import { expect, test, vi } from 'vitest';
-import { startDevSite } from '../../support/dev-site.ts';
+import { startVirtualNodes } from '../../store/cluster/virtual-nodes.ts';
 import { caughtUp, Elsewhere, patiently } from './support.ts';
 
 test('targets end equal although their coordinator is killed and paused', async () => {
   await using elsewhere = await Elsewhere.start();
-  await using site = await startDevSite();
+  await using site = await startVirtualNodes(3);
   const [first] = site.nodes;
   const places = { nas: elsewhere.directory(), cloud: await elsewhere.bucket() };
   await first.s3.createBucket('runs');

@@ -1,8 +1,9 @@
 /** The nodes of a site share one fetch of a file, and one of them takes it over if its node is killed or paused. */
 import { hash, randomBytes } from 'node:crypto';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { patiently, startDevSite } from '../../support/dev-site.ts';
+import { startVirtualNodes } from '../../store/cluster/virtual-nodes.ts';
+import { untilSafe } from '../../support/until-safe.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';
 
 const weights = randomBytes(20 * MiB);
@@ -13,17 +14,16 @@ test('clients of other nodes finish their downloads when the node that fetches i
   const { relay, settings } = upstream;
   await upstream.add('acme/model', { paused: weights, killed: weights.toReversed() });
   const flags = ['--hub-upstream', settings.hubUpstream, '--hub-token-file', settings.hubTokenFile];
-  await using site = await startDevSite(...flags);
-  await site.untilSafe();
+  await using site = await startVirtualNodes(3, ...flags);
   const [fetcher, ...others] = site.nodes;
   await fetcher.s3.createBucket('hub');
   const stallEverywhere = async (name: string) => {
     const resume = relay.stallAfter(9 * MiB);
-    const download = (endpoint: string) => new Reader(endpoint, site.ready).download(`acme/model/resolve/main/${name}`);
+    const download = (endpoint: string) => new Reader(endpoint, site.key).download(`acme/model/resolve/main/${name}`);
     const first = download(fetcher.endpoint);
-    await vi.waitUntil(() => first.bytes > 0, patiently);
+    await expect.poll(() => first.bytes).toBeGreaterThan(0);
     const followers = others.flatMap(({ endpoint }) => [download(endpoint), download(endpoint)]);
-    await vi.waitUntil(() => followers.every(({ bytes }) => bytes > 7 * MiB), patiently);
+    await expect.poll(() => Math.min(...followers.map(({ bytes }) => bytes))).toBeGreaterThan(7 * MiB);
     return { resume, first, digests: () => Promise.all(followers.map((each) => each.digest)) };
   };
 
@@ -33,7 +33,7 @@ test('clients of other nodes finish their downloads when the node that fetches i
   fetcher.resume();
   paused.resume();
   expect([digest, 'cut']).toContain(await paused.first.digest);
-  await site.untilSafe();
+  await untilSafe(site);
 
   const killed = await stallEverywhere('killed');
   await fetcher.kill();
