@@ -413,7 +413,7 @@ async function startStorage(
     cluster,
     history: opened.history,
     clock: opened.clock,
-    stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number }),
+    stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number, timer: systemClock }),
     raiseBarrier: cluster?.raiseBarrier,
     keepDeletedMs: options.keepDeletedMs,
     random: systemRandom,

@@ -127,7 +127,10 @@ export async function planVersions(
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
   const usedStamps = removals.filter((each) => reservesStamp(rules, bucket, each)).map(({ name }) => name.stamp);
-  const reserved = usedStamps.length === 0 ? undefined : await reserveRemoved(kv, Math.max(...usedStamps), options);
+  const reserved =
+    usedStamps.length === 0
+      ? undefined
+      : await reserveRemoved(kv, { stamp: Math.max(...usedStamps), nowMs: stamps.nowMs() }, options);
   const reported = changes[0]?.after ?? changes[0]?.before?.record;
   return {
     expect: [

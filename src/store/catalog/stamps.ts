@@ -4,6 +4,7 @@
  * forever.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
@@ -62,8 +63,8 @@ export class Stamps {
   }
 
   /**
-   * Returns the sequence number of an event. Stamps cannot serve as such, because they run ahead of the clock after a
-   * restart, and the events of other nodes would then seem older.
+   * Returns the sequence number of an event. Stamps cannot serve as such, because they can run ahead of the
+   * clock, and the events of other nodes would then seem older.
    */
   nextEvent(): number {
     this.#lastEvent = Math.max(this.nowMs() * stampsPerMs, this.#lastEvent + 1);
@@ -80,32 +81,39 @@ export class Stamps {
 }
 
 /**
- * The bound for deleted stamps is raised this far in advance, so that deletes update its record only about once a
- * minute.
+ * The bound for deleted stamps is raised in advance, so that few deletes update its record. But it stays close to the
+ * clock, because a server that starts must continue above it.
  */
-const reservedStamps = 60_000 * stampsPerMs;
+const reservedMs = { afterStamp: 60_000, afterClock: 1_000 };
 
 /**
  * Returns a source of stamps that are greater than those of all deleted versions. Call this at startup.
+ *
+ * With `timer`, it first lets the clock pass the reserve. Stamps that are ahead of the clock would win against the
+ * later writes of other sites.
  */
 export async function continueStamps(
   kv: Kv,
   clock: Dates,
-  options: CallOptions & { readonly nodeNumber?: number | undefined } = {},
+  options: CallOptions & { readonly nodeNumber?: number | undefined; readonly timer?: Pick<Clock, 'sleep'> } = {},
 ): Promise<Stamps> {
-  const removed = await readRecord(kv, removedStampsCodec, removedStampsKey, options);
-  return new Stamps(clock, removed?.record.below, options.nodeNumber);
+  const below = (await readRecord(kv, removedStampsCodec, removedStampsKey, options))?.record.below ?? 0;
+  const aheadMs = Math.floor(below / stampsPerMs) - clock.wallMs();
+  if (aheadMs > 0) await options.timer?.sleep(Math.min(aheadMs, reservedMs.afterClock), options);
+  return new Stamps(clock, below, options.nodeNumber);
 }
 
 /** What a commit must expect and write when it removes the version with this stamp. */
 export async function reserveRemoved(
   kv: Kv,
-  stamp: number,
+  { stamp, nowMs }: { readonly stamp: number; readonly nowMs: number },
   options: CallOptions = {},
 ): Promise<{ readonly expect: readonly Expectation[]; readonly put: readonly Put[] }> {
   const removed = await readRecord(kv, removedStampsCodec, removedStampsKey, options);
   if (removed !== undefined && stamp < removed.record.below) return { expect: [], put: [] };
-  const value = removedStampsCodec.encode({ ...removed?.record, below: stamp + reservedStamps });
+  const limit = Math.max(stamp, nowMs * stampsPerMs) + reservedMs.afterClock * stampsPerMs;
+  const below = Math.min(stamp + reservedMs.afterStamp * stampsPerMs, limit);
+  const value = removedStampsCodec.encode({ ...removed?.record, below });
   return {
     expect: [asRead(removedStampsKey, removed)],
     put: [{ key: removedStampsKey, value }],

@@ -34,7 +34,10 @@ class TestBucket {
 
   /** A restart: only the catalog remains. */
   async restart(): Promise<void> {
-    this.stamps = await continueStamps(this.kv, this.#clock);
+    const sleep = async (ms: number) => {
+      this.nowMs += ms;
+    };
+    this.stamps = await continueStamps(this.kv, this.#clock, { timer: { sleep } });
   }
 
   bucket() {
@@ -210,7 +213,18 @@ describe('a version', () => {
     expect(ids).toEqual([...new Set(ids)].toSorted());
   });
 
-  test('that is deleted updates the record of removed stamps once a minute', async () => {
+  test('that is written after restarts loses to a later write of another site', async () => {
+    const subject = await new TestBucket().open();
+    await subject.setVersioning('enabled');
+    for (let restarts = 0; restarts < 3; restarts++) {
+      await subject.remove('a', versionIdOf(await subject.put('a', 'e')));
+      await subject.restart();
+    }
+    const later = new Stamps({ wallMs: () => subject.nowMs + 1 }).next();
+    expect((await subject.put('b', 'e')).stamp).toBeLessThan(later.stamp);
+  });
+
+  test('that is deleted updates the record of removed stamps once a second', async () => {
     const subject = await new TestBucket().open();
     const covered = () => readRecord(subject.kv, removedStampsCodec, removedStampsKey);
     await subject.put('a', 'e');
@@ -218,10 +232,10 @@ describe('a version', () => {
     expect(await covered()).toBeUndefined();
     await subject.setVersioning('enabled');
     const written = new Set<number | undefined>();
-    for (let second = 0; second < 120; second++) {
+    for (let deletes = 0; deletes < 100; deletes++) {
       await subject.remove('a', versionIdOf(await subject.put('a', 'e')));
       written.add((await covered())?.record.below);
-      subject.nowMs += 1_000;
+      subject.nowMs += 20;
     }
     expect(written.size).toBe(2);
   });

@@ -1,6 +1,4 @@
 /** At the end, all sites must have the same versions and settings, and must have kept both sides of each conflict. */
-import { readFileSync } from 'node:fs';
-import type { ConflictingVersion } from '../../../src/clients/admin/conflict-service.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { listAll } from '../clients/listings.ts';
 import type { Session } from '../clients/session.ts';
@@ -10,7 +8,6 @@ import { mayBeForgotten } from './judge.ts';
 import { insist } from './reader.ts';
 
 const settings = ['versioning', 'policy', 'encryption', 'lifecycle', 'object-lock'];
-const startLine = /"time":"(.*?)".*"Listening for other sites\."/g;
 
 /** This also covers the writes that got no answer, and those that a limit excuses. */
 export async function checkConvergence(sessions: readonly Session[], patienceMs: number): Promise<void> {
@@ -43,17 +40,6 @@ async function describeCopy(session: Session): Promise<Set<string>> {
   return lines;
 }
 
-/** "Each restart of a server can put the order of its writes up to a minute ahead", until the clock has caught up. */
-function followsRestart(nodes: readonly Node[], { site, modifiedAtMs }: ConflictingVersion): boolean {
-  const restartsMs = nodes
-    .filter((node) => node.site === site || site.startsWith('#'))
-    .flatMap(({ host }) => [...readFileSync(host.logOf('copyset'), 'utf8').matchAll(startLine)].slice(1))
-    .map(([, time = '']) => Date.parse(time))
-    .filter((atMs) => atMs <= modifiedAtMs)
-    .sort((left, right) => left - right);
-  return modifiedAtMs < restartsMs.reduce((untilMs, atMs) => Math.max(untilMs, atMs) + 60_000, 0);
-}
-
 /** "If two sites write a key concurrently, both versions are kept", and a concurrent delete removes neither. */
 export async function checkConflicts(
   session: Session,
@@ -82,11 +68,7 @@ export async function checkConflicts(
     const current = writes.find(({ etag }) => listed.some((each) => each.isLatest && each.etag === etag));
     if (winner === undefined || other === undefined || (winner.site !== current?.site && !winner.site.startsWith('#')))
       timeline.report('status', `${node.name} does not name ${current?.site} as the winner of ${bucket}/${key}.`);
-    else if (
-      winner.modifiedAtMs < other.modifiedAtMs &&
-      !wasClockWrong(deployment.hosts, 0) &&
-      !followsRestart(deployment.nodes, winner)
-    )
+    else if (winner.modifiedAtMs < other.modifiedAtMs && !wasClockWrong(deployment.hosts, 0))
       timeline.report('data', `At ${node.name}, the earlier of two concurrent writes has won ${bucket}/${key}.`);
   }
   const isCounted = (said?: StoreStatus) => said?.conflicts?.find((each) => each.bucket === bucket)?.count !== 0;
