@@ -26,7 +26,7 @@ import {
   type TargetRecord,
 } from '../../store/catalog/records/target.ts';
 import { listedVersionDecoder, versionsIn, versionTailBytes } from '../../store/catalog/records/version.ts';
-import { isReplicated, readOwnReport, sourcesOf } from '../../store/catalog/replicated.ts';
+import { isReplicated, readCompleteMs } from '../../store/catalog/replicated.ts';
 import type { Change } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
@@ -130,11 +130,8 @@ export class Follower {
   /** Returns a time before which this site has every write to the bucket. A replica has only what its links brought. */
   async #readTime(bucket: BucketRecord, options: CallOptions): Promise<number> {
     const { kv, clock } = this.#parts;
-    let atMs = Math.floor(clock.wallMs());
-    if (!isReplicated(bucket)) return atMs;
-    for (const source of sourcesOf(bucket.sites))
-      atMs = Math.min(atMs, (await readOwnReport(kv, bucket, source, options))?.record.watermarkMs ?? 0);
-    return atMs;
+    const atMs = Math.floor(clock.wallMs());
+    return isReplicated(bucket) ? Math.min(atMs, await readCompleteMs(kv, bucket, options)) : atMs;
   }
 
   #addChange({ revision, puts, deletes }: Change): void {

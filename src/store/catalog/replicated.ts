@@ -126,3 +126,24 @@ export function mayLackVersions({ sites }: BucketRecord): boolean {
 export function readOwnReport(kv: Kv, { id, sites }: ReplicatedBucket, source: string, options: CallOptions) {
   return readRecord(kv, linkReportCodec, linkReportKey(id, { from: source, to: sites.self }), options);
 }
+
+/**
+ * A ready standby can take over while the home is cut off or paused. This returns a time before which it had not, 0 if
+ * none is known, and Infinity unless this site is a home with a ready standby.
+ */
+export async function readUnreplacedMs(kv: Kv, { id, sites }: ReplicatedBucket, options: CallOptions): Promise<number> {
+  const { home, self, standby } = sites;
+  if (home !== self || standby?.state !== 'ready') return Number.POSITIVE_INFINITY;
+  const report = await readRecord(kv, linkReportCodec, linkReportKey(id, { from: self, to: standby.site }), options);
+  return report?.record.confirmedMs ?? 0;
+}
+
+/**
+ * Returns a time before which this site has every write that other sites have accepted. It is 0 if none is known, and
+ * Infinity if no other site accepts writes.
+ */
+export async function readCompleteMs(kv: Kv, bucket: ReplicatedBucket, options: CallOptions): Promise<number> {
+  const reports = await Promise.all(sourcesOf(bucket.sites).map((site) => readOwnReport(kv, bucket, site, options)));
+  const watermarks = reports.map((report) => report?.record.watermarkMs ?? 0);
+  return Math.min(await readUnreplacedMs(kv, bucket, options), ...watermarks);
+}

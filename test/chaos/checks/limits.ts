@@ -3,7 +3,7 @@ import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 
 /**
  * - `stale reads`: a client or an assurance may miss the request, but the final audit must find it.
- * - `stale claims`: only an assurance may miss it.
+ * - `stale claims`: only a link that is said to lack nothing may miss it. A watermark may not.
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.
@@ -38,7 +38,7 @@ export const limits = {
   },
   'replaced home': {
     page: 'docs/operating/failover.md',
-    sentence: 'Until a site hears of a failover, its watermarks and those of its targets and edges leave out',
+    sentence: 'Until a site hears of a failover, the states and pending changes of its links refer to the old',
     effects: ['stale claims'],
   },
   'distant clocks': {

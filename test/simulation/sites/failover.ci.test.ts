@@ -1,5 +1,8 @@
 /** Planned moves, forced and automatic failover, the standby, and `readsLatest` in a primary-replica bucket. */
 import { describe, expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { type ReplicatedBucket, readCompleteMs } from '../../../src/store/catalog/replicated.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
@@ -80,6 +83,24 @@ describe('a forced failover', () => {
       await sites.settled('a', 'b', 'c');
       expect(sites.keys('a')).toEqual(['deleted', 'kept', 'new', 'overwritten']);
       expect(await sites.text('a', 'overwritten')).toBe('overwritten');
+    }));
+
+  test('to the standby stops the watermarks of the sites that have not heard of it', () =>
+    tellRoles({ roles: { standby: 'b' } }, async (sites) => {
+      const startMs = sites.clock.wallMs();
+      await sites.clock.sleep(15_000);
+      sites.cutOff('b');
+      await sites.replication('b').takeOver(bucket, force);
+      await sites.write('b', 'new');
+      const writtenMs = sites.clock.wallMs();
+      await sites.clock.sleep(15_000);
+      expect((await sites.status('c')).links[0]?.watermarkMs).toBeLessThan(writtenMs);
+      for (const site of 'ac') {
+        const { kv } = present(sites.site(site).running, 'a site').context;
+        const completeMs = await readCompleteMs(kv, (await findBucket(kv, bucket)).record as ReplicatedBucket, {});
+        expect(completeMs).toBeGreaterThan(startMs);
+        expect(completeMs).toBeLessThan(writtenMs);
+      }
     }));
 
   test('keeps what only another survivor has received', () =>

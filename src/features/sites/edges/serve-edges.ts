@@ -23,7 +23,7 @@ import { type EdgeRecord, edgeReportCodec, edgeReportKey } from '../../../store/
 import { boundedPinsReport, noSitePins } from '../../../store/catalog/records/edge-pins.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
-import { isReplicated, mayLackVersions, readOwnReport, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
@@ -252,11 +252,8 @@ async function describe({ parts }: Upstream, bucket: BucketRecord, options: Call
   if (!isReplicated(bucket)) return { record, behindMs: 0, readsLatest: false };
   const { readsLatest = false } = bucket.sites;
   if (mayLackVersions(bucket)) return { record, readsLatest };
-  const readReport = (source: string) => readOwnReport(parts.context.kv, bucket, source, options);
-  const reports = await Promise.all(sourcesOf(bucket.sites).map(readReport));
-  const nowMs = parts.clock.wallMs();
-  const lags = reports.map((report) => nowMs - (report?.record.watermarkMs ?? bucket.createdAtMs));
-  return { record, behindMs: Math.ceil(Math.max(0, ...lags)), readsLatest };
+  const completeMs = (await readCompleteMs(parts.context.kv, bucket, options)) || bucket.createdAtMs;
+  return { record, behindMs: Math.ceil(Math.max(0, parts.clock.wallMs() - completeMs)), readsLatest };
 }
 
 /** Returns the block as the version has it, or undefined if the edge may not have it. */

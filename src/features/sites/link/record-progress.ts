@@ -7,7 +7,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import type { LinkReport } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { type ReplicatedBucket, readLinkReports } from '../../../store/catalog/replicated.ts';
+import { type ReplicatedBucket, readLinkReports, readUnreplacedMs } from '../../../store/catalog/replicated.ts';
 import type { Coverage } from '../log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
 import type { SiteParts } from '../parts.ts';
@@ -32,11 +32,15 @@ export async function recordProgress(
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
   await demoteForgetfulStandby(parts, { ...link, progress }, options);
+  // If the standby has taken over, it has its own writes, but the other replicas lack them.
+  const isStandby = link.bucket.sites.standby?.site === link.peer.name;
+  const limitMs = isStandby ? Number.POSITIVE_INFINITY : await readUnreplacedMs(log.kv, link.bucket, options);
+  const coveredMs = covered === undefined || limitMs === 0 ? undefined : Math.min(covered.atMs, limitMs);
   const report = await changeReportOf(parts, link, options, (before) => {
     // The stored watermark counts only if the position has not moved back. A replica that was restored from an old copy
     // reports an earlier position, and must lose its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
-    const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
+    const known = [coveredMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
     // A time in the future was read from a clock that has since been corrected.
     const times = known.filter((time) => time !== undefined).filter((time) => time <= coverage.atMs);
     return {
@@ -44,6 +48,7 @@ export async function recordProgress(
       applied: valid ?? before?.applied,
       revision: covered?.revision ?? 0,
       watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : Math.max(...times),
+      confirmedMs: times.find((time) => time === progress.watermarkMs),
       isScanning: covered === undefined,
       pendingChanges: leftVersions,
       pendingBytes: leftBytes,

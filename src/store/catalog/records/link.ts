@@ -123,6 +123,8 @@ const reportFields = {
   holdsTombstones: optional(15, flagField),
   /** The source has dropped tombstones up to this revision. The field is removed when `revision` reaches it. */
   droppedTo: optional(16, uintField),
+  /** In the source: a watermark that the reader has sent back. So it still followed the source after that time. */
+  confirmedMs: optional(17, uintField),
 };
 
 /** The state of a link at the last contact. The source and the reader each have their own report. */
