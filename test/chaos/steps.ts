@@ -27,6 +27,10 @@ export async function takeSteps(world: World): Promise<void> {
     await (plan.drill === undefined ? takeRandomStep : takeDrillStep)(world, step, seededRandom(step.seed));
   }
   await endDisturbances(world, Infinity);
+  if (plan.drill === undefined || timeline.findings.length > 0) return;
+  // A fault may stop a job in some of its places. If it always does, the drill has not tested that job.
+  for (const [event, { effective }] of Object.entries(timeline.counts))
+    if (/^(job|moment): /.test(event) && effective === 0) timeline.report('test', `No step has met the ${event}.`);
 }
 
 async function takeRandomStep(world: World, step: Step, random: Random): Promise<void> {

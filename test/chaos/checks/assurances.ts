@@ -46,7 +46,7 @@ export async function checkWatermarks(world: World, asked: Node, status: StoreSt
 }
 
 /** A claim that everything before `asOfMs` has arrived. */
-type Claim = { readonly asOfMs: number; readonly reason: string };
+type Claim = { readonly asOfMs: number; readonly reason: string; readonly isAboutState?: boolean };
 
 function strongestClaim(
   world: World,
@@ -65,14 +65,19 @@ function strongestClaim(
   const said = isReady
     ? `the standby ${to} is ready`
     : `${from} → ${to} is ${state} with ${pendingChanges} changes pending`;
-  return { asOfMs: now() - noticeMs, reason: `${asked.name} said that ${said}` };
+  return { asOfMs: now() - noticeMs, reason: `${asked.name} said that ${said}`, isAboutState: true };
 }
 
-async function checkLink(world: World, bucket: string, { from, to }: LinkStatus, { asOfMs, reason }: Claim) {
+async function checkLink(
+  world: World,
+  bucket: string,
+  { from, to }: LinkStatus,
+  { asOfMs, reason, isAboutState = false }: Claim,
+) {
   const node = world.deployment.nodes.find(({ site, host }) => site === to && isRunning(host));
   if (node === undefined) return;
   const session = sessionAt(world, node, bucket);
-  const claim = { asOfMs, kind: 'assurance', where: `at ${node.name}, although ${reason}` } as const;
+  const claim = { asOfMs, isAboutState, kind: 'assurance', where: `at ${node.name}, although ${reason}` } as const;
   const objects = coveredObjects(world, bucket, from, asOfMs).slice(-3);
   const reads = objects
     .filter((each) => isNews(world, to, each, asOfMs))
@@ -98,7 +103,29 @@ function isNews(
   return true;
 }
 
-async function checkTarget(world: World, { name, site }: Node, status: StoreStatus): Promise<void> {
+/** A watermark that stands still claims nothing. So in the end the target must catch up, and have every object. */
+export async function auditTarget(world: World, nodes: readonly Node[]): Promise<void> {
+  const sinceMs = now();
+  const hasCaughtUp = await insist(90_000, async () => {
+    for (const node of nodes) {
+      const status = await node.status();
+      if (!status?.targets?.some(({ name, watermarkMs = 0 }) => name === 'nas' && watermarkMs > sinceMs)) continue;
+      await checkTarget(world, node, status, Infinity);
+      return true;
+    }
+    return undefined;
+  });
+  world.timeline.count('check: the target catches up', hasCaughtUp === true);
+  // "Move targets before you remove or replace their site."
+  const mayBeGone = world.history.excuses.some(({ limit }) => limit === 'dropped copy');
+  if (!hasCaughtUp && !mayBeGone)
+    world.timeline.report(
+      'status',
+      'No node reports a problem, but the target does not catch up; see last-status.log.',
+    );
+}
+
+async function checkTarget(world: World, { name, site }: Node, status: StoreStatus, objects = 40): Promise<void> {
   const { deployment, history, timeline } = world;
   const target = status.targets?.find((each) => each.name === 'nas');
   if (target?.watermarkMs === undefined) return;
@@ -111,7 +138,7 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const where = `at the target, although ${name} called it ${target.state}, with the watermark ${watermark}`;
   const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
   const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
-  for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-40)) {
+  for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-objects)) {
     if (!isNews(world, 'target', object, watermarkMs)) continue;
     const content = await read(object.key);
     if (content?.equals(contentOf(object)) === false)

@@ -21,10 +21,11 @@ import type { Node } from '../deployment/node.ts';
 import { type BucketPlan, hubBucket, localBucketOf } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
-import { checkBackup, checkWatermarks } from './assurances.ts';
+import { auditTarget, checkBackup, checkWatermarks } from './assurances.ts';
 import { auditCheckpoints } from './checkpoints.ts';
 import { checkConflicts, checkConvergence } from './convergence.ts';
 import { checkEdge } from './edge.ts';
+import { findUnexplainedExit } from './exits.ts';
 import type { StoredObject } from './history.ts';
 import { findExcuse } from './judge.ts';
 import { insist, sessionAt } from './reader.ts';
@@ -62,6 +63,10 @@ export async function audit(world: World, random: Random): Promise<void> {
     copies.push(...sessions);
   }
   world.history.assuredMs.clear();
+  await auditTarget(
+    world,
+    views.map(({ node }) => node),
+  );
   for (const { node, status } of views) {
     const fresh = await node.status();
     if (fresh !== undefined) await checkWatermarks(world, node, fresh);
@@ -242,9 +247,10 @@ export async function checkLogs({ deployment, timeline }: World): Promise<void> 
     const bug = lines.find((line) => line.includes('"code":"bug"'));
     if (bug !== undefined) timeline.report('crash', `${file} has an internal error: ${bug.slice(0, 900)}`);
   }
-  for (const { name, exits } of deployment.hosts) {
-    const crash = exits.find(({ server, code }) => server === 'copyset' && code !== 2 && code !== 3);
-    if (crash !== undefined)
-      timeline.report('crash', `The server on ${name} has ended with ${crash.code ?? 'a signal'}.`);
+  for (const host of deployment.hosts) {
+    const codes = host.exits.filter(({ server }) => server === 'copyset').map(({ code }) => code);
+    if (codes.length === 0) continue;
+    const exit = findUnexplainedExit(codes, await readFile(host.logOf('copyset'), 'utf8'), timeline.counts);
+    if (exit !== undefined) timeline.report('crash', `The server on ${host.name} has ended with ${exit}.`);
   }
 }

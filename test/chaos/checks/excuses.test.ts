@@ -11,7 +11,7 @@ import { findExcuse } from './judge.ts';
 import { accessKeys, type Effect, type Excuse } from './limits.ts';
 
 const sites = ['east', 'west', 'north'];
-const command = { startedMs: 300, code: 0 };
+const command = { startedMs: 300, code: 0, site: 'west', out: '' };
 const laterMs = () => now() + 60_000;
 
 function createScene() {
@@ -169,6 +169,23 @@ test.each([
   expect(scene.covers(effect, 'east', 100, { key: 'b/1' })).toBe(false);
   expect(scene.covers(effect, 'east', 100, {}, 'east', 299)).toBe(false);
 });
+
+test.each(['copyset undo s3://runs/a/ --since 20s', 'copyset backup restore /backups s3://runs/a/'])(
+  '`%s` brings back no delete that had arrived before its time',
+  (line) => {
+    const scene = createScene();
+    noteRoles(scene, 'west', statusWith(100));
+    const startedMs = Math.round(laterMs());
+    scene.add(excuseReturns(scene, line, { ...command, startedMs, out: `{"snapshot":{"atMs":${startedMs}}}` }));
+    expect([99, 100].map((atMs) => scene.covers('undone deletes', 'east', atMs, {}, 'east', Infinity))).toEqual([
+      false,
+      true,
+    ]);
+    expect(excuseReturns(scene, line, { ...command, code: 'interrupted' })).toMatchObject([
+      { until: { site: 'west' } },
+    ]);
+  },
+);
 
 test.each([1e6, -1e6])('a clock that was wrong by %d ms changes only the times that it has shown', (aheadMs) => {
   const hosts = [

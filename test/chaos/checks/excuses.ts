@@ -1,11 +1,12 @@
 /** Says to which requests a limit applies after a fault or a command. It does no I/O. */
+import { dayMs, hourMs } from '../../../src/base/units.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
 import type { CommandResult, Host } from '../backends/backend.ts';
 import type { BucketPlan } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
-import { trueTimeOf } from './clocks.ts';
+import { trueTimeOf, wasClockWrong } from './clocks.ts';
 import type { History } from './history.ts';
 import { accessKeys, type Excuse } from './limits.ts';
 
@@ -32,7 +33,7 @@ export function viewOf(status: Report, bucket: string): BucketReplicationStatus 
 
 /** Remembers what a site says about its copies, because later excuses begin at their watermarks. */
 export function noteRoles(scene: Scene, site: string, status: Report): void {
-  const { roles, excuses } = scene.history;
+  const { roles, excuses, arrivals } = scene.history;
   const textOf = ({ home, epoch, writers }: BucketReplicationStatus) => JSON.stringify([home, epoch, writers]);
   for (const view of status?.replication ?? []) {
     excuses.push(...excuseNewEpoch(scene, view));
@@ -41,6 +42,9 @@ export function noteRoles(scene: Scene, site: string, status: Report): void {
       excuses.push({ limit: 'distant clocks', bucket: view.bucket, toMs: now() });
     const sinceMs = last !== undefined && textOf(last.view) === textOf(view) ? last.sinceMs : now();
     roles.set(`${view.bucket} ${site}`, { view, atMs: now(), sinceMs });
+    const isOnlyWriter = view.home === site && view.writers === undefined && view.hold === undefined;
+    const completeMs = isOnlyWriter ? now() - statusMs : deliveredMs(scene, linksAt('to', site, view));
+    arrivals.push({ bucket: view.bucket, site, atMs: now(), completeMs });
   }
 }
 
@@ -203,18 +207,57 @@ export function excuseRemoval(scene: Scene, site: string, command: Command): Exc
   return [...excuses, { limit: 'unknown revocation', bucket: accessKeys, sentTo: site }];
 }
 
-/** Some commands bring deleted objects back, but not before they have started, and only below their prefix. */
-export function excuseReturns({ deployment }: Scene, line: string, { startedMs, code }: Command): Excuse[] {
+/** Returns a time such that the site had applied all earlier deletes for good when its clock showed `shownMs`. */
+function appliedBy({ history, deployment }: Scene, bucket: string, site: string, shownMs: number): number {
+  if (wasClockWrong(deployment.hosts, 0)) return 0;
+  const arrivals = history.arrivals.filter((each) => each.bucket === bucket && each.site === site);
+  const isLocal = deployment.plan.buckets.some(({ name, sites }) => name === bucket && sites.length === 1);
+  const completeMs = isLocal ? shownMs : (arrivals.findLast(({ atMs }) => atMs < shownMs)?.completeMs ?? 0);
+  // A copy that has gone back in time receives deletes again.
+  const setbacks = history.excuses.filter((each) => each.bucket === bucket && each.limit === 'restored replica');
+  return Math.min(completeMs, ...setbacks.map(({ fromMs = 0 }) => fromMs));
+}
+
+/** The server goes on after an interruption. If it was paused, it begins only when it answers again. */
+function untilFinished(site: string) {
+  let answeredMs: number | undefined;
+  const isOver = () => {
+    answeredMs ??= now();
+    return now() > answeredMs + unfinishedMs;
+  };
+  return { site, sinceMs: Infinity, isOver };
+}
+
+/**
+ * Some commands bring deleted objects back, but not before they have started, only below their prefix, and only if the
+ * delete came after `--since` or after the snapshot.
+ */
+export function excuseReturns(
+  scene: Scene,
+  line: string,
+  command: Command & { readonly site: string; readonly out: string },
+): Excuse[] {
+  const { deployment } = scene;
+  const { startedMs, code, site, out } = command;
   const isRefused = code === 2;
   if (isRefused || /--dry-run|--into/.test(line)) return [];
   const [, named, prefix = ''] = /s3:\/\/([\w-]+)\/?(\S*)/.exec(line) ?? [];
-  // The server goes on after an interruption.
-  const scope = { prefix, seenAt: { fromMs: startedMs }, ...(code !== 'interrupted' && { toMs: now() }) };
+  const end = code === 'interrupted' ? { until: untilFinished(site) } : { toMs: now() };
+  const scope = { prefix, seenAt: { fromMs: startedMs }, ...end };
   if (/^copyset unreplicated .*--restore/.test(line)) {
     const buckets = named === undefined ? deployment.plan.buckets.map(({ name }) => name) : [named];
     return buckets.map((bucket) => ({ limit: 'restored writes', bucket, ...scope }));
   }
   if (named === undefined) return [];
-  if (/^copyset undo .*--since/.test(line)) return [{ limit: 'undo', bucket: named, ...scope }];
-  return line.startsWith('copyset backup restore') ? [{ limit: 'restored prefix', bucket: named, ...scope }] : [];
+  const after = (shownMs: number) => ({ bucket: named, fromMs: appliedBy(scene, named, site, shownMs), ...scope });
+  const since = /^copyset undo .*--since (\S+)/.exec(line)?.[1];
+  if (since !== undefined) return [{ limit: 'undo', ...after(parseSince(since, startedMs)) }];
+  // A restore that has not finished does not name its snapshot.
+  const snapshotMs = Number(/"snapshot":\{[^}]*"atMs":(\d+)/.exec(out)?.[1] ?? 0);
+  return line.startsWith('copyset backup restore') ? [{ limit: 'restored prefix', ...after(snapshotMs) }] : [];
+}
+
+function parseSince(text: string, startedMs: number): number {
+  const unitMs = { s: 1_000, m: 60_000, h: hourMs, d: dayMs }[text.slice(-1)];
+  return unitMs === undefined ? Date.parse(text) : startedMs - Number.parseFloat(text) * unitMs;
 }

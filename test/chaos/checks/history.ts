@@ -60,6 +60,8 @@ export type Read = {
   /** An `assurance` tests a claim such as a watermark. The `audit` reads everything at the end. */
   readonly kind: 'client' | 'assurance' | 'audit';
   readonly isAtTarget?: boolean;
+  /** The assurance is the state of a link, and not its watermark. */
+  readonly isAboutState?: boolean;
   /** Completes the sentence "It is missing …". */
   readonly where: string;
 };
@@ -122,6 +124,8 @@ export class History {
   readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };
   /** The roles by `BUCKET SITE`. */
   readonly roles = new Map<string, Roles>();
+  /** At `atMs`, the site had every change of the bucket from before `completeMs`. */
+  readonly arrivals: { bucket: string; site: string; atMs: number; completeMs: number }[] = [];
   /** For each machine of the edge, the time of the newest write that its view has shown. */
   readonly edgeViewMs = new Map<string, number>();
   /** When an object was last read to test a watermark; see assurances.ts. */

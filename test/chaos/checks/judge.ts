@@ -61,7 +61,7 @@ function mayBeMissed(history: History, request: Request, what: 'write' | 'delete
   return (
     findExcuse(history, what === 'delete' ? 'undone deletes' : 'lost writes', request, read) ??
     (what === 'delete' && read.isAtTarget ? findExcuse(history, 'kept copies', request) : undefined) ??
-    (read.kind === 'assurance' ? findExcuse(history, 'stale claims', request, read) : undefined) ??
+    (read.isAboutState ? findExcuse(history, 'stale claims', request, read) : undefined) ??
     (read.kind === 'audit' ? undefined : findExcuse(history, 'stale reads', request, read))
   );
 }

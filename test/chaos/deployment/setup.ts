@@ -102,7 +102,7 @@ async function addCheckpointRule(deployment: Deployment): Promise<void> {
 }
 
 /** No run lasts long enough for these rules and this retention to end, but a wrong clock is beyond them. */
-const documents = {
+export const documents = {
   lifecycle: `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status><Filter/>
     <Expiration><Days>500</Days></Expiration>
     <NoncurrentVersionExpiration><NoncurrentDays>400</NoncurrentDays></NoncurrentVersionExpiration>

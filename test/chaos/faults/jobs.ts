@@ -1,4 +1,5 @@
 /** Observes the background jobs from outside, so that a fault can last until they have met it. */
+import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
@@ -8,6 +9,7 @@ import { askSite, type Site } from '../deployment/deployment.ts';
 import { followLog } from '../deployment/logs.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf } from '../deployment/plan.ts';
+import { documents } from '../deployment/setup.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { isRunning, type Job, untilNoticed } from './fault.ts';
@@ -17,8 +19,12 @@ const pollMs = 3_000;
 /** Each function returns whether it has seen its job run. A fault may well keep a job from running. */
 const observers: Record<Job, (world: World, site: Site) => Promise<boolean>> = {
   backup: (_, site) => untilChanged(site, 70_000, ({ backups }) => [backups?.backup.lastGoodMs, backups?.backup.error]),
-  // A new day begins a pass, but a server must not believe every date. After a start, it waits for 15 seconds.
-  lifecycle: (_, site) => untilChanged(site, 20_000, ({ lifecycle }) => lifecycle?.map((each) => each.upToDateAtMs)),
+  // After a start, a server waits for 15 seconds.
+  lifecycle: (world, site) =>
+    untilChanged(site, 30_000, ({ lifecycle }) => {
+      void renameRules(world, site);
+      return lifecycle?.map((each) => each.upToDateAtMs);
+    }),
   collection: async (world, site) => (await untilCollected(world, site)) !== undefined,
   repair: (world, site) => untilNoticed(world).then(() => untilStatus(site, 75_000, hasRepaired)),
   replication: (world, site) =>
@@ -82,6 +88,16 @@ function hasReplicated({ name }: Site, { replication = [] }: StoreStatus): boole
       issues.some(({ code }) => code === 'replication.home_unreachable'),
   );
   return !isFailoverDue && linksOf(replication).every(({ state }) => state !== 'catching-up' && state !== 'scanning');
+}
+
+/** The next pass would begin only after an hour, but any change of the rules begins one. */
+async function renameRules(world: World, site: Site): Promise<void> {
+  const buckets = world.deployment.plan.buckets.filter((each) => each.hasLifecycle && each.sites.includes(site.name));
+  const body = Buffer.from(documents.lifecycle.replace('<ID>', `<ID>${Math.round(now())}-`));
+  const headers = [['content-md5', hash('md5', body, 'base64')]] as const;
+  for (const { name } of buckets)
+    for (const node of site.nodes)
+      if ((await sessionAt(world, node, name).s3('PUT', '?lifecycle=', { body, headers })).status === 200) break;
 }
 
 /** Aborts an upload that no check knows of. A deleted object would keep its blocks in a bucket with versions. */

@@ -17,8 +17,12 @@ export async function strike(world: World, step: Step, random: Random): Promise<
   const running = deployment.nodes.filter(({ host }) => isRunning(host));
   const hit = running.filter(({ host }) => hosts.includes(host));
   const victim = pickIfAny(random, hit.length > 0 ? hit : running);
-  if (moment !== undefined && victim !== undefined)
-    timeline.count(`moment: ${moment}`, await moments[moment](world, victim, random));
+  // A short job can end before the fault strikes.
+  for (let tries = world.plan.drill === undefined ? 1 : 10; moment && victim && tries > 0; tries--) {
+    const hasCome = await moments[moment](world, victim, random);
+    timeline.count(`moment: ${moment}`, hasCome);
+    if (hasCome) break;
+  }
 
   const begun = await fault.begin(world, random, variant, hosts);
   timeline.count(`fault: ${name}`, begun !== undefined);

@@ -42,7 +42,7 @@ export const carelessTopics = {
     'site leave': none,
     'site take-over': (choose) => choose.force(),
     'site verify': (choose) => choose.maybe('--repair'),
-    undo: (choose) => `${choose.folder()} ${choose.oneOf('--since 1h', '--since 1h', '--accept', '--forget')}`,
+    undo: (choose) => `${choose.folder()} ${choose.oneOf('--since 1h', '--since 20s', '--accept', '--forget')}`,
     unreplicated: (choose) => choose.oneOf('', '--restore', '--discard'),
   },
   nodes: {

@@ -34,7 +34,7 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
 
   // A guest has none of the tenants' buckets, so nothing that happens to it excuses a loss.
   const isDeployed = (site: string) => deployment.sites.some(({ name }) => name === site);
-  const command = { startedMs, code };
+  const command = { startedMs, code, out, site: node.site };
   const moves = isForcedMove ? (stepsOf(result) ?? plan ?? []) : [];
   history.excuses.push(...moves.flatMap((step) => excuseMove(world, step, command, before)));
   const multiPrimary = /^copyset bucket replicate (\S+) --multi-primary/.exec(line)?.[1];
