@@ -28,7 +28,7 @@ const observers: Record<Job, (world: World, site: Site) => Promise<boolean>> = {
   collection: async (world, site) => (await untilCollected(world, site)) !== undefined,
   repair: (world, site) => untilNoticed(world).then(() => untilStatus(site, 75_000, hasRepaired)),
   replication: (world, site) =>
-    untilNoticed(world).then(() => untilStatus(site, 12_000, (status) => hasReplicated(site, status))),
+    untilNoticed(world).then(() => untilStatus(site, 90_000, (status) => hasReplicated(world, site, status))),
   scrub: async (_, site) => {
     const node = (await askSite(site))?.node;
     if (node === undefined) return false;
@@ -79,15 +79,21 @@ function hasRepaired({ nodes = [], volumes, jobs }: StoreStatus): boolean {
   );
 }
 
-/** Whether each link has delivered its changes or has given up, and no automatic failover is due. */
-function hasReplicated({ name }: Site, { replication = [] }: StoreStatus): boolean {
+/**
+ * Whether each link has delivered changes from the time of the fault or has given up, and no automatic failover is due.
+ */
+function hasReplicated({ lastFaultMs }: World, { name }: Site, { replication = [] }: StoreStatus): boolean {
   const isFailoverDue = replication.some(
     ({ failsOverAutomatically, standby, issues }) =>
       failsOverAutomatically &&
       standby?.site === name &&
       issues.some(({ code }) => code === 'replication.home_unreachable'),
   );
-  return !isFailoverDue && linksOf(replication).every(({ state }) => state !== 'catching-up' && state !== 'scanning');
+  const isBehind = linksOf(replication).some(
+    ({ state, watermarkMs = 0 }) =>
+      state === 'scanning' || (state === 'catching-up' && watermarkMs < lastFaultMs + 12_000),
+  );
+  return !isFailoverDue && !isBehind;
 }
 
 /** The next pass would begin only after an hour, but any change of the rules begins one. */
