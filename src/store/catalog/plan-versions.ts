@@ -126,7 +126,11 @@ export async function planVersions(
   const counted = { added, removed, partBytes: -endedPartBytes, stamps, isReceived: rules.usage === 'count' };
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
-  const usedStamps = removals.filter((each) => reservesStamp(rules, bucket, each)).map(({ name }) => name.stamp);
+  const usedNames = removals.filter((each) => reservesStamp(rules, bucket, each)).map(({ name }) => name);
+  const ownSite = stamps.origin | (isReplicated(bucket) ? bucket.sites.selfNumber : 0);
+  // The reserve is read only at a start, and this node may have made the version before that.
+  for (const { site, stamp } of usedNames) if (site === ownSite) stamps.next(stamp);
+  const usedStamps = usedNames.map(({ stamp }) => stamp);
   const reserved =
     usedStamps.length === 0
       ? undefined

@@ -213,6 +213,17 @@ describe('a version', () => {
     expect(ids).toEqual([...new Set(ids)].toSorted());
   });
 
+  test('id from ahead of the clock is not used again if it is deleted only after a restart', async () => {
+    const subject = await new TestBucket().open();
+    await subject.setVersioning('enabled');
+    await subject.put('a', 'first');
+    subject.nowMs -= 3_000;
+    const id = versionIdOf(await subject.put('a', 'second'));
+    await subject.restart();
+    await subject.remove('a', id);
+    expect(versionIdOf(await subject.put('a', 'third'))).not.toBe(id);
+  });
+
   test('that is written after restarts loses to a later write of another site', async () => {
     const subject = await new TestBucket().open();
     await subject.setVersioning('enabled');
