@@ -7,3 +7,10 @@ test('--overwrite is not offered while the target is stopped, because its disk m
   expect(adviceFor(target)).toContain('--overwrite');
   expect(adviceFor({ ...target, problem: 'The directory is not mounted.' })).not.toContain('--overwrite');
 });
+
+test('the bandwidth is not blamed for the lag of a target that has nothing to copy', () => {
+  const adviceIn = (state: TargetStatus['state']) =>
+    targetIssues({ state, handledMs: 1 } as TargetStatus, { nowMs: 16 * 60_000, needsOverwrite: false })[0]?.message;
+  expect(adviceIn('catching-up')).toContain('bandwidth');
+  expect(adviceIn('in-sync')).toContain('standby');
+});

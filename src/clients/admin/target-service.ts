@@ -82,8 +82,11 @@ export function targetIssues(
 ): Issue[] {
   const { name, problem, uncopiedObjects } = target;
   const behind = (_: Offer, show: Offer) =>
-    `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
-    `and the bandwidth limit, which ${show('copyset target ls')} shows.`;
+    `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. ` +
+    (target.state === 'in-sync'
+      ? "It has nothing to copy, but this site may lack writes of the bucket's home, standby or other writers. " +
+        `${show('copyset status --details')} shows the links to them.`
+      : `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset target ls')} shows.`);
   // `target add` accepts whatever is at the path, even the empty mount point of a disk that is missing.
   const mayOverwrite = needsOverwrite && problem === undefined;
   const uncopied = (offer: Offer, show: Offer) =>

@@ -212,7 +212,8 @@ function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): Issue[
       issue(
         'edge.upstream_failed',
         { buckets: [name] },
-        `The view of bucket ${name} is old. The edge is scanning, or its upstream is behind.`,
+        `The view of bucket ${name} is old. The edge is scanning, its upstream is behind, ` +
+          "or the bucket's standby is silent.",
       ),
     ),
   ].filter((problem) => problem !== undefined);

@@ -1,6 +1,7 @@
 /** Planned moves, forced and automatic failover, the standby, and `readsLatest` in a primary-replica bucket. */
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
+import { judgeLinks } from '../../../src/features/sites/admin/link-problems.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { type ReplicatedBucket, readCompleteMs } from '../../../src/store/catalog/replicated.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
@@ -101,6 +102,19 @@ describe('a forced failover', () => {
         expect(completeMs).toBeGreaterThan(startMs);
         expect(completeMs).toBeLessThan(writtenMs);
       }
+    }));
+
+  test('that has not happened leaves a replica in sync, and its watermark follows when the standby is back', () =>
+    tellRoles({ roles: { standby: 'b' } }, async (sites) => {
+      await sites.clock.sleep(15_000);
+      sites.cutOff('b');
+      await sites.clock.sleep(16 * 60_000);
+      const judge = async () =>
+        judgeLinks([await sites.status('c')], { group: { self: 'c', sites: [] }, nowMs: sites.clock.wallMs() });
+      expect((await judge()).degradation).toBe('the standby b confirms nothing');
+      sites.heal();
+      await sites.clock.sleep(30_000);
+      expect((await judge()).issues).toEqual([]);
     }));
 
   test('keeps what only another survivor has received', () =>

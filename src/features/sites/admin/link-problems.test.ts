@@ -64,3 +64,14 @@ test('the remedy reaches the other site even if the message must be shortened', 
   const error = diverged({ bucket: 'm', home: 'a', replica: 'b' }, 'x'.repeat(10_000));
   expect(remedyOf(decodeError(encodeError(error), 'b').details)).toBe('rejoin');
 });
+
+test('a replica that has all changes of its home is not blamed for a silent standby', () => {
+  const standby = { site: 'c', state: 'ready' } as const;
+  const judgeIn = (state: 'in-sync' | 'catching-up') =>
+    judge([{ ...link('m', { state, watermarkMs: nowMs - 16 * 60_000 }), standby }], atHome);
+  expect(judgeIn('in-sync')).toEqual({
+    degradation: 'the standby c confirms nothing',
+    problems: [expect.stringMatching(/^Site c, the standby of s3:..m, /)],
+  });
+  expect(judgeIn('catching-up').degradation).toBe('site b is far behind');
+});

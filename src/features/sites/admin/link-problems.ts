@@ -1,6 +1,7 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
 
 import { counted } from '../../../base/counted.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import {
@@ -43,16 +44,23 @@ export function judgeLinks(
   const stopped = links.filter(({ state }) => state === 'stopped');
   const unreachable = Map.groupBy(links.filter(isUnreachable), peerOf);
   const working = links.filter((link) => link.state !== 'stopped' && !isUnreachable(link));
-  const behind = Map.groupBy(
-    working.filter((link) => (lagMsOf(link, nowMs) ?? 0) > maxLagMs),
-    ({ to }) => to,
-  );
+  const standbys = new Map(replication.map(({ bucket, standby }) => [bucket, standby]));
+  const behind = new Map<string, BucketLink[]>();
+  const unconfirmed = new Map<string, BucketLink[]>();
+  for (const link of working.filter((each) => (lagMsOf(each, nowMs) ?? 0) > maxLagMs)) {
+    // No watermark passes that of a ready standby, even if its own link has delivered everything.
+    const standby = standbys.get(link.bucket);
+    if (link.state === 'in-sync' && standby?.state === 'ready' && standby.site !== link.to)
+      getOrCreate(unconfirmed, standby.site, () => []).push(link);
+    else getOrCreate(behind, link.to, () => []).push(link);
+  }
   const degradations = [
     ...(stopped.length === 0
       ? []
       : [`${counted(stopped.length, 'link between sites has', 'links between sites have')} stopped`]),
     ...unreachable.keys().map((site) => `site ${site} is unreachable`),
     ...behind.keys().map((site) => `site ${site} is far behind`),
+    ...unconfirmed.keys().map((site) => `the standby ${site} confirms nothing`),
   ];
   return {
     degradation: degradations[0],
@@ -65,6 +73,9 @@ export function judgeLinks(
       ),
       ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),
       ...behind.entries().map(([site, affected]) => describeBehind(site, affected)),
+      ...unconfirmed
+        .entries()
+        .flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeUnconfirmed(site, affected)])),
     ],
   };
 }
@@ -107,5 +118,16 @@ function describeBehind(site: string, links: readonly BucketLink[]): Issue {
     (_, show) =>
       `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
       `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset site ls')} shows.`,
+  );
+}
+
+function describeUnconfirmed(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'replication.behind',
+    { site, buckets: bucketsOf(links) },
+    (_, show) =>
+      `Site ${site}, the standby of ${nameBuckets(links)}, has confirmed nothing to the home for more than ` +
+      `${maxLagMs / 60_000} minutes. It may have taken over, so the watermarks of the other replicas stand still. ` +
+      `Run ${show('copyset status', { site })} there.`,
   );
 }
