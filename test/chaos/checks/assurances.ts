@@ -170,16 +170,33 @@ async function excuseTargetMove(world: World, site: string, watermarkMs: number)
   target.watermarkMs = watermarkMs;
 }
 
+/** The first backup is due at once, so a healthy store soon has one. The test believes the age that `status` shows. */
+async function awaitBackup({ timeline }: World, node: Node) {
+  const backup = await insist(90_000, async () => {
+    const backups = (await node.status())?.backups;
+    if (backups?.backup.lastGoodMs === undefined) return undefined;
+    return { url: backups.url, asOfMs: Math.min(now(), backups.backup.lastGoodMs) };
+  });
+  if (backup === undefined) timeline.report('status', `${node.name} has reported no problem, but makes no backup.`);
+  return backup;
+}
+
 /** Restores the site's own bucket from its last good backup. The store must be healthy. */
-export async function checkBackup(world: World, node: Node, { backups }: StoreStatus): Promise<void> {
+export async function checkBackup(world: World, node: Node): Promise<void> {
   const { timeline } = world;
-  if (backups?.backup.lastGoodMs === undefined) return;
-  // The test believes the age that `status` shows.
-  const asOfMs = Math.min(now(), backups.backup.lastGoodMs);
   const bucket = localBucketOf(node.site);
+  let backup = await awaitBackup(world, node);
+  // A backup from before the first write proves nothing.
+  if (backup !== undefined && objectsOf(world, bucket, backup.asOfMs).length === 0) {
+    await runLine(world, node, 'copyset backup create', 120_000);
+    backup = await awaitBackup(world, node);
+  }
+  if (backup === undefined) return;
+  const { url, asOfMs } = backup;
   const objects = objectsOf(world, bucket, asOfMs);
+  timeline.count('check: a backup with objects', objects.length > 0);
   if (objects.length === 0) return;
-  const line = `copyset backup restore ${backups.url} s3://${bucket} --into restored`;
+  const line = `copyset backup restore ${url} s3://${bucket} --into restored`;
   const isRestored = await insist(
     20_000,
     async () => (await runLine(world, node, line, 120_000)).code === 0 || undefined,

@@ -67,10 +67,10 @@ export async function audit(world: World, random: Random): Promise<void> {
     world,
     views.map(({ node }) => node),
   );
-  for (const { node, status } of views) {
+  for (const { node } of views) {
     const fresh = await node.status();
     if (fresh !== undefined) await checkWatermarks(world, node, fresh);
-    await checkBackup(world, node, status);
+    await checkBackup(world, node);
   }
   for (const view of views) await checkWritable(world, view, random);
   await checkIsolation(world, copies, views, random);

@@ -31,3 +31,17 @@ export function trueTimeOf(hosts: Clocks, shownMs: number, startMs = performance
   });
   return times.length > 0 && shownMs < startMs ? Math.min(...times) : Math.min(shownMs, ...times);
 }
+
+/**
+ * Returns the earliest true time at which something can have got the date `shownMs` or a later one. A store can keep
+ * its date after the clock has been corrected, so the end of a period does not count.
+ */
+export function firstDatedMs(hosts: Clocks, shownMs: number): number {
+  return Math.min(shownMs, ...wrongPeriods(hosts).map(({ aheadMs, fromMs }) => Math.max(fromMs, shownMs - aheadMs)));
+}
+
+/** Returns the earliest time that one of the clocks can have shown since the true time `sinceMs`. */
+export function earliestShownMs(hosts: Clocks, sinceMs: number): number {
+  const periods = wrongPeriods(hosts).filter(({ toMs }) => toMs >= sinceMs);
+  return sinceMs + Math.min(0, ...periods.map(({ aheadMs }) => aheadMs));
+}

@@ -11,7 +11,7 @@ import { findExcuse } from './judge.ts';
 import { accessKeys, type Effect, type Excuse } from './limits.ts';
 
 const sites = ['east', 'west', 'north'];
-const command = { startedMs: 300, code: 0, site: 'west', out: '' };
+const command = { startedMs: 300, code: 0, site: 'west', out: '', snapshotMs: 0 };
 const laterMs = () => now() + 60_000;
 
 function createScene() {
@@ -186,6 +186,46 @@ test.each(['copyset undo s3://runs/a/ --since 20s', 'copyset backup restore /bac
     ]);
   },
 );
+
+test.each([
+  [21e5, 1e6, 400],
+  [0, -1e6, 400],
+  [0, 1e6, 100],
+])(
+  'a clock that was wrong from %d by %d ms lets an undo reach only the deletes that it has dated',
+  (atMs, aheadMs, fromMs) => {
+    const scene = createScene();
+    const clockSettings = [{ atMs, aheadMs }];
+    Object.assign(scene.deployment, { hosts: [{ clockSettings }] });
+    const copy = { bucket: 'runs', site: 'west' };
+    scene.history.arrivals.push({ ...copy, atMs: 5e5, completeMs: 100 }, { ...copy, atMs: 15e5, completeMs: 400 });
+    const line = `copyset undo s3://runs --since ${new Date(2e6).toISOString()}`;
+    expect(excuseReturns(scene, line, command)).toMatchObject([{ fromMs }]);
+  },
+);
+
+test('an unfinished restore reaches back to its snapshot, and so does the one that continues it', () => {
+  const scene = createScene();
+  Object.assign(scene.deployment.plan, { buckets: [{ name: 'runs', sites: ['west'] }] });
+  const interrupt = (snapshotMs: number) =>
+    excuseReturns(scene, 'copyset backup restore /backups s3://runs', { ...command, code: 'interrupted', snapshotMs });
+  scene.add(interrupt(100));
+  expect([...scene.history.excuses, ...interrupt(200)]).toMatchObject([{ fromMs: 100 }, { fromMs: 100 }]);
+});
+
+test('a removed site loses only the revocations that the others lack, or have forgotten', () => {
+  const scene = createScene();
+  for (const site of ['east', 'north'])
+    for (const atMs of [10_000, 30_000, 50_000, 70_000])
+      scene.history.contacts.push({ site, atMs, peers: atMs < 70_000 ? ['west'] : [] });
+  const covered = () =>
+    [1_000, 21_000, 23_000].map((atMs) => scene.covers('lost writes', 'west', atMs, { bucket: accessKeys }));
+  scene.add(excuseRemoval(scene, 'west', command));
+  expect(covered()).toEqual([false, false, true]);
+  expect(scene.history.excuses.at(-1)?.until?.site).toBe('west');
+  scene.add(excuseSiteRestore(scene, { ...restore, site: 'east', copiedMs: 40_000 }));
+  expect(covered()).toEqual([false, true, true]);
+});
 
 test.each([1e6, -1e6])('a clock that was wrong by %d ms changes only the times that it has shown', (aheadMs) => {
   const hosts = [

@@ -6,7 +6,7 @@ import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/a
 import type { CommandResult, Host } from '../backends/backend.ts';
 import type { BucketPlan } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
-import { trueTimeOf, wasClockWrong } from './clocks.ts';
+import { earliestShownMs, firstDatedMs, trueTimeOf } from './clocks.ts';
 import type { History } from './history.ts';
 import { accessKeys, type Excuse } from './limits.ts';
 
@@ -20,7 +20,7 @@ export type Scene = {
   };
 };
 
-type Report = Pick<StoreStatus, 'replication'> | undefined;
+type Report = Pick<StoreStatus, 'replication' | 'group'> | undefined;
 
 /** A server goes on with a command that was interrupted. Its calls to other sites end within this time. */
 const unfinishedMs = 30_000;
@@ -33,7 +33,8 @@ export function viewOf(status: Report, bucket: string): BucketReplicationStatus 
 
 /** Remembers what a site says about its copies, because later excuses begin at their watermarks. */
 export function noteRoles(scene: Scene, site: string, status: Report): void {
-  const { roles, excuses, arrivals } = scene.history;
+  const { roles, excuses, arrivals, contacts } = scene.history;
+  contacts.push({ site, atMs: now(), peers: peersOf(status) });
   const textOf = ({ home, epoch, writers }: BucketReplicationStatus) => JSON.stringify([home, epoch, writers]);
   for (const view of status?.replication ?? []) {
     excuses.push(...excuseNewEpoch(scene, view));
@@ -46,6 +47,37 @@ export function noteRoles(scene: Scene, site: string, status: Report): void {
     const completeMs = isOnlyWriter ? now() - statusMs : deliveredMs(scene, linksAt('to', site, view));
     arrivals.push({ bucket: view.bucket, site, atMs: now(), completeMs });
   }
+}
+
+function peersOf(status: Report): string[] {
+  const { sites = [], issues = [] } = status?.group ?? {};
+  if (issues.some(({ code }) => code === 'site.failed')) return [];
+  return sites.filter(({ state }) => state === 'connected').map(({ name }) => name);
+}
+
+/**
+ * Returns a time before which the revocations of `source` have reached the other sites. Each of them counts, because
+ * it may be the only one that stays. A site has copied them once it has been connected for a while.
+ */
+function revocationsCopiedMs({ history, deployment }: Scene, source: string): number {
+  const copiedMs = (site: string) => {
+    let connectedUntilMs: number | undefined;
+    for (const { atMs, peers } of history.contacts.filter((each) => each.site === site).reverse()) {
+      connectedUntilMs = peers.includes(source) ? (connectedUntilMs ?? atMs) : undefined;
+      if ((connectedUntilMs ?? atMs) - atMs >= 2 * statusMs) return atMs - statusMs;
+    }
+    return 0;
+  };
+  return Math.min(...deployment.sites.filter(({ name }) => name !== source).map(({ name }) => copiedMs(name)));
+}
+
+/** A restored site cannot learn again what it had from a site that has been removed. */
+function forgetContacts(scene: Scene, { site, copiedMs }: SiteRestore): Excuse[] {
+  const { contacts, excuses } = scene.history;
+  for (const contact of contacts) if (contact.site === site && contact.atMs > copiedMs) contact.peers = [];
+  return excuses
+    .filter(({ limit }) => limit === 'unknown revocation')
+    .map((excuse) => ({ ...excuse, fromMs: revocationsCopiedMs(scene, excuse.sentTo ?? site) }));
 }
 
 function wereClocksDistant({ deployment }: Scene): boolean {
@@ -157,6 +189,7 @@ export function excuseSiteRestore(scene: Scene, restore: SiteRestore): Excuse[] 
     const isOnlyHome = [old, last].every((view) => view?.home === site && view.writers === undefined);
     return [...(isOnlyHome && !mayBeCutOff ? [] : [behind]), ...excuseForgottenWrites(scene, restore, bucket)];
   });
+  excuses.push(...forgetContacts(scene, restore));
   // The other sites have a change of a key "about a second later".
   const isAlone = mayBeCutOff || scene.deployment.sites.length === 1;
   const fromMs = isAlone ? copiedMs : now() - 3_000;
@@ -204,38 +237,43 @@ export function excuseRemoval(scene: Scene, site: string, command: Command): Exc
     const isOver = ({ dropped = [] }: StoreStatus) => dropped.some((each) => each.bucket === bucket);
     return [copy, { limit: 'dropped writer', bucket, sentTo: site, fromMs: sentMs, until: { ...until, isOver } }];
   });
-  return [...excuses, { limit: 'unknown revocation', bucket: accessKeys, sentTo: site }];
+  const knowsItsGroup = ({ group }: StoreStatus) =>
+    group === undefined ||
+    group.isRemoved ||
+    group.sites.every(({ state }) => ['this-site', 'connected'].includes(state));
+  const period = { fromMs: revocationsCopiedMs(scene, site), until: untilFinished(site, knowsItsGroup) };
+  return [...excuses, { limit: 'unknown revocation', bucket: accessKeys, sentTo: site, ...period }];
 }
 
 /** Returns a time such that the site had applied all earlier deletes for good when its clock showed `shownMs`. */
 function appliedBy({ history, deployment }: Scene, bucket: string, site: string, shownMs: number): number {
-  if (wasClockWrong(deployment.hosts, 0)) return 0;
+  const trueMs = firstDatedMs(deployment.hosts, shownMs);
   const arrivals = history.arrivals.filter((each) => each.bucket === bucket && each.site === site);
   const isLocal = deployment.plan.buckets.some(({ name, sites }) => name === bucket && sites.length === 1);
-  const completeMs = isLocal ? shownMs : (arrivals.findLast(({ atMs }) => atMs < shownMs)?.completeMs ?? 0);
+  const completeMs = isLocal ? trueMs : (arrivals.findLast(({ atMs }) => atMs < trueMs)?.completeMs ?? 0);
   // A copy that has gone back in time receives deletes again.
   const setbacks = history.excuses.filter((each) => each.bucket === bucket && each.limit === 'restored replica');
   return Math.min(completeMs, ...setbacks.map(({ fromMs = 0 }) => fromMs));
 }
 
 /** The server goes on after an interruption. If it was paused, it begins only when it answers again. */
-function untilFinished(site: string) {
+function untilFinished(site: string, isReady: (status: StoreStatus) => boolean = () => true) {
   let answeredMs: number | undefined;
-  const isOver = () => {
-    answeredMs ??= now();
-    return now() > answeredMs + unfinishedMs;
+  const isOver = (status: StoreStatus) => {
+    answeredMs = isReady(status) ? (answeredMs ?? now()) : undefined;
+    return answeredMs !== undefined && now() > answeredMs + unfinishedMs;
   };
   return { site, sinceMs: Infinity, isOver };
 }
 
 /**
  * Some commands bring deleted objects back, but not before they have started, only below their prefix, and only if the
- * delete came after `--since` or after the snapshot.
+ * delete came after `--since` or after the snapshot. `snapshotMs` is the date of the snapshot that the line selects.
  */
 export function excuseReturns(
   scene: Scene,
   line: string,
-  command: Command & { readonly site: string; readonly out: string },
+  command: Command & { readonly site: string; readonly out: string; readonly snapshotMs?: number | undefined },
 ): Excuse[] {
   const { deployment } = scene;
   const { startedMs, code, site, out } = command;
@@ -251,10 +289,18 @@ export function excuseReturns(
   if (named === undefined) return [];
   const after = (shownMs: number) => ({ bucket: named, fromMs: appliedBy(scene, named, site, shownMs), ...scope });
   const since = /^copyset undo .*--since (\S+)/.exec(line)?.[1];
-  if (since !== undefined) return [{ limit: 'undo', ...after(parseSince(since, startedMs)) }];
-  // A restore that has not finished does not name its snapshot.
-  const snapshotMs = Number(/"snapshot":\{[^}]*"atMs":(\d+)/.exec(out)?.[1] ?? 0);
-  return line.startsWith('copyset backup restore') ? [{ limit: 'restored prefix', ...after(snapshotMs) }] : [];
+  if (since !== undefined)
+    return [{ limit: 'undo', ...after(parseSince(since, earliestShownMs(deployment.hosts, startedMs))) }];
+  if (!line.startsWith('copyset backup restore')) return [];
+  const limit = 'restored prefix';
+  const printed = /"snapshot":\{[^}]*"atMs":(\d+)/.exec(out)?.[1];
+  if (printed !== undefined) return [{ limit, ...after(Number(printed)) }];
+  // A restore that has not finished does not name its snapshot. Without --at, it may continue an earlier one.
+  const begun = scene.history.excuses
+    .filter((each) => each.limit === limit && each.bucket === named && each.prefix === prefix && !line.includes('--at'))
+    .map(({ fromMs = 0 }) => fromMs);
+  const own = command.snapshotMs === undefined ? Infinity : after(command.snapshotMs).fromMs;
+  return [{ limit, bucket: named, ...scope, fromMs: Math.min(own, ...begun) }];
 }
 
 function parseSince(text: string, startedMs: number): number {

@@ -126,6 +126,8 @@ export class History {
   readonly roles = new Map<string, Roles>();
   /** At `atMs`, the site had every change of the bucket from before `completeMs`. */
   readonly arrivals: { bucket: string; site: string; atMs: number; completeMs: number }[] = [];
+  /** At `atMs`, the site said that it was connected to these others, and had no trouble copying access keys. */
+  readonly contacts: { site: string; atMs: number; peers: readonly string[] }[] = [];
   /** For each machine of the edge, the time of the newest write that its view has shown. */
   readonly edgeViewMs = new Map<string, number>();
   /** When an object was last read to test a watermark; see assurances.ts. */
