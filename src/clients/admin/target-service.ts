@@ -86,7 +86,8 @@ export function targetIssues(
     (target.state === 'in-sync'
       ? "It has nothing to copy, but this site may lack writes of the bucket's home, standby or other writers. " +
         `${show('copyset status --details')} shows the links to them.`
-      : `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset target ls')} shows.`);
+      : 'If it does not catch up, check the network and the bandwidth limit, ' +
+        `which ${show('copyset target ls')} shows.`);
   // `target add` accepts whatever is at the path, even the empty mount point of a disk that is missing.
   const mayOverwrite = needsOverwrite && problem === undefined;
   const uncopied = (offer: Offer, show: Offer) =>
