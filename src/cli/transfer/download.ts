@@ -1,9 +1,12 @@
 /**
  * Downloads an object into a partial file, which is renamed when it is complete, verified and durable. An interrupted
  * download continues if the object has not changed.
+ *
+ * Commands that download the same version at once share that file, and one may still write after another has renamed
+ * it. So nothing is appended or truncated: each writes the same bytes at the same offsets, in order.
  */
-import { createHash } from 'node:crypto';
-import type { Stats } from 'node:fs';
+import { createHash, randomBytes } from 'node:crypto';
+import { constants, type Stats } from 'node:fs';
 import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
@@ -84,12 +87,28 @@ export async function downloadFile(
   try {
     const resumedBytes = await fill(partial, { remote, replaces: found }, context);
     await remote.check?.(partial);
-    await rename(partial, target);
+    await publish(partial, target, remote);
     await syncDirectory(dirname(target));
     return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
   } catch (error) {
     if (context.cleansUp) await rm(partial, { force: true });
     throw toCommandError(error, `cannot write ${target}`);
+  }
+}
+
+/** By now, `partial` can name the file of a later download. So it is checked under a name that no other one uses. */
+async function publish(partial: string, target: string, { bytes }: RemoteFile): Promise<void> {
+  const conflict = () => new CopysetError('conflict', `another process is writing to ${target}`);
+  const own = partial.replace(partialFile, `.${randomBytes(8).toString('hex')}.part`);
+  await rename(partial, own).catch((error: NodeJS.ErrnoException) => {
+    throw error.code === 'ENOENT' ? conflict() : error;
+  });
+  try {
+    if ((await stat(own)).size !== bytes) throw conflict();
+    await rename(own, target);
+  } catch (error) {
+    await rm(own, { force: true });
+    throw error;
   }
 }
 
@@ -114,14 +133,16 @@ async function fill(
   { onBytes }: Pick<TransferContext, 'onBytes'>,
 ): Promise<number> {
   const { verifier } = remote;
-  await using file = await open(path, 'a', replaces === undefined ? 0o666 : 0o600);
-  const { size } = await file.stat();
-  const there = size <= remote.bytes ? size : 0;
-  if (there !== size) await file.truncate(0);
+  const found = await stat(path).catch(() => undefined);
+  if (found !== undefined && found.size > remote.bytes) await rm(path, { force: true });
+  await using file = await open(path, constants.O_WRONLY | constants.O_CREAT, replaces === undefined ? 0o666 : 0o600);
+  const { size: there } = await file.stat();
   if (there > 0) await verifier?.addFile(path);
   onBytes(there);
+  let offset = there;
   await remote.read(there, async (bytes) => {
-    await file.appendFile(bytes);
+    await writeAt(file, bytes, offset);
+    offset += bytes.byteLength;
     await verifier?.add(bytes);
     onBytes(bytes.byteLength);
   });
@@ -132,11 +153,14 @@ async function fill(
       `the content of ${remote.url} does not match the checksum from its upload; download it again`,
     );
   }
-  const { size: written } = await file.stat();
-  if (written !== remote.bytes) throw new CopysetError('conflict', `another process is writing to ${path}`);
   if (replaces !== undefined) await copyPermissions(replaces, file);
   await file.sync();
   return there;
+}
+
+async function writeAt(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
+  for (let done = 0; done < bytes.byteLength; )
+    done += (await file.write(bytes, done, bytes.byteLength - done, offset + done)).bytesWritten;
 }
 
 /**
