@@ -5,7 +5,7 @@
  * Commands that download the same version at once share that file, and one may still write after another has renamed
  * it. So nothing is appended or truncated: each writes the same bytes at the same offsets, in order.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -87,7 +87,10 @@ export async function downloadFile(
   try {
     const resumedBytes = await fill(partial, { remote, replaces: found }, context);
     await remote.check?.(partial);
-    await publish(partial, target, remote);
+    // Another download may have renamed the file, and a third one may have begun a new one.
+    if ((await sizeOf(partial)) !== remote.bytes)
+      throw new CopysetError('conflict', `another process is writing to ${target}`);
+    await rename(partial, target);
     await syncDirectory(dirname(target));
     return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
   } catch (error) {
@@ -96,20 +99,11 @@ export async function downloadFile(
   }
 }
 
-/** By now, `partial` can name the file of a later download. So it is checked under a name that no other one uses. */
-async function publish(partial: string, target: string, { bytes }: RemoteFile): Promise<void> {
-  const conflict = () => new CopysetError('conflict', `another process is writing to ${target}`);
-  const own = partial.replace(partialFile, `.${randomBytes(8).toString('hex')}.part`);
-  await rename(partial, own).catch((error: NodeJS.ErrnoException) => {
-    throw error.code === 'ENOENT' ? conflict() : error;
-  });
-  try {
-    if ((await stat(own)).size !== bytes) throw conflict();
-    await rename(own, target);
-  } catch (error) {
-    await rm(own, { force: true });
-    throw error;
-  }
+function sizeOf(path: string): Promise<number | undefined> {
+  return stat(path).then(
+    ({ size }) => size,
+    () => undefined,
+  );
 }
 
 /**
@@ -133,8 +127,7 @@ async function fill(
   { onBytes }: Pick<TransferContext, 'onBytes'>,
 ): Promise<number> {
   const { verifier } = remote;
-  const found = await stat(path).catch(() => undefined);
-  if (found !== undefined && found.size > remote.bytes) await rm(path, { force: true });
+  if (((await sizeOf(path)) ?? 0) > remote.bytes) await rm(path, { force: true });
   await using file = await open(path, constants.O_WRONLY | constants.O_CREAT, replaces === undefined ? 0o666 : 0o600);
   const { size: there } = await file.stat();
   if (there > 0) await verifier?.addFile(path);
