@@ -223,12 +223,15 @@ async function checkActions(world: World, copies: readonly Session[], random: Ra
   }
 }
 
-/** A siege takes some hundred requests, so a run has one: of a bucket, of the Hub and the admin API, or of the edge. */
+/** Every run besieges a bucket, the Hub with the admin API, and the edge. To save time, only one siege is thorough. */
 async function checkIsolation(world: World, copies: readonly Session[], views: readonly View[], random: Random) {
   for (const { node } of views.filter(({ status }) => status.group?.isRemoved === false || views.length === 1))
     for (const revocation of world.history.revocations.slice(-8)) await checkRevocation(world, node.site, revocation);
   const edge = sessionAtEdge(world, pick(random, world.edge.nodes), world.hostile);
-  await besiege(random.integer(4) === 0 ? edge : pick(random, copies), random);
+  const kinds = Map.groupBy(copies, ({ bucket }) => bucket.name === hubBucket);
+  const entrances = [...kinds.values().map((sessions) => pick(random, sessions)), edge];
+  const thorough = pick(random, entrances);
+  for (const session of entrances) await besiege(session, random, session === thorough);
 }
 
 async function checkFairness(world: World, node: Node, random: Random): Promise<void> {

@@ -37,7 +37,7 @@ export type Piece = BlockAddress & {
 };
 
 /** Returns the volumes in directories that the site uses. */
-export function volumesOnDisks({ nodes }: Site, { volumes }: StoreStatus): DiskVolume[] {
+export function volumesOnDisks({ nodes }: Pick<Site, 'nodes'>, { volumes }: StoreStatus): DiskVolume[] {
   return volumes.flatMap(({ id, path, state, node: name }) => {
     const node = nodes.find((each) => each.name === (name ?? each.name));
     if (node === undefined || !path.startsWith('/') || !['active', 'full', 'draining'].includes(state)) return [];

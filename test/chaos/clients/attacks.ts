@@ -13,7 +13,7 @@ import { adminPort } from '../deployment/deployment.ts';
 import { localBucketOf } from '../deployment/plan.ts';
 import { isSuccess } from './endpoints.ts';
 import { deleteInBatch } from './objects.ts';
-import { contentOf, documentOf, overTls, type Session } from './session.ts';
+import { contentOf, documentOf, overTls, Session } from './session.ts';
 import { formOf } from './signatures.ts';
 import { completeUpload, uploadParts } from './uploads.ts';
 
@@ -70,25 +70,40 @@ function attackWith({ name, level, method, when = {} }: AnyOperation, hasVersion
   return { name: hasVersion ? `${name} of a version` : name, changes, send, hasGotThrough: hasPassedCheck };
 }
 
-function sourceOf({ bucket, key }: StoredObject, query = '') {
-  return { headers: [['x-amz-copy-source', `/${bucket}/${key}${query}`]] as const };
+const sources: Readonly<Record<string, (victim: StoredObject) => string>> = {
+  'an object': ({ bucket, key }) => `/${bucket}/${key}`,
+  'a version': ({ bucket, key, versionId = 'null' }) => `/${bucket}/${key}?versionId=${versionId}`,
+  'a path through a parent folder': ({ bucket, key }) => `/${bucket}/mallory/../${key}`,
+};
+
+function copyOf(sourceOf: (victim: StoredObject) => string, destination: string): Attack['send'] {
+  return async (given, victim) => {
+    const { world, tenant, bucket, endpoint } = given;
+    const other = bucket.name === 'runs' ? localBucketOf(victim.site) : 'runs';
+    const name = destination.endsWith('another bucket') ? other : bucket.name;
+    const session = new Session(world, tenant, { ...bucket, name }, endpoint);
+    const headers = [['x-amz-copy-source', sourceOf(victim)]] as const;
+    if (!destination.startsWith('a part')) return await session.s3('PUT', loot, { headers });
+    const path = `${loot}?uploadId=${(await uploadParts(session, loot, []))?.id}`;
+    const answer = await session.s3('PUT', `${path}&partNumber=1`, { headers });
+    await session.s3('DELETE', path);
+    return answer;
+  };
 }
+
+/** Each way to name a foreign source, with each destination that the attacker may write to. */
+const copies = Object.entries(sources).flatMap(([source, sourceOf]) =>
+  ['an object', 'a part', 'another bucket', 'a part in another bucket'].map(
+    (destination): Attack => ({
+      name: `a copy of ${source} into ${destination}`,
+      changes: true,
+      send: copyOf(sourceOf, destination),
+    }),
+  ),
+);
 
 /** These requests name something of the attacker's own, or have their key in the body. */
 const tricks: Readonly<Record<string, Attack['send']>> = {
-  'a copy': (session, victim) => session.s3('PUT', loot, sourceOf(victim)),
-  'a copy of a version': (session, victim) =>
-    session.s3('PUT', loot, sourceOf(victim, `?versionId=${victim.versionId ?? 'null'}`)),
-  'a copy through a parent folder': (session, victim) =>
-    session.s3('PUT', loot, sourceOf({ ...victim, key: `mallory/../${victim.key}` })),
-  'a copy into another bucket': (session, victim) =>
-    session.send({ method: 'PUT', target: `/${localBucketOf(victim.site)}/${loot}`, ...sourceOf(victim) }),
-  'a copy into a part': async (session, victim) => {
-    const path = `${loot}?uploadId=${(await uploadParts(session, loot, []))?.id}`;
-    const answer = await session.s3('PUT', `${path}&partNumber=1`, sourceOf(victim));
-    await session.s3('DELETE', path);
-    return answer;
-  },
   'a read through a parent folder': (session, { key }) => session.s3('GET', `mallory/../${key}`),
   'a read with a second slash': (session, { key }) => session.s3('GET', `/${key}`),
   'a batch of deletes': (session, { key }) => deleteInBatch(session, [`<Key>${loot}</Key>`, `<Key>${key}</Key>`]),
@@ -123,6 +138,7 @@ export const objectAttacks: readonly Attack[] = operations
 
 export const objectTricks: readonly Attack[] = [
   ...Object.entries(tricks).map(([name, send]) => ({ name, send, changes: true })),
+  ...copies,
   ...peeks.map(
     (query): Attack => ({
       name: query,

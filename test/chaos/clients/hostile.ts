@@ -85,8 +85,8 @@ export const attack: Action = async (given, random) => {
   return isAnswered;
 };
 
-/** Tries every attack on the session's bucket, and every disguise. A read-only key tries every change. */
-export async function besiege(session: Session, random: Random): Promise<void> {
+/** Tries every attack on the session's bucket. A thorough siege adds the disguises, and a read-only key. */
+export async function besiege(session: Session, random: Random, isThorough: boolean): Promise<void> {
   const { world, endpoint, bucket } = session;
   const victim = chooseVictim(session, random);
   if (victim === undefined) return;
@@ -98,6 +98,7 @@ export async function besiege(session: Session, random: Random): Promise<void> {
   };
   await session.as(tenantOf(world, victim)).exists(victim);
   await tryAll(world.hostile, attacks);
+  if (!isThorough) return;
   await tryAll(
     isAtEdge ? world.edge.key : world.reader,
     attacks.filter(({ changes }) => changes),

@@ -4,6 +4,7 @@
  */
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { configFile, type Host, partition } from '../backends/backend.ts';
+import { installEtcd } from '../deployment/databases.ts';
 import { addDisk } from '../deployment/deployment.ts';
 import { type Desk, required, uniqueName } from './desk.ts';
 import { readFolder } from './stock.ts';
@@ -20,6 +21,14 @@ export async function newMachine(desk: Desk): Promise<Host> {
     if (host.exits.some(({ code }) => code === 1)) timeline.report('crash', `A server on ${host.name} has crashed.`);
   });
   return host;
+}
+
+/** Returns a machine with an etcd of one member, and its URL. */
+export async function newEtcd(desk: Desk) {
+  const host = await newMachine(desk);
+  const url = installEtcd([host]);
+  host.boot();
+  return { host, url };
 }
 
 /** Installs a server, but does not start it. By default it is a store of its own, with one disk. */

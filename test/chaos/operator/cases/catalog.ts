@@ -9,23 +9,19 @@ import { etcdIdentity, installEtcd } from '../../deployment/databases.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, rowsOf } from '../desk.ts';
-import { changeOptions, flipByte, newMachine, startGuest } from '../guests.ts';
+import { changeOptions, flipByte, newEtcd, startGuest } from '../guests.ts';
+import { checkHandover, holdLock } from '../locks.ts';
 import { checkCopies, checkStock, newFiles, newStock, putFiles, readFolder, someFiles } from '../stock.ts';
-
-/** Returns a machine with an etcd of one member, and its URL. */
-async function newEtcd(desk: Desk) {
-  const host = await newMachine(desk);
-  const url = installEtcd([host]);
-  host.boot();
-  return { host, url };
-}
 
 /** Returns a stopped store whose etcd was restored from before the objects `later` were written. */
 async function restoredCatalog(desk: Desk) {
   const [{ host, url }, snapshot] = [await newEtcd(desk), desk.newPath()];
   const guest = await startGuest(desk, { options: { catalog: url } });
   const stock = await newStock(guest);
+  // The snapshot knows the TTL, but not the second lock.
+  await holdLock(guest, stock.bucket, 30);
   await desk.until('a snapshot of etcd', () => host.saveEtcd(snapshot));
+  const lock = await holdLock(guest, stock.bucket, 30);
   const later = await putFiles(guest, stock.bucket, newFiles(['later']));
   // The guide says that a copy from the last two seconds before a crash is not recognized.
   await sleep(5_000);
@@ -37,7 +33,7 @@ async function restoredCatalog(desk: Desk) {
     host.boot();
   };
   await switchTo('restored');
-  return { guest, stock, later, switchTo };
+  return { guest, stock, lock, later, switchTo };
 }
 
 function hasIssue({ issues }: StoreStatus, wanted: IssueCode): boolean {
@@ -142,11 +138,12 @@ export const catalog: Topic = {
     },
     'catalog accept-old': {
       'a restored database': onlyInDrills(async (desk) => {
-        const { guest, stock } = await restoredCatalog(desk);
+        const { guest, stock, lock } = await restoredCatalog(desk);
         await guest.start();
         await guest.untilStatus('the report of the old catalog', (status) => hasIssue(status, 'catalog.old'));
         await guest.change('catalog accept-old --yes');
         await guest.untilStatus('the end of the report', (status) => !hasIssue(status, 'catalog.old'));
+        await checkHandover(guest, lock);
         await checkStock(guest, stock);
       }),
       'a preview, and the way back': onlyInDrills(async (desk) => {

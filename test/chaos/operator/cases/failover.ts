@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { publishedBucket } from '../../deployment/plan.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { checkEqual, type Desk, required } from '../desk.ts';
+import { checkHandover, holdLock } from '../locks.ts';
 import { checkPair, extraSite, rolesOf, splitPair, untilConnected, untilInSync, withGuestHome } from '../replicas.ts';
 import { checkStock, type Files, newFiles, putFiles, someFiles, without } from '../stock.ts';
 
@@ -45,6 +46,19 @@ export const failover: Topic = {
         await desk.refused(`failover --from ${home.node.site}`, /--force/);
         await desk.change(`failover --from ${home.node.site} --force`);
         await checkStock(desk, { bucket, files: { ...files, ...(await putFiles(desk, bucket, newFiles(['later']))) } });
+      }),
+      'while a lock is held': onlyInDrills(async (desk) => {
+        const { home, bucket } = await withGuestHome(desk);
+        const lock = await holdLock(home, bucket, 10);
+        await desk.change(`failover ${bucket}`);
+        await checkHandover(desk, lock);
+      }),
+      'by force, while a lock is held': onlyInDrills(async (desk) => {
+        const { home, bucket } = await withGuestHome(desk, '--standby REPLICA');
+        const lock = await holdLock(home, bucket, 20);
+        await home.stop();
+        await desk.change(`failover ${bucket} --force`);
+        await checkHandover(desk, lock);
       }),
       'to the replica that has less': async (desk) => {
         const behind = await extraSite(desk);

@@ -8,7 +8,8 @@ import type { BlockCopies } from '../../../../src/clients/admin/object-data.ts';
 import { addDisk, rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, rowsOf } from '../desk.ts';
-import { damageCopy, findOnDisk, startGuest } from '../guests.ts';
+import { damageCopy, findOnDisk, newEtcd, startGuest } from '../guests.ts';
+import { watchMargins } from '../margins.ts';
 import {
   checkCopies,
   checkFolder,
@@ -194,6 +195,23 @@ function conversion(from: Partial<NewBucket>, flags: string, volumeCount: number
   };
 }
 
+/** The catalog is in etcd, because the margin of journals would hide that of the data. */
+function slowRepair(command: string) {
+  return onlyInDrills(async (desk) => {
+    const options = { catalog: (await newEtcd(desk)).url, 'repair-rate': '1MiB' };
+    const guest = await startGuest(desk, { disks: 7, options });
+    const stocks = [
+      await newStock(guest, manyFiles(spreadCount, 280_000)),
+      await newStock(guest, manyFiles(spreadCount / 2, 280_000), { erasure: '4+2' }),
+    ];
+    for (const stock of stocks) await guest.until('all copies', () => checkCopies(guest, stock));
+    const { id, path } = pick(desk.random, (await guest.untilSettled()).volumes);
+    await destroyDisk(guest, path);
+    await untilOffline(guest, id);
+    await watchMargins(guest, `${command} ${id}`);
+  });
+}
+
 export const placement: Topic = {
   drillsOn: ['coded server'],
   commands: {
@@ -327,6 +345,8 @@ export const placement: Topic = {
       }),
     },
     status: {
+      'while a broken disk is retired': slowRepair('volume retire'),
+      'while a broken disk is replaced': slowRepair('volume replace'),
       'before and after the loss of a disk': onlyInDrills(async (desk) => {
         const { guest } = await smallStore(desk);
         const { safety, volumes } = await guest.value<StoreStatus>('status --details');
