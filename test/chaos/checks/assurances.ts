@@ -34,13 +34,28 @@ function coveredChange({ history }: World, bucket: string, site: string, waterma
   return { key: history.changes.findLast(isCovered)?.key, onlyFrom };
 }
 
-/** Tests all claims of a status that has just arrived. */
-export async function checkWatermarks(world: World, asked: Node, status: StoreStatus): Promise<void> {
+/**
+ * Tests all claims of a status that has just arrived. Of a replica it reads the latest objects, or all of
+ * `wholeBucket`.
+ */
+export async function checkWatermarks(
+  world: World,
+  asked: Node,
+  status: StoreStatus,
+  wholeBucket?: string,
+): Promise<void> {
   noteRoles(world, asked.site, status);
   checkClaims(world, asked, status);
   const { replication = [] } = status;
   const reads = replication.flatMap((view) =>
-    view.links.map((link) => checkLink(world, view.bucket, link, strongestClaim(world, asked, status, { view, link }))),
+    view.links.map((link) =>
+      checkLink(
+        world,
+        { bucket: view.bucket, isWhole: view.bucket === wholeBucket },
+        link,
+        strongestClaim(world, asked, status, { view, link }),
+      ),
+    ),
   );
   await Promise.all([...reads, checkRefusals(world, asked, replication), checkTarget(world, asked, status)]);
 }
@@ -70,7 +85,7 @@ function strongestClaim(
 
 async function checkLink(
   world: World,
-  bucket: string,
+  { bucket, isWhole }: { readonly bucket: string; readonly isWhole: boolean },
   { from, to }: LinkStatus,
   { asOfMs, reason, isAboutState = false }: Claim,
 ) {
@@ -78,7 +93,7 @@ async function checkLink(
   if (node === undefined) return;
   const session = sessionAt(world, node, bucket);
   const claim = { asOfMs, isAboutState, kind: 'assurance', where: `at ${node.name}, although ${reason}` } as const;
-  const objects = coveredObjects(world, bucket, from, asOfMs).slice(-3);
+  const objects = coveredObjects(world, bucket, from, asOfMs).slice(isWhole ? 0 : -3);
   const reads = objects
     .filter((each) => isNews(world, to, each, asOfMs))
     .map(async (object) => {

@@ -10,6 +10,7 @@ import { weightsBytes } from '../clients/trainer.ts';
 import { filesBelow } from '../deployment/files.ts';
 import type { Node } from '../deployment/node.ts';
 import { publishedBucket } from '../deployment/plan.ts';
+import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { insist, objectsOf } from './reader.ts';
 
@@ -24,6 +25,19 @@ export async function checkEdge(world: World): Promise<void> {
   const plaintext = publishedPlan(world).isEncrypted ? 'property of ' : secretLabel;
   for (const node of edge.nodes) await checkNoPlaintext(world, node, plaintext);
   if (deployment.plan.fleet !== undefined) for (const node of edge.nodes) await checkMembership(world, node);
+}
+
+/** Asks for every key that was ever written, so that the judge sees what the view has missed or has kept too long. */
+export async function auditView(world: World, node: Node): Promise<void> {
+  const versions = world.history.versions.filter(({ bucket }) => bucket === publishedBucket);
+  const byKey = new Map([...objectsOf(world, publishedBucket), ...versions].map((each) => [each.key, each]));
+  const endMs = now() + patienceMs;
+  for (const object of byKey.values()) {
+    const isPresent = await readThroughEdge(world, node, world.edge.key, object);
+    world.timeline.count('check: key in the view of the edge', isPresent !== undefined);
+    // During a fault, each read may last until it times out.
+    if (isPresent === undefined && now() > endMs) return;
+  }
 }
 
 async function checkReads(world: World, node: Node): Promise<void> {

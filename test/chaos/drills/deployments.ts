@@ -59,6 +59,8 @@ export const deployments = {
   'server with a rule and limits': { ...deploy([east]), checkpointBucket: 'runs', hasLimits: true },
   fleet: { ...deploy([east]), fleet: { members: 3, budgetMiB: 32, encryptsBlocks: true } },
   'two sites': deploy([east, west], { runs: { mode: 'multi-primary', versioning: 'off' } }),
+  // An edge asks its upstream about encrypted objects, which would hide a wrong view.
+  'two plain sites': deploy([east, west], { [publishedBucket]: { isEncrypted: false } }),
   cluster: deploy([site('east', 3, 1)], locked),
   'coded cluster': deploy([site('east', 3, 2, codedWith('3+3'))]),
   // Only a site with a node to spare gives one up.

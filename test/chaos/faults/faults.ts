@@ -5,6 +5,7 @@ import { diskFaults } from './disks.ts';
 import { domainFaults } from './domains.ts';
 import type { Fault } from './fault.ts';
 import { fleetFaults } from './fleet.ts';
+import { followerFaults } from './followers.ts';
 import { fullDiskFaults } from './full-disks.ts';
 import { machineFaults } from './machines.ts';
 import { memberFaults } from './members.ts';
@@ -28,4 +29,5 @@ export const faults: Readonly<Record<string, Fault>> = {
   ...timeFaults,
   ...quotaFaults,
   ...restoreFaults,
+  ...followerFaults,
 };
