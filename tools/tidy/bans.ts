@@ -29,7 +29,7 @@ const bans: readonly Ban[] = [
   },
   { uses: ['versionCodec.encode'], instead: 'planVersions() of store/catalog', allowedIn: versionEncoders },
   {
-    uses: ['planUsage()', 'tombstonePut()', 'reserveRemoved()', 'eventPuts()'],
+    uses: ['planUsage()', 'tombstonePut()', 'eventPuts()'],
     instead: 'planVersions() of store/catalog',
     allowedIn: ['store/catalog'],
   },

@@ -19,7 +19,7 @@ import {
   versionKey,
 } from './records/version.ts';
 import { isReplicated, requireHome } from './replicated.ts';
-import { reserveRemoved, type Stamps } from './stamps.ts';
+import type { Stamps } from './stamps.ts';
 import { absent, type Stored, unchanged } from './stored.ts';
 import { recordKeyUse } from './used-keys.ts';
 
@@ -44,7 +44,7 @@ type Rules = {
   /** Whether the versions' master keys are recorded as used. A request does that when it wraps its content key. */
   readonly keys: boolean;
   /**
-   * - `new`: the caller chooses unused ids. The stamp of a removed version is reserved if anyone can know its id.
+   * - `new`: the caller chooses unused ids. The stamp of a version is reserved if anyone can know its id.
    * - `given`: the versions already have ids, which must be free. Only this site's own stamps are reserved.
    */
   readonly ids: 'new' | 'given';
@@ -126,27 +126,13 @@ export async function planVersions(
   const counted = { added, removed, partBytes: -endedPartBytes, stamps, isReceived: rules.usage === 'count' };
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
-  const usedNames = removals.filter((each) => reservesStamp(rules, bucket, each)).map(({ name }) => name);
-  const ownSite = stamps.origin | (isReplicated(bucket) ? bucket.sites.selfNumber : 0);
-  // The reserve is read only at a start, and this node may have made the version before that.
-  for (const { site, stamp } of usedNames) if (site === ownSite) stamps.next(stamp);
-  const usedStamps = usedNames.map(({ stamp }) => stamp);
-  const reserved =
-    usedStamps.length === 0
-      ? undefined
-      : await reserveRemoved(kv, { stamp: Math.max(...usedStamps), nowMs: stamps.nowMs() }, options);
+  await reserveStamps(kv, bucket, request, options);
   const reported = changes[0]?.after ?? changes[0]?.before?.record;
   return {
-    expect: [
-      ...changes.flatMap((change) => expectationsOf(rules, bucket, change)),
-      ...keysStillUsed,
-      ...usage.expect,
-      ...(reserved?.expect ?? []),
-    ],
+    expect: [...changes.flatMap((change) => expectationsOf(rules, bucket, change)), ...keysStillUsed, ...usage.expect],
     put: [
       ...added.map((version) => ({ key: versionKey(bucket.id, version), value: versionCodec.encode(version) })),
       ...usage.put,
-      ...(reserved?.put ?? []),
       ...tombstonePuts(rules, bucket, removals, stamps),
       ...(rules.events && reported !== undefined ? eventPuts(bucket, reported, request) : []),
     ],
@@ -173,9 +159,20 @@ function checkLocks({ locks }: Rules, bucket: BucketRecord, { changes, stamps, b
  * No new version may get the id of a removed one. A client could take it for the old version, and the old tombstone
  * would remove it in the other sites.
  */
-function reservesStamp({ ids }: Rules, bucket: BucketRecord, { name, before }: RecordChange): boolean {
-  if (ids === 'given') return siteNumberOf(name) === bucket.sites?.selfNumber;
-  return isReplicated(bucket) || before?.record.isNull === false;
+async function reserveStamps(kv: Kv, bucket: BucketRecord, request: PlanRequest, options: CallOptions): Promise<void> {
+  const { cause, changes, stamps } = request;
+  const used = changes.filter((each) => reservesStamp(causes[cause], bucket, each));
+  if (used.length === 0) return;
+  const ownSite = stamps.origin | (isReplicated(bucket) ? bucket.sites.selfNumber : 0);
+  // A version from a backup or from another site can have this node's origin, although no bound has covered it.
+  for (const { name, after } of used) if (after === undefined && name.site === ownSite) stamps.next(name.stamp);
+  await stamps.reserve(kv, Math.max(...used.map(({ name }) => name.stamp)), options);
+}
+
+function reservesStamp({ ids }: Rules, bucket: BucketRecord, { name, before, after }: RecordChange): boolean {
+  if (before !== undefined && after !== undefined) return false;
+  if (ids === 'given') return after === undefined && siteNumberOf(name) === bucket.sites?.selfNumber;
+  return isReplicated(bucket) || (after ?? before?.record)?.isNull === false;
 }
 
 function expectationsOf(rules: Rules, { id }: BucketRecord, { name, before }: RecordChange): Expectation[] {

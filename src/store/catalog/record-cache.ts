@@ -7,8 +7,8 @@ import { BoundedMap } from '../../base/bounded-map.ts';
 import type { Commit, CommitResult, Entry } from '../kv/kv.ts';
 import { keyPrefixes } from './codec/keys.ts';
 
-const { bucket, accessKey, removed } = keyPrefixes;
-const cachedKinds: readonly string[] = [bucket, accessKey, removed];
+const { bucket, accessKey } = keyPrefixes;
+const cachedKinds: readonly string[] = [bucket, accessKey];
 const maxRecords = 1_000;
 
 export class RecordCache {

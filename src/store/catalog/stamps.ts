@@ -1,15 +1,21 @@
 /**
  * Stamps order the versions of a key, even if the system time jumps. They come from a hybrid logical clock (Kulkarni
- * and others, "Logical Physical Clocks", 2014). A stamp is never used twice, so a version id identifies one version
- * forever.
+ * and others, "Logical Physical Clocks", 2014).
+ *
+ * No version id of a key is issued twice, so no tombstone covers a later write:
+ * - The ids of different nodes differ in their origin, and the stamps of one process only grow.
+ * - A node stores a bound above a stamp before it stores an id with it, and a process starts above all bounds.
+ *
+ * The bounds say nothing about ids that this catalog has not issued or has lost, or about stamps that a caller places
+ * in the past. A write to a replicated bucket therefore also expects that its id has no tombstone.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Expectation, Kv, Put } from '../kv/kv.ts';
-import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
+import type { Kv } from '../kv/kv.ts';
+import { allStampBounds, stampBoundCodec, stampBoundKey } from './records/stamp-bound.ts';
 import type { VersionRecord } from './records/version.ts';
-import { asRead, readRecord } from './stored.ts';
+import { asRead, collectRecords, maxAttempts, readRecord } from './stored.ts';
 
 /** Counter values per millisecond. */
 export const stampsPerMs = 1024;
@@ -34,6 +40,8 @@ export class Stamps {
   readonly nodeNumber: number;
   readonly #clock: Dates;
   #last: number;
+  /** The catalog is known to have a bound that is at least this high. */
+  #reservedBelow = 0;
   #lastEvent = 0;
   #turns = 0;
 
@@ -63,6 +71,27 @@ export class Stamps {
   }
 
   /**
+   * Makes sure that processes which start later continue above the stamp. The bound has a commit of its own, because
+   * as a part of their commits it would let only one of the node's writes succeed at a time while the catalog is slow.
+   */
+  async reserve(kv: Kv, stamp: number, { signal }: CallOptions): Promise<void> {
+    for (let tries = 0; stamp >= this.#reservedBelow; tries++) {
+      if (tries === maxAttempts) throw new CopysetError('conflict', `${tries} attempts to reserve a version id failed`);
+      const key = stampBoundKey(this.nodeNumber);
+      const stored = await readRecord(kv, stampBoundCodec, key, { signal });
+      let below = stored?.record.below ?? 0;
+      if (stamp >= below) {
+        const limit = Math.max(stamp, this.nowMs() * stampsPerMs) + reservedMs.afterClock * stampsPerMs;
+        below = Math.min(stamp + reservedMs.afterStamp * stampsPerMs, limit);
+        const put = [{ key, value: stampBoundCodec.encode({ ...stored?.record, below }) }];
+        if (!(await kv.commit({ expect: [asRead(key, stored)], put, isEssential: true }, { signal })).committed)
+          continue;
+      }
+      this.#reservedBelow = Math.max(this.#reservedBelow, below);
+    }
+  }
+
+  /**
    * Returns the sequence number of an event. Stamps cannot serve as such, because they can run ahead of the
    * clock, and the events of other nodes would then seem older.
    */
@@ -81,13 +110,13 @@ export class Stamps {
 }
 
 /**
- * The bound for deleted stamps is raised in advance, so that few deletes update its record. But it stays close to the
+ * A node's bound is raised in advance, so that few writes and deletes update its record. But it stays close to the
  * clock, because a server that starts must continue above it.
  */
 const reservedMs = { afterStamp: 60_000, afterClock: 1_000 };
 
 /**
- * Returns a source of stamps that are greater than those of all deleted versions. Call this at startup.
+ * Returns a source of stamps that are greater than all reserved ones. Call this at startup.
  *
  * With `timer`, it first lets the clock pass the reserve. Stamps that are ahead of the clock would win against the
  * later writes of other sites.
@@ -97,27 +126,11 @@ export async function continueStamps(
   clock: Dates,
   options: CallOptions & { readonly nodeNumber?: number | undefined; readonly timer?: Pick<Clock, 'sleep'> } = {},
 ): Promise<Stamps> {
-  const below = (await readRecord(kv, removedStampsCodec, removedStampsKey, options))?.record.below ?? 0;
+  const bounds = await collectRecords(kv, stampBoundCodec, allStampBounds, options);
+  const below = Math.max(0, ...bounds.map((bound) => bound.below));
   const aheadMs = Math.floor(below / stampsPerMs) - clock.wallMs();
   if (aheadMs > 0) await options.timer?.sleep(Math.min(aheadMs, reservedMs.afterClock), options);
   return new Stamps(clock, below, options.nodeNumber);
-}
-
-/** What a commit must expect and write when it removes the version with this stamp. */
-export async function reserveRemoved(
-  kv: Kv,
-  { stamp, nowMs }: { readonly stamp: number; readonly nowMs: number },
-  options: CallOptions = {},
-): Promise<{ readonly expect: readonly Expectation[]; readonly put: readonly Put[] }> {
-  const removed = await readRecord(kv, removedStampsCodec, removedStampsKey, options);
-  if (removed !== undefined && stamp < removed.record.below) return { expect: [], put: [] };
-  const limit = Math.max(stamp, nowMs * stampsPerMs) + reservedMs.afterClock * stampsPerMs;
-  const below = Math.min(stamp + reservedMs.afterStamp * stampsPerMs, limit);
-  const value = removedStampsCodec.encode({ ...removed?.record, below });
-  return {
-    expect: [asRead(removedStampsKey, removed)],
-    put: [{ key: removedStampsKey, value }],
-  };
 }
 
 type Identity = Pick<VersionRecord, 'stamp' | 'site'>;

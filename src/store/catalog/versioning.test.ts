@@ -9,7 +9,7 @@ import { addBucket, changeBucket, findBucket } from './buckets.ts';
 import { findCurrent, findVersion } from './find-version.ts';
 import { listKeys, listVersions, type VersionListing } from './listing.ts';
 import { epochKey } from './records/layout-entry.ts';
-import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
+import { stampBoundCodec, stampBoundKey } from './records/stamp-bound.ts';
 import type { VersionRecord } from './records/version.ts';
 import { continueStamps, parseVersionId, Stamps, versionIdOf } from './stamps.ts';
 import { readRecord } from './stored.ts';
@@ -213,14 +213,15 @@ describe('a version', () => {
     expect(ids).toEqual([...new Set(ids)].toSorted());
   });
 
-  test('id from ahead of the clock is not used again if it is deleted only after a restart', async () => {
+  test('id from ahead of the clock is not used again if another node deletes it after a restart', async () => {
     const subject = await new TestBucket().open();
     await subject.setVersioning('enabled');
     await subject.put('a', 'first');
     subject.nowMs -= 3_000;
     const id = versionIdOf(await subject.put('a', 'second'));
     await subject.restart();
-    await subject.remove('a', id);
+    const stamps = new Stamps({ wallMs: () => subject.nowMs }, 0, 1);
+    await removeVersion(subject.kv, await subject.bucket(), 'a', { stamps, versionId: id });
     expect(versionIdOf(await subject.put('a', 'third'))).not.toBe(id);
   });
 
@@ -235,9 +236,9 @@ describe('a version', () => {
     expect((await subject.put('b', 'e')).stamp).toBeLessThan(later.stamp);
   });
 
-  test('that is deleted updates the record of removed stamps once a second', async () => {
+  test('with an id updates the bound for stamps once a second', async () => {
     const subject = await new TestBucket().open();
-    const covered = () => readRecord(subject.kv, removedStampsCodec, removedStampsKey);
+    const covered = () => readRecord(subject.kv, stampBoundCodec, stampBoundKey(0));
     await subject.put('a', 'e');
     await subject.remove('a');
     expect(await covered()).toBeUndefined();

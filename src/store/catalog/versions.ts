@@ -206,8 +206,8 @@ async function planNewVersion(
     ...stillCurrent(bucket, found),
     ...(held ?? []),
     ...plan.expect,
-    // Another site may have removed an earlier version with this id. The next attempt then takes a later stamp.
-    ...(bucket.sites?.writers === undefined ? [] : [absent(tombstoneKey(bucket.id, version))]),
+    // A removed version that no bound covered may have had this id. The next attempt then takes a later stamp.
+    ...(isReplicated(bucket) ? [absent(tombstoneKey(bucket.id, version))] : []),
   ];
   return { ...plan, version, expect: replaced.length === 0 ? expect : withoutRepeats(expect) };
 }

@@ -165,10 +165,13 @@ function checksumText(checksum: ChecksumValue | undefined): string | undefined {
 async function planId({ kv, stamps, limits }: ObjectContext, bucket: BucketRecord, key: string, options: CallOptions) {
   const found = bucket.versioning === 'enabled' ? await findCurrent(kv, bucket, key, options) : undefined;
   const target = { bucket, current: found?.current?.record };
+  const fresh = reserveId(stamps, target);
+  // The upload's record keeps the id beyond a restart.
+  if (fresh !== undefined) await stamps.reserve(kv, fresh.stamp, options);
   const oldestStamp = (stamps.nowMs() - limits.requestDeadlineMs) * stampsPerMs;
   return ({ reservedId }: UploadRecord) => {
     const earlier = ifUsable(reservedId, target);
-    return earlier !== undefined && earlier.stamp > oldestStamp ? earlier : reserveId(stamps, target);
+    return earlier !== undefined && earlier.stamp > oldestStamp ? earlier : fresh;
   };
 }
 

@@ -31,7 +31,7 @@ const maxUnitsAhead = 48;
 const maxRecordBytesPerUnit = 256 * KiB;
 const maxContentBytesPerUnit = 4 * MiB;
 /**
- * Every commit needs this many operations for the link, the bucket, the layout, the stamps, the used master keys
+ * Every commit needs this many operations for the link, the bucket, the layout, the used master keys
  * and the tally of deletes, and more for a quota.
  */
 const reservedOperations = { always: 10, forQuota: 32 };

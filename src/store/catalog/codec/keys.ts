@@ -24,7 +24,7 @@ export const keyPrefixes = {
   object: 'O',
   part: 'P',
   quota: 'Q',
-  removed: 'R',
+  stampBound: 'R',
   store: 'S',
   trash: 'T',
   upload: 'U',
