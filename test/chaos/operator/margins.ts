@@ -9,10 +9,11 @@ async function checkMargins(guest: Desk): Promise<void> {
   const census = takeCensus(volumesOnDisks({ nodes: [guest.node] }, status));
   for (const { classId, buckets, survives } of status.classes.filter(({ buckets }) => buckets.length > 0)) {
     const blocks = census.filter(([piece]) => piece?.classId === classId);
-    check(blocks.length > 0, `the disks have blocks of ${buckets}`);
+    const names = buckets.join(' and ');
+    check(blocks.length > 0, `the disks have blocks of ${names}`);
     const spare = Math.min(...blocks.map(sparePieces));
     const claimed = Math.max(survives.volumes, status.survives?.volumes ?? -1);
-    check(claimed <= spare, `${buckets} survives ${claimed} lost disks, as status says: a block can spare ${spare}`);
+    check(claimed <= spare, `${names} survives ${claimed} lost disks, as status says: a block can spare ${spare}`);
   }
 }
 
