@@ -1,5 +1,5 @@
 /** Several commands download the same object to the same file at once. */
-import { mkdtempDisposable, readFile } from 'node:fs/promises';
+import { mkdtempDisposable, readdir, readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -26,5 +26,34 @@ test.each([
     else await readAll(from, write);
   });
   await expect(overtaken).rejects.toThrow('another process');
+  expect(await readFile(target)).toEqual(content);
+});
+
+test('a download resumes from a slower one, whose damaged bytes do not reach the finished file', async () => {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-download-'));
+  const target = join(folder.path, 'file');
+  const slower = download(target, async (_, write) => {
+    await write(content.subarray(0, 3));
+    expect(await download(target, readAll)).toMatchObject({ resumedBytes: 3 });
+    await write(Buffer.from('XXXX'));
+  });
+  await expect(slower).rejects.toThrow('another process');
+  expect(await readFile(target)).toEqual(content);
+  expect(await readdir(folder.path)).toEqual(['file']);
+});
+
+test('a download does not publish the unverified file of another, even if it has the right size', async () => {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-download-'));
+  const target = join(folder.path, 'file');
+  const first = download(target, async (from, write) => {
+    await readAll(from, write);
+    await download(target, readAll);
+    const third = download(target, async (_, writeThird) => {
+      await writeThird(Buffer.from('damaged'));
+      throw new Error('cut off');
+    });
+    await expect(third).rejects.toThrow('cut off');
+  });
+  await expect(first).rejects.toThrow('another process');
   expect(await readFile(target)).toEqual(content);
 });

@@ -2,15 +2,16 @@
  * Downloads an object into a partial file, which is renamed when it is complete, verified and durable. An interrupted
  * download continues if the object has not changed.
  *
- * Commands that download the same version at once share that file, and one may still write after another has renamed
- * it. So nothing is appended or truncated: each writes the same bytes at the same offsets, in order.
+ * A download writes and publishes only a file that it has created. To resume, it replaces the partial file with a copy,
+ * because the earlier download may still be running. That one then fails. Locks would save the copy, but many shared
+ * file systems have none.
  */
-import { createHash } from 'node:crypto';
-import { constants, type Stats } from 'node:fs';
-import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
+import { createHash, randomBytes } from 'node:crypto';
+import { fstatSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
+import { type FileHandle, open, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3ObjectInfo, S3Path } from '../../clients/s3/client.ts';
 import { fingerprintOf, Verifier } from '../../clients/transfer/checksums.ts';
 import type { Outcome, TransferContext } from '../../clients/transfer/transfer.ts';
@@ -85,25 +86,50 @@ export async function downloadFile(
   const remote = await describe();
   const partial = partPath(target, remote);
   try {
-    const resumedBytes = await fill(partial, { remote, replaces: found }, context);
-    await remote.check?.(partial);
-    // Another download may have renamed the file, and a third one may have begun a new one.
-    if ((await sizeOf(partial)) !== remote.bytes)
-      throw new CopysetError('conflict', `another process is writing to ${target}`);
-    await rename(partial, target);
-    await syncDirectory(dirname(target));
-    return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
+    await using earlier = await open(partial, 'r').catch(() => undefined);
+    await rm(partial, { force: true });
+    await using file = await open(partial, 'wx', found === undefined ? 0o666 : 0o600).catch((error) => {
+      throw error.code === 'EEXIST' ? overtaken(target) : error;
+    });
+    try {
+      const resumedBytes = await fill(file, { remote, earlier, replaces: found }, context);
+      await remote.check?.(partial);
+      publish(file, partial, target);
+      await syncDirectory(dirname(target));
+      return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
+    } catch (error) {
+      const isUseless = context.cleansUp || isCopysetError(error, 'request.digest_mismatch');
+      if (isUseless && isAt(file, partial)) await rm(partial, { force: true });
+      throw (error as NodeJS.ErrnoException).code === 'ENOENT' ? overtaken(target) : error;
+    }
   } catch (error) {
-    if (context.cleansUp) await rm(partial, { force: true });
     throw toCommandError(error, `cannot write ${target}`);
   }
 }
 
-function sizeOf(path: string): Promise<number | undefined> {
-  return stat(path).then(
-    ({ size }) => size,
-    () => undefined,
-  );
+function overtaken(target: string): CopysetError {
+  return new CopysetError('conflict', `another process is writing to ${target}; try again when it has finished`);
+}
+
+function isAt(file: FileHandle, path: string): boolean {
+  return statSync(path, { bigint: true, throwIfNoEntry: false })?.ino === fstatSync(file.fd, { bigint: true }).ino;
+}
+
+/**
+ * Another download can replace `partial` at any moment, so the deciding check uses a name that no other one knows. The
+ * calls are synchronous, so that an interruption hardly ever leaves a file with that name.
+ */
+function publish(file: FileHandle, partial: string, target: string): void {
+  if (!isAt(file, partial)) throw overtaken(target);
+  const own = partial.replace(partialFile, `.${randomBytes(8).toString('hex')}.part`);
+  renameSync(partial, own);
+  try {
+    if (!isAt(file, own)) throw overtaken(target);
+    renameSync(own, target);
+  } catch (error) {
+    rmSync(own, { force: true });
+    throw error;
+  }
 }
 
 /**
@@ -118,37 +144,57 @@ function partPath(target: string, { etag, bytes }: RemoteFile): string {
   return join(dirname(target), name + ending);
 }
 
-type Download = { readonly remote: RemoteFile; readonly replaces: Stats | undefined };
+type Download = {
+  readonly remote: RemoteFile;
+  /** The partial file of an earlier download, which no longer has a name. */
+  readonly earlier: FileHandle | undefined;
+  readonly replaces: Stats | undefined;
+};
 
-/** Completes the partial file. Returns how many bytes it already had. */
+/** Fills the empty partial file. Returns how many bytes came from the earlier one. */
 async function fill(
-  path: string,
-  { remote, replaces }: Download,
+  file: FileHandle,
+  { remote, earlier, replaces }: Download,
   { onBytes }: Pick<TransferContext, 'onBytes'>,
 ): Promise<number> {
   const { verifier } = remote;
-  if (((await sizeOf(path)) ?? 0) > remote.bytes) await rm(path, { force: true });
-  await using file = await open(path, constants.O_WRONLY | constants.O_CREAT, replaces === undefined ? 0o666 : 0o600);
-  const { size: there } = await file.stat();
-  if (there > 0) await verifier?.addFile(path);
-  onBytes(there);
-  let offset = there;
-  await remote.read(there, async (bytes) => {
+  let offset = 0;
+  const write: Write = async (bytes) => {
     await writeAt(file, bytes, offset);
     offset += bytes.byteLength;
     await verifier?.add(bytes);
     onBytes(bytes.byteLength);
-  });
+  };
+  if (earlier !== undefined) {
+    // If the disk has no room for both files, closing the earlier one makes room, and the rest is downloaded again.
+    await copyEarlier(earlier, remote, write).catch(() => undefined);
+    await earlier.close();
+  }
+  const there = offset;
+  await remote.read(there, write);
   if ((await verifier?.matches()) === false) {
-    await rm(path);
     throw new CopysetError(
       'request.digest_mismatch',
       `the content of ${remote.url} does not match the checksum from its upload; download it again`,
     );
   }
+  if (offset !== remote.bytes)
+    throw new CopysetError('conflict', `${remote.url} has ${offset} bytes, not ${remote.bytes}; download it again`);
   if (replaces !== undefined) await copyPermissions(replaces, file);
   await file.sync();
   return there;
+}
+
+async function copyEarlier(earlier: FileHandle, remote: RemoteFile, write: Write): Promise<void> {
+  const { size } = await earlier.stat();
+  if (size > remote.bytes) return;
+  for (let at = 0; at < size; ) {
+    const buffer = Buffer.allocUnsafe(Math.min(pieceBytes, size - at));
+    const { bytesRead } = await earlier.read(buffer, 0, buffer.byteLength, at);
+    if (bytesRead === 0) return;
+    await write(buffer.subarray(0, bytesRead));
+    at += bytesRead;
+  }
 }
 
 async function writeAt(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
