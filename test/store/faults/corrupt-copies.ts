@@ -114,6 +114,17 @@ export class CorruptStore {
 
   /** Checks the files: every block has all copies, and each is correct. */
   async expectAllCopies(): Promise<number> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#checkCopies();
+      } catch (error) {
+        // The running server may compact a segment after it has been listed. Its copies are then in another one.
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT' || attempt === 10) throw error;
+      }
+    }
+  }
+
+  async #checkCopies(): Promise<number> {
     const all = await this.#copies();
     for (const copy of all) expect(await isIntact(copy.block, copy), nameOf(copy)).toBe(true);
     const byBlock = Map.groupBy(all, ({ block }) => block);
