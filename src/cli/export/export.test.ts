@@ -94,7 +94,8 @@ test('a checkpoint has no last file while one of its shards is outdated', async 
   await save('first');
   expect(await exportTo(directory)).toMatchObject({ code: 0 });
   await save('second');
-  await writeFile(join(step, 'y'), 'edited');
+  // The size differs from the object's, because both may get the same time, and the file would then count as a copy.
+  await writeFile(join(step, 'y'), 'edited by hand');
   expect(await exportTo(directory)).toMatchObject({ code: 3 });
   expect(await readdir(step)).toEqual(['x', 'y']);
   expect(await exportTo(directory, '--overwrite')).toMatchObject({ code: 0 });
