@@ -584,11 +584,13 @@ tests:
           - { labels: '{alertname="CopysetHubUpstream", job="down"}', value: 1 }
           - { labels: '{alertname="CopysetHubWrongHash", job="wrong"}', value: 1 }
 
-  - name: a cleanup of hubs that fails twice, and one that fails once
+  - name: a cleanup of hubs that fails twice, one that fails once, and one that recovers
     interval: 1m
     input_series:
       - { series: 'copyset_hub_cleanups_total{job="twice", result="failed"}', values: "0x9 1x9 2x9" }
       - { series: 'copyset_hub_cleanups_total{job="once", result="failed"}', values: "0x9 1x19" }
+      - { series: 'copyset_hub_cleanups_total{job="recovered", result="failed"}', values: "0x9 5x19" }
+      - { series: 'copyset_hub_cleanups_total{job="recovered", result="ok"}', values: "0x9 1x19" }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 25m

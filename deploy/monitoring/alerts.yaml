@@ -585,7 +585,9 @@ groups:
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubwronghash
 
       - alert: CopysetHubCleanup
-        expr: sum by (job) (increase(copyset_hub_cleanups_total{result="failed"}[13h])) > 1.5
+        expr: >
+          sum by (job) (increase(copyset_hub_cleanups_total{result="failed"}[13h])) > 1.5
+          unless sum by (job) (increase(copyset_hub_cleanups_total{result="ok"}[13h])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

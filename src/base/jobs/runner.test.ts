@@ -117,13 +117,23 @@ test('a reason is one short line without passwords, and a job with its own issue
   expect(root.failing()).toMatchObject([{ reason: 'postgres://db '.padEnd(500, 'x') }]);
 });
 
-test('a rare job that fails is reported after a minute, and its pause doubles up to the usual one', async () => {
-  const { root, start, pass } = setUp();
-  const { pauses } = start({ pauseMs: hourMs }, fail);
+test('the warning about a rare job ends soon after a long outage', async () => {
+  const { root, clock, start, pass } = setUp();
+  start({ pauseMs: dayMs }, async () => clock.monotonicMs() < 5 * hourMs && fail());
   await pass(minuteMs + 1);
   expect(root.failing()).toHaveLength(1);
-  await pass(4 * hourMs);
-  expect(pauses().map((ms) => ms / minuteMs)).toEqual([1, 2, 4, 8, 16, 32, 60, 60]);
+  await pass(5 * hourMs + minuteMs);
+  expect(root.failing()).toEqual([]);
+});
+
+test('a rare job whose failures are costly slows down to a tenth of the time, or to its usual pace', async () => {
+  const { clock, start, pass } = setUp();
+  const jobs = [dayMs, hourMs].map((pauseMs) => start({ pauseMs }, () => clock.sleep(10 * minuteMs).then(fail)));
+  await pass(7 * hourMs);
+  expect(jobs.map(({ pauses }) => pauses().map((ms) => ms / minuteMs))).toEqual([
+    [11, 22, 44, 88, 100, 100],
+    [11, 22, 44, 70, 70, 70, 70],
+  ]);
 });
 
 test('a job that always fails after some progress stays reported', async () => {

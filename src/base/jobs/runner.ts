@@ -69,6 +69,8 @@ const defaultStalledAfterMs = 15 * 60_000;
 const maxDefaultRetryMs = 60_000;
 /** A frequent job pauses longer by a share of the time that it has been failing, so it resumes soon after an outage. */
 const backoff = { share: 0.1, maxMs: 30_000 };
+/** Only costly failures justify a long pause, because the warning and the work both wait for the next attempt. */
+const pausePerFailedTime = 9;
 const maxReasonLength = 500;
 
 export class JobRunner {
@@ -242,8 +244,9 @@ class RunningJob implements BackgroundJob {
     if (isUrgent === true) return firstMs;
     const failedForMs = this.#failures.lastAtMs - this.#failures.firstAtMs;
     const extraMs = Math.min(backoff.maxMs, Math.floor(backoff.share * failedForMs));
-    // `failedForMs` includes all earlier pauses, so the pause of a rare job doubles until it is the usual one.
-    return Math.max(firstMs + extraMs, Math.min(usualMs, firstMs + Math.floor(failedForMs)));
+    // `failedForMs` includes all earlier pauses, so the pause of a rare job doubles up to this limit.
+    const limitMs = Math.min(usualMs, Math.floor(pausePerFailedTime * this.#failures.tookMs));
+    return Math.max(firstMs + extraMs, Math.min(limitMs, firstMs + Math.floor(failedForMs)));
   }
 
   /** The sleep rejects when the job is woken or stopped. */

@@ -37,7 +37,6 @@ export function startHubCleanup({ stack, storage, runner, jobs, metrics, log }: 
     // A server that has just started has more urgent work.
     firstPauseMs: 10 * minuteMs,
     pauseMs: 6 * hourMs,
-    retryMs: 10 * minuteMs,
     advancedAtMs: () => jobs.advancedAtMs('hub-cleanup'),
     stalledAfterMs: dayMs,
   };

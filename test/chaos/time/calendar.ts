@@ -75,8 +75,8 @@ export async function skipPauseOfCollection(world: World): Promise<boolean> {
 }
 
 /**
- * A scrub that has failed at two stops has failed for days, and so waits for an hour. This leap ends shortly before the
- * next attempt, because no node has a lease right after a leap.
+ * A failed scrub that spans a leap seems to have taken days, and so waits for an hour. This leap ends shortly before
+ * the next attempt, because no node has a lease right after a leap.
  */
 export async function skipPauseOfScrub(world: World, lastLeapMs: number): Promise<void> {
   const waitMs = now() - lastLeapMs + 30_000;
