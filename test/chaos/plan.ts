@@ -78,7 +78,7 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
     }
     if (kind !== 'fault') return { kind, name: kind === 'command' ? nextTopic()() : '' };
     const [name, fault] = nextFault();
-    return { kind, name, ...chooseManner(random, fault, deployment) };
+    return { kind, name, ...chooseCircumstances(random, fault, deployment) };
   };
   const steps = Array.from({ length: stepCount }, (_, at) => ({
     ...chooseStep(at),
@@ -88,7 +88,7 @@ export function planRun(seed: number, stepCount: number, backend: Backend = 'rea
   return { seed, backend, deployment, traffic, steps };
 }
 
-function chooseManner(random: Random, { variants, places, isSudden }: Fault, deployment: DeploymentPlan) {
+function chooseCircumstances(random: Random, { variants, places, isSudden }: Fault, deployment: DeploymentPlan) {
   const weighted = placesIn(deployment, places).flatMap((place) => (anyNodes.includes(place) ? [place, place] : place));
   return {
     ...(variants && { variant: pick(random, variants) }),

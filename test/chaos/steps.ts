@@ -51,7 +51,7 @@ async function takeDrillStep(world: World, step: Step, random: Random): Promise<
   const disturbance = await begin(world, step, random);
   if (disturbance !== undefined) {
     world.disturbances.set(disturbance, step.number);
-    if (step.kind === 'fault') await endure(world, step, disturbance, random);
+    if (step.kind === 'fault') await keepFault(world, step, disturbance, random);
     await endDisturbances(world, Infinity);
   }
   if (timeline.findings.length > 0) return;
@@ -82,7 +82,7 @@ async function begin(world: World, step: Step, random: Random): Promise<Disturba
 }
 
 /** Lets the fault of a drill last for as long as its step says. */
-async function endure(world: World, step: Step, { hosts = [] }: Disturbance, random: Random): Promise<void> {
+async function keepFault(world: World, step: Step, { hosts = [] }: Disturbance, random: Random): Promise<void> {
   if (step.course === 'brief') return await sleep(pick(random, [1_000, 6_000]));
   const running = () => world.deployment.nodes.filter(({ host }) => isRunning(host));
   const change = () => Promise.race([Promise.all(startBurst(world, running(), random)), sleep(3_000)]);

@@ -32,7 +32,7 @@ function separate<T extends object>(shared: T, create: () => T): void {
  * Computing takes no virtual time, so a long loop would never pause, and nothing could change its data meanwhile. The
  * stopwatch that decides on these pauses therefore jumps now and then, as during a garbage collection.
  */
-function hurryingStopwatch(): { monotonicMs: () => number } {
+function jumpingStopwatch(): { monotonicMs: () => number } {
   let aheadMs = 0;
   const monotonicMs = () => {
     if (random() < 0.02) aheadMs += 10;
@@ -42,7 +42,7 @@ function hurryingStopwatch(): { monotonicMs: () => number } {
 }
 
 // These two queues do not use `perThread`, because they are on the path of every request.
-separate(threadTime, () => threadTimeOf(hurryingStopwatch()));
+separate(threadTime, () => threadTimeOf(jumpingStopwatch()));
 separate(ThreadShares.prototype, () => new ThreadShares());
 
 /** `args` are the words after `copyset`. */

@@ -15,7 +15,7 @@ import type { Node } from '../deployment/node.ts';
 import { isManaged } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
-import { agedBucket, expiry, modelCount, modelKey, oldObject } from './old-objects.ts';
+import { agedBucket, expiry, oldObject, templateCount, templateKey } from './old-objects.ts';
 
 type Past = { readonly count: number; readonly agedAtMs: number; readonly contents: readonly Buffer[] };
 
@@ -34,14 +34,14 @@ export async function ageStore(world: World, count: number, random: Random): Pro
   const [code] = Object.values(site.plan.codes ?? {});
   await command(world, bucket.node, `bucket create ${agedBucket} ${code === undefined ? '' : `--erasure ${code}`}`);
   const noise = () => Buffer.from(random.bytes(pick(random, [5_000, 5_000, 20_000, 140_000])));
-  const contents = Array.from({ length: modelCount }, noise);
+  const contents = Array.from({ length: templateCount }, noise);
   await mapBounded([...contents.entries()], requestsAtOnce, async ([number, content]) => {
-    for (const body of [noise(), content]) await send('PUT', modelKey(number), body);
+    for (const body of [noise(), content]) await send('PUT', templateKey(number), body);
   });
   const past = { count, agedAtMs: 1000 * Math.floor(now() / 1000), contents };
   await multiply(site, bucket.node, past);
   // From now on, only the old objects keep these blocks alive.
-  await mapBounded([...contents.keys()], requestsAtOnce, (number) => send('DELETE', modelKey(number)));
+  await mapBounded([...contents.keys()], requestsAtOnce, (number) => send('DELETE', templateKey(number)));
   await send('PUT', '?lifecycle=', lifecycleOf(rule(`<Prefix>${expiry.prefix}</Prefix>`, expireAfter(expiry.days))));
   world.timeline.say(`Site ${site.name} has ${count} objects that are up to two years old.`);
   return () => auditOldObjects(bucket, past);
@@ -62,19 +62,19 @@ async function auditOldObjects(bucket: OwnBucket, { count, agedAtMs, contents }:
   const kept = objects.filter(({ isDue }) => !isDue);
   await eventually(world, 'listing of the old objects', async () => {
     const listed = new Map((await bucket.versions()).map((version) => [version.key, version]));
-    const lost = kept.find(({ key, model, modifiedAtMs }) => {
+    const lost = kept.find(({ key, template, modifiedAtMs }) => {
       const version = listed.get(key);
-      return version?.modifiedMs !== modifiedAtMs || version.bytes !== contents[model]?.length;
+      return version?.modifiedMs !== modifiedAtMs || version.bytes !== contents[template]?.length;
     });
     if (lost !== undefined) world.timeline.report('data', `The old object ${lost.key} is missing or has changed.`);
     return listed.size > kept.length ? `${listed.size - kept.length} objects should be gone.` : undefined;
   });
-  for (const [model, key] of new Map(kept.map((each) => [each.model, each.key]))) {
+  for (const [template, key] of new Map(kept.map((each) => [each.template, each.key]))) {
     await eventually(
       world,
       'content of an old object',
       async () => {
-        const isRight = (await bucket.read(key))?.equals(contents[model] as Buffer);
+        const isRight = (await bucket.read(key))?.equals(contents[template] as Buffer);
         if (!isRight) world.timeline.report('data', `The old object ${key} has lost its content.`);
         return undefined;
       },

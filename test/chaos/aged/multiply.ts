@@ -12,18 +12,23 @@ import type { Kv } from '../../../src/store/kv/kv.ts';
 import { openDatabase } from '../../../src/store/startup/catalog/shared-catalog.ts';
 import { putRecords } from '../../support/many-records.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
-import { agedBucket, modelPrefix, oldObject } from './old-objects.ts';
+import { agedBucket, oldObject, templatePrefix } from './old-objects.ts';
 
 const [directory = '', count, agedAtMs, url] = process.argv.slice(2);
 const batchSize = 10_000;
 
 async function multiply(kv: Kv): Promise<void> {
   const { id } = (await findBucket(kv, agedBucket)).record;
-  const models = await collectRecords(kv, versionCodec, versionsIn(id, modelPrefix));
+  const templates = await collectRecords(kv, versionCodec, versionsIn(id, templatePrefix));
   for (let first = 0; first < Number(count); first += batchSize) {
     const puts = Array.from({ length: Math.min(batchSize, Number(count) - first) }, (_, at) => {
-      const { key, model, modifiedAtMs } = oldObject(first + at, Number(agedAtMs));
-      const version = { ...present(models[model], 'a real object'), key, modifiedAtMs, stamp: 1024 * modifiedAtMs };
+      const { key, template, modifiedAtMs } = oldObject(first + at, Number(agedAtMs));
+      const version = {
+        ...present(templates[template], 'a real object'),
+        key,
+        modifiedAtMs,
+        stamp: 1024 * modifiedAtMs,
+      };
       return { key: versionKey(id, version), value: versionCodec.encode(version) };
     });
     await putRecords(kv, puts);

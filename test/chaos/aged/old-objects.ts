@@ -2,14 +2,14 @@
 import { dayMs } from '../../../src/base/units.ts';
 
 export const agedBucket = 'aged';
-export const modelCount = 200;
-export const modelPrefix = 'models/';
+export const templateCount = 200;
+export const templatePrefix = 'models/';
 
 /** A rule deletes the objects below this prefix after this many days. */
 export const expiry = { prefix: 'logs/', days: 365 };
 
-export function modelKey(number: number): string {
-  return `${modelPrefix}${String(number).padStart(4, '0')}`;
+export function templateKey(number: number): string {
+  return `${templatePrefix}${String(number).padStart(4, '0')}`;
 }
 
 /** The ages reach two years. None is close to that of the rule, which covers about one object in a hundred. */
@@ -18,7 +18,7 @@ export function oldObject(number: number, agedAtMs: number) {
   const isLog = number % 101 === 0;
   return {
     key: `${isLog ? expiry.prefix : 'data/'}${Math.floor(number / 1000)}/${number}`,
-    model: number % modelCount,
+    template: number % templateCount,
     modifiedAtMs: agedAtMs - days * dayMs,
     isDue: isLog && days > expiry.days,
   };

@@ -16,7 +16,7 @@ export type Server = {
 export type CommandResult = { readonly code: number | 'interrupted'; readonly out: string; readonly err: string };
 
 /** What is wrong with a disk. `errorRates` has the share of the calls of each kind that fail. */
-export type Ailment = {
+export type DiskDefect = {
   readonly isHung?: boolean;
   readonly delayMs?: number;
   readonly errorRates?: { readonly read?: number; readonly write?: number; readonly sync?: number };
@@ -68,7 +68,7 @@ export interface Host {
   /** Gives back what `fillDisk` has taken, if anything. */
   freeDisk(disk: string): Promise<void>;
   /** Returns the cure, which returns the number of calls that were disturbed. Only simulated machines can do that. */
-  afflictDisk(disk: string, ailment: Ailment): () => number;
+  injectDefect(disk: string, defect: DiskDefect): () => number;
   /** Makes the changes durable that the test has made through `outerPath`. */
   syncDisk(disk: string): Promise<void>;
   /** Copies the files of all disks into a new folder, as they are at one moment. */

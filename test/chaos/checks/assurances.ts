@@ -95,7 +95,7 @@ async function checkLink(
   const claim = { asOfMs, isAboutState, kind: 'assurance', where: `at ${node.name}, although ${reason}` } as const;
   const objects = coveredObjects(world, bucket, from, asOfMs).slice(isWhole ? 0 : -3);
   const reads = objects
-    .filter((each) => isNews(world, to, each, asOfMs))
+    .filter((each) => isWorthReading(world, to, each, asOfMs))
     .map(async (object) => {
       const isPresent = await session.exists(object);
       world.timeline.count('check: object before a watermark', isPresent !== undefined);
@@ -106,7 +106,7 @@ async function checkLink(
 }
 
 /** Reading an object again is worth its cost only after its delete, or after a fault. */
-function isNews(
+function isWorthReading(
   { history, lastFaultMs }: World,
   place: string,
   { bucket, key, deletion }: StoredObject,
@@ -154,7 +154,7 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
   const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
   for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-objects)) {
-    if (!isNews(world, 'target', object, watermarkMs)) continue;
+    if (!isWorthReading(world, 'target', object, watermarkMs)) continue;
     const content = await read(object.key);
     if (content?.equals(contentOf(object)) === false)
       timeline.report('data', `The target has wrong bytes for ${object.key}.`);

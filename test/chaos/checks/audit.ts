@@ -7,7 +7,7 @@ import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { sessionAtEdge } from '../clients/edge.ts';
 import type { Tenant } from '../clients/endpoints.ts';
 import { readRegister } from '../clients/exclusion.ts';
-import { besiege, stallUploads } from '../clients/hostile.ts';
+import { stallUploads, tryAllAttacks } from '../clients/hostile.ts';
 import { commit } from '../clients/hub.ts';
 import { listAll } from '../clients/listings.ts';
 import { put } from '../clients/objects.ts';
@@ -231,7 +231,7 @@ async function checkIsolation(world: World, copies: readonly Session[], views: r
   const kinds = Map.groupBy(copies, ({ bucket }) => bucket.name === hubBucket);
   const entrances = [...kinds.values().map((sessions) => pick(random, sessions)), edge];
   const thorough = pick(random, entrances);
-  for (const session of entrances) await besiege(session, random, session === thorough);
+  for (const session of entrances) await tryAllAttacks(session, random, session === thorough);
 }
 
 async function checkFairness(world: World, node: Node, random: Random): Promise<void> {

@@ -28,7 +28,7 @@ const forLostMachines = /^copyset (site invite|node forget)/;
 /** These issues name several commands, which are not alternatives. */
 const sequences = ['backup.failed', 'backup.drill_failed', 'backup.prune_failed'];
 /** These warnings must end, by themselves or through their remedies. */
-const passingWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconnected|volume\.(failing|unbalanced))/;
+const temporaryWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconnected|volume\.(failing|unbalanced))/;
 
 /** `id` stays the same while the numbers in `text` change. */
 type Obstacle = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
@@ -134,7 +134,7 @@ function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: numbe
     issue,
   });
   const issues = (status.issues ?? []).filter(
-    ({ code, severity }) => severity === 'problem' || passingWarnings.test(code),
+    ({ code, severity }) => severity === 'problem' || temporaryWarnings.test(code),
   );
   if (issues.length > 0) return issues.map(obstacleOf);
   if (status.safety !== 'safe') return [obstacle('safety', status.summary)];

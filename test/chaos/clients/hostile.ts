@@ -86,7 +86,7 @@ export const attack: Action = async (given, random) => {
 };
 
 /** Tries every attack on the session's bucket. A thorough siege adds the disguises, and a read-only key. */
-export async function besiege(session: Session, random: Random, isThorough: boolean): Promise<void> {
+export async function tryAllAttacks(session: Session, random: Random, isThorough: boolean): Promise<void> {
   const { world, endpoint, bucket } = session;
   const victim = chooseVictim(session, random);
   if (victim === undefined) return;

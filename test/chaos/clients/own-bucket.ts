@@ -20,7 +20,7 @@ export type ListedVersion = {
   readonly modifiedMs: number;
 };
 
-export function uniqueName(kind: string): string {
+export function timestampedName(kind: string): string {
   return `${kind}-${Math.floor(now()).toString(36)}`;
 }
 

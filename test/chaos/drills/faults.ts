@@ -8,15 +8,15 @@ import type { Step } from '../plan.ts';
 import { deployments, smallestThatFits } from './deployments.ts';
 import { type Drill, planDrill } from './drill.ts';
 
-type Manner = Pick<Step, 'variant' | 'course' | 'moment' | 'place' | 'remedy'>;
+type Circumstances = Pick<Step, 'variant' | 'course' | 'moment' | 'place' | 'remedy'>;
 
 export function faultDrills(): Drill[] {
   return Object.entries(faults).flatMap(([name, fault]) =>
     (fault.drillsOn ?? [smallestThatFits(fault.fits)]).map((kind, at) => {
       const deployment: DeploymentPlan = deployments[kind];
       const { variants = [''], needsRealProcesses } = fault;
-      const steps = mannersOf(fault, deployment, at === 0).map(
-        (manner, turn) => ({ kind: 'fault', name, variant: inTurn(variants, turn), ...manner }) as const,
+      const steps = circumstancesOf(fault, deployment, at === 0).map(
+        (circumstances, turn) => ({ kind: 'fault', name, variant: inTurn(variants, turn), ...circumstances }) as const,
       );
       return planDrill({ name: `${name}: ${kind}`, deployment, steps, needsRealProcesses });
     }),
@@ -31,30 +31,30 @@ function inTurn<Card>(cards: readonly Card[], turn: number): Card {
  * Every variant, place and moment gets a turn, but not every combination of them. To save time, a fault that has places
  * deals all its variants and moments only in its first drill.
  */
-function mannersOf(fault: Fault, deployment: DeploymentPlan, isFirst: boolean): Manner[] {
+function circumstancesOf(fault: Fault, deployment: DeploymentPlan, isFirst: boolean): Circumstances[] {
   const { variants = [''], isSudden, isOutage, remedies = 0 } = fault;
   const isCluster = deployment.sites.some(({ nodes }) => nodes.length > 1);
   const isGroup = deployment.sites.length > 1;
   // To the edge, all deployments look alike.
   const places = placesIn(deployment, fault.places).filter((place) => place !== 'edge' || (isFirst && !isCluster));
   const ofNodes = places.filter((place) => anyNodes.includes(place) && (place !== 'any node' || places.length === 1));
-  const at = (turn: number): Manner => (ofNodes.length === 0 ? {} : { place: inTurn(ofNodes, turn) });
+  const at = (turn: number): Circumstances => (ofNodes.length === 0 ? {} : { place: inTurn(ofNodes, turn) });
 
-  const manners: Manner[] = [];
+  const steps: Circumstances[] = [];
   const turns = Math.max(ofNodes.length, isFirst || fault.places === undefined ? variants.length : 1);
   for (let turn = 0; turn < turns; turn++) {
     const course = isCluster && turn === 0 && ({ course: 'with a second failure' } as const);
-    manners.push({ ...at(turn), ...course, ...(isSudden && { moment: 'requests' }) });
+    steps.push({ ...at(turn), ...course, ...(isSudden && { moment: 'requests' }) });
   }
-  for (const place of places) if (!anyNodes.includes(place)) manners.push({ place });
+  for (const place of places) if (!anyNodes.includes(place)) steps.push({ place });
   if (isSudden) {
     const dealt = isFirst ? (Object.keys(moments) as Moment[]) : (['restart'] as const);
-    for (const [turn, moment] of dealt.entries()) manners.push({ ...at(turn), moment, course: 'brief' });
+    for (const [turn, moment] of dealt.entries()) steps.push({ ...at(turn), moment, course: 'brief' });
   }
   for (const place of isOutage && isGroup ? placesIn(deployment, ['home', 'standby']) : [])
-    manners.push({ place, variant: inTurn(variants, 0), course: 'advised' });
+    steps.push({ place, variant: inTurn(variants, 0), course: 'advised' });
   // An operator who comes early gets other advice than one who comes after the repair.
-  if (remedies > 0) manners.push({ ...at(0), course: 'brief' });
-  for (let remedy = 1; remedy < remedies; remedy++) manners.push({ ...at(remedy), remedy });
-  return manners;
+  if (remedies > 0) steps.push({ ...at(0), course: 'brief' });
+  for (let remedy = 1; remedy < remedies; remedy++) steps.push({ ...at(remedy), remedy });
+  return steps;
 }

@@ -3,6 +3,7 @@ import { damagedCopies } from './damage/copies.ts';
 import { damagedStores } from './damage/stores.ts';
 import { diskFaults } from './disks.ts';
 import { domainFaults } from './domains.ts';
+import { failingDiskFaults } from './failing-disks.ts';
 import type { Fault } from './fault.ts';
 import { fleetFaults } from './fleet.ts';
 import { followerFaults } from './followers.ts';
@@ -12,14 +13,13 @@ import { memberFaults } from './members.ts';
 import { oldCopyFaults } from './old-copies.ts';
 import { quotaFaults } from './quotas.ts';
 import { restoreFaults } from './restores.ts';
-import { sickDiskFaults } from './sick-disks.ts';
 import { timeFaults } from './time.ts';
 
 export const faults: Readonly<Record<string, Fault>> = {
   ...machineFaults,
   ...diskFaults,
   ...fullDiskFaults,
-  ...sickDiskFaults,
+  ...failingDiskFaults,
   ...damagedStores,
   ...damagedCopies,
   ...domainFaults,

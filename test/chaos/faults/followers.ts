@@ -13,7 +13,7 @@ import type { StoredObject } from '../checks/history.ts';
 import { insist, sessionAt } from '../checks/reader.ts';
 import { changeOldObjects, writeBatch } from '../clients/backlog.ts';
 import { publishedPlan } from '../clients/edge.ts';
-import { uniqueName } from '../clients/own-bucket.ts';
+import { timestampedName } from '../clients/own-bucket.ts';
 import type { Session } from '../clients/session.ts';
 import { hostsOf } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
@@ -114,7 +114,7 @@ async function rescanEdge(scene: Scene): Promise<boolean> {
   // An edge that has moved to another site cannot start afresh with its first token.
   const mayHaveMoved = world.plan.drill === undefined && world.deployment.sites.length > 1;
   if (server === undefined || !isRunning(host) || mayHaveMoved) return false;
-  const name = uniqueName('edge');
+  const name = timestampedName('edge');
   const { token } = JSON.parse(await command(world, source, `edge add ${name} --buckets ${publishedBucket} --json`));
   for (const args of [server.args.with(server.args.indexOf('--token') + 1, token), server.args]) {
     host.servers.set('copyset', { ...server, args });

@@ -11,7 +11,7 @@ import type { Fault } from './fault.ts';
 import { expectInStatus, expectService, patienceMs } from './safe-site.ts';
 
 /** These commands write to the system disk. They may fail, but not with an internal error. */
-const needyCommands = ['backup ls', 'backup create', 'backup verify', 'catalog verify', 'doctor'];
+const writingCommands = ['backup ls', 'backup create', 'backup verify', 'catalog verify', 'doctor'];
 
 const fullDisk: Fault = {
   fits: hasDisks,
@@ -43,7 +43,7 @@ const fullDisk: Fault = {
         random,
       );
     }
-    for (const command of isSystem ? needyCommands : []) await runLine(world, node, `copyset ${command}`);
+    for (const command of isSystem ? writingCommands : []) await runLine(world, node, `copyset ${command}`);
     if (chance(random, 0.5)) {
       await host.kill();
       host.boot();

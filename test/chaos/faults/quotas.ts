@@ -17,7 +17,7 @@ import {
 import { sessionAt } from '../checks/reader.ts';
 import { describeAnswer, isSuccess } from '../clients/endpoints.ts';
 import { put } from '../clients/objects.ts';
-import { OwnBucket, uniqueName, versionIdOf } from '../clients/own-bucket.ts';
+import { OwnBucket, timestampedName, versionIdOf } from '../clients/own-bucket.ts';
 import type { Site } from '../deployment/deployment.ts';
 import { localBucketOf } from '../deployment/plan.ts';
 import { type Fault, pickIfAny } from './fault.ts';
@@ -175,7 +175,7 @@ export const quotaFaults: Record<string, Fault> = {
     begin: (world, random, variant) =>
       attempt(world, async () => {
         const site = pick(random, world.deployment.sites);
-        const bucket = new OwnBucket(world, uniqueName('quota'), await readyNode(site));
+        const bucket = new OwnBucket(world, timestampedName('quota'), await readyNode(site));
         const wasRolledBack = watchRollbacks(world, site);
         await bucket.must('PUT', '');
         if (variant === 'with versions') await bucket.enableVersioning();

@@ -8,7 +8,7 @@ import { Accident } from '../restores/accident.ts';
 import { restoreCatalog } from '../restores/catalog.ts';
 import { backUp } from '../restores/snapshots.ts';
 import { restoreElsewhere } from '../restores/whole-site.ts';
-import { statusOf } from '../time/chores.ts';
+import { statusOf } from '../time/scheduled-jobs.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { type Fault, isRunning } from './fault.ts';

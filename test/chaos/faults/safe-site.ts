@@ -32,7 +32,7 @@ export async function chooseSafeSite(
   // In a drill, each step begins after a recovery.
   if (world.plan.drill === undefined) await untilNoticed(world);
   for (const site of shuffled(random, world.deployment.sites).filter(({ plan }) => !plan.hasS3Volumes && fits(plan))) {
-    await stock(world, site, random);
+    await writeFirstObjects(world, site, random);
     const status = await insist(world.plan.drill === undefined ? 0 : patienceMs, () => statusIfSafe(site));
     if (status === undefined) continue;
     const volumes = volumesOnDisks(site, status);
@@ -43,7 +43,7 @@ export async function chooseSafeSite(
 }
 
 /** The first step of a drill would otherwise find hardly any data. */
-async function stock(world: World, { name, nodes }: Site, random: Random): Promise<void> {
+async function writeFirstObjects(world: World, { name, nodes }: Site, random: Random): Promise<void> {
   const bucket = localBucketOf(name);
   if (world.plan.drill === undefined || objectsOf(world, bucket).length >= 10) return;
   const session = sessionAt(world, pick(random, nodes), bucket, world.tenants[0]);

@@ -25,13 +25,13 @@ type Request = Partial<Ask> & { readonly key?: Key };
 export class WrongEffect extends Error {}
 
 /** What the desks of one case have in common. */
-export type Shift = {
+export type CaseContext = {
   readonly world: World;
   readonly random: Random;
   readonly manner: Manner;
   readonly patienceMs: number;
   /** The steps that tidy up after the case. The last one runs first. */
-  readonly tidying: (() => unknown)[];
+  readonly cleanups: (() => unknown)[];
 };
 
 /** How long the last complete run of each command took, so that an interruption can come in its middle. */
@@ -74,13 +74,13 @@ export class Desk {
   readonly world: World;
   readonly random: Random;
   readonly node: Node;
-  readonly #shift: Shift;
+  readonly #context: CaseContext;
 
-  constructor(shift: Shift, node: Node) {
-    this.world = shift.world;
-    this.random = shift.random;
+  constructor(context: CaseContext, node: Node) {
+    this.world = context.world;
+    this.random = context.random;
     this.node = node;
-    this.#shift = shift;
+    this.#context = context;
   }
 
   get site(): Site {
@@ -89,11 +89,11 @@ export class Desk {
 
   /** The options for a call of the admin API. */
   get call(): { readonly signal: AbortSignal } {
-    return { signal: AbortSignal.timeout(this.#shift.patienceMs) };
+    return { signal: AbortSignal.timeout(this.#context.patienceMs) };
   }
 
   at(node: Node): Desk {
-    return new Desk(this.#shift, node);
+    return new Desk(this.#context, node);
   }
 
   inSite(name: string): Desk {
@@ -115,7 +115,7 @@ export class Desk {
   }
 
   /** Like all lines in a case, `line` lacks the word `copyset`. */
-  attempt(line: string, timeoutMs = this.#shift.patienceMs): Promise<CommandResult> {
+  attempt(line: string, timeoutMs = this.#context.patienceMs): Promise<CommandResult> {
     return runLine(this.world, this.node, `copyset ${line}`, timeoutMs);
   }
 
@@ -142,7 +142,7 @@ export class Desk {
    * again. A repetition may be refused because the work is done, so only the effect tells whether all went well.
    */
   async change(line: string): Promise<void> {
-    const { manner } = this.#shift;
+    const { manner } = this.#context;
     const [name = ''] = /^[a-z]+( [a-z-]+(?= |$))?/.exec(line) ?? [];
     const startedMs = now();
     if (manner === 'once') {
@@ -214,7 +214,7 @@ export class Desk {
 
   /** Repeats `attempt` while it throws or returns false. */
   async until<T>(what: string, attempt: () => Promise<T | false>): Promise<T> {
-    const endMs = now() + this.#shift.patienceMs;
+    const endMs = now() + this.#context.patienceMs;
     for (let pauseMs = 100; ; pauseMs = Math.min(2_000, 1.5 * pauseMs)) {
       let reason = '';
       const result = await attempt().catch((error: Error) => {
@@ -244,13 +244,13 @@ export class Desk {
     );
   }
 
-  afterwards(tidy: () => unknown): void {
-    this.#shift.tidying.push(tidy);
+  afterwards(cleanup: () => unknown): void {
+    this.#context.cleanups.push(cleanup);
   }
 
   /** Like `afterwards`, but the step follows all those, so no guest, target or edge is left by then. */
-  lastly(tidy: () => unknown): void {
-    this.#shift.tidying.unshift(tidy);
+  lastly(cleanup: () => unknown): void {
+    this.#context.cleanups.unshift(cleanup);
   }
 
   /** If a fault makes this command fail, it is repeated after the faults. */

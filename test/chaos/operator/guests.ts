@@ -7,7 +7,7 @@ import { configFile, type Host, partition } from '../backends/backend.ts';
 import { installEtcd } from '../deployment/databases.ts';
 import { addDisk } from '../deployment/deployment.ts';
 import { type Desk, required, uniqueName } from './desk.ts';
-import { readFolder } from './stock.ts';
+import { readFolder } from './fixtures.ts';
 
 type Outline = { readonly disks?: number; readonly site?: string; readonly options?: object };
 

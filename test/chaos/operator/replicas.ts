@@ -2,11 +2,11 @@
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { now } from '../timeline.ts';
 import { check, type Desk, isSince } from './desk.ts';
+import { checkFixture, type Files, type Fixture, newFiles, newFixture, putFiles } from './fixtures.ts';
 import { cutOff, startGuest } from './guests.ts';
-import { checkStock, type Files, newFiles, newStock, putFiles, type Stock } from './stock.ts';
 
 /** Two sites that have the same bucket. */
-export type Pair = Stock & { readonly home: Desk; readonly replica: Desk };
+export type Pair = Fixture & { readonly home: Desk; readonly replica: Desk };
 
 /** Returns a new store and its invitation. It is removed from the group when the case ends. */
 export async function invitedSite(desk: Desk) {
@@ -49,13 +49,13 @@ export async function untilInSync(desk: Desk, bucket: string): Promise<void> {
 
 /** In `flags`, the word REPLICA stands for the name of that site. */
 export async function newPair(home: Desk, replica: Desk, flags = '', files?: Files): Promise<Pair> {
-  const stock = await newStock(home, files);
+  const fixture = await newFixture(home, files);
   const { site } = replica.node;
   await home.run(
-    `bucket replicate ${stock.bucket} --sites ${home.node.site},${site} ${flags.replace('REPLICA', site)}`,
+    `bucket replicate ${fixture.bucket} --sites ${home.node.site},${site} ${flags.replace('REPLICA', site)}`,
   );
-  await untilInSync(replica, stock.bucket);
-  return { ...stock, home, replica };
+  await untilInSync(replica, fixture.bucket);
+  return { ...fixture, home, replica };
 }
 
 export async function withGuestReplica(desk: Desk, flags?: string, files?: Files): Promise<Pair> {
@@ -70,16 +70,16 @@ export async function withGuestHome(desk: Desk, flags?: string): Promise<Pair> {
 export async function checkPair({ home, replica, bucket, ...pair }: Pair, files = pair.files): Promise<void> {
   for (const desk of [home, replica]) {
     await untilInSync(desk, bucket);
-    await checkStock(desk, { bucket, files });
+    await checkFixture(desk, { bucket, files });
   }
 }
 
-export async function checkReadOnly(desk: Desk, stock: Stock): Promise<void> {
+export async function checkReadOnly(desk: Desk, fixture: Fixture): Promise<void> {
   await desk.untilStatus('the report of the dropped copy', ({ dropped }) =>
-    dropped?.some(({ bucket }) => bucket === stock.bucket),
+    dropped?.some(({ bucket }) => bucket === fixture.bucket),
   );
-  check((await desk.send('PUT', `${stock.bucket}/refused`)).status !== 200, 'a dropped copy accepts no write');
-  await checkStock(desk, stock);
+  check((await desk.send('PUT', `${fixture.bucket}/refused`)).status !== 200, 'a dropped copy accepts no write');
+  await checkFixture(desk, fixture);
 }
 
 /** The guest was the home, and had accepted the `pending` writes when the other site took over and wrote `newer`. */

@@ -8,7 +8,7 @@ import { isRunning, untilNoticed } from '../faults/fault.ts';
 import type { Step } from '../plan.ts';
 import type { World } from '../world.ts';
 import { operatorCommands, sitesFor } from './commands.ts';
-import { Desk, required, type Shift, WrongEffect } from './desk.ts';
+import { type CaseContext, Desk, required, WrongEffect } from './desk.ts';
 
 /** A drill waits for jobs that run once a minute. Under faults, that would mostly be in vain. */
 const patienceMs = { healthy: 150_000, disturbed: 20_000 };
@@ -38,18 +38,18 @@ export async function runCase(world: World, step: Step, random: Random): Promise
       return false;
     }
   };
-  const shift: Shift = {
+  const context: CaseContext = {
     world,
     random,
     manner,
-    tidying: [],
+    cleanups: [],
     patienceMs: patienceMs[disturbances.size === 0 ? 'healthy' : 'disturbed'],
   };
-  const desk = new Desk(shift, node);
+  const desk = new Desk(context, node);
   const before = isDrill ? await desk.status() : undefined;
   timeline.count(`command: ${name}`, await attempt('The case', () => run(desk)));
-  for (let tidy = shift.tidying.pop(); tidy !== undefined; tidy = shift.tidying.pop())
-    await attempt('Tidying up after', tidy);
+  for (let cleanup = context.cleanups.pop(); cleanup !== undefined; cleanup = context.cleanups.pop())
+    await attempt('Tidying up after', cleanup);
   if (before === undefined || timeline.findings.length > 0) return;
   await attempt('The case', () => desk.untilStatus('the former redundancy', (after) => survivesAsMuch(before, after)));
 }

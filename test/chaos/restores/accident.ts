@@ -9,7 +9,7 @@ import {
   lifecycleOf,
   OwnBucket,
   rule,
-  uniqueName,
+  timestampedName,
   versionIdOf,
 } from '../clients/own-bucket.ts';
 import type { Site } from '../deployment/deployment.ts';
@@ -38,7 +38,7 @@ export class Accident {
 
   /** Fills a new bucket, and backs it up. */
   static async prepare(world: World, site: Site, random: Random, options: { hasVersions: boolean }): Promise<Accident> {
-    const accident = new Accident(new OwnBucket(world, uniqueName('ruined'), await readyNode(site)), random);
+    const accident = new Accident(new OwnBucket(world, timestampedName('ruined'), await readyNode(site)), random);
     const { bucket } = accident;
     await bucket.must('PUT', '');
     if (options.hasVersions) await bucket.enableVersioning();

@@ -5,7 +5,7 @@ import { systemDisk } from '../backends/backend.ts';
 import { command, eventually } from '../checks/deferred.ts';
 import { holdRequests } from '../clients/endpoints.ts';
 import { hostsOf, type Site } from '../deployment/deployment.ts';
-import { statusOf } from '../time/chores.ts';
+import { statusOf } from '../time/scheduled-jobs.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 

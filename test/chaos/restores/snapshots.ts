@@ -4,7 +4,7 @@ import type { SnapshotStatus } from '../../../src/clients/admin/backup-service.t
 import { adminCall, command, eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import type { StoredObject } from '../checks/history.ts';
 import { insist, objectsOf, sessionAt } from '../checks/reader.ts';
-import { uniqueName } from '../clients/own-bucket.ts';
+import { timestampedName } from '../clients/own-bucket.ts';
 import type { Session } from '../clients/session.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
@@ -117,7 +117,7 @@ export class SnapshotWatch {
     );
     for (const snapshot of choose(usable)) {
       const { id } = snapshot;
-      const into = uniqueName('restored');
+      const into = timestampedName('restored');
       const at = by === 'id' ? id : new Date(snapshot.atMs + 1).toISOString();
       await command(
         world,

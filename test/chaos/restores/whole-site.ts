@@ -2,7 +2,7 @@
 import { command, eventually } from '../checks/deferred.ts';
 import { objectsOf, sessionAt } from '../checks/reader.ts';
 import { isSuccess } from '../clients/endpoints.ts';
-import { uniqueName } from '../clients/own-bucket.ts';
+import { timestampedName } from '../clients/own-bucket.ts';
 import { addDisk, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf } from '../deployment/plan.ts';
@@ -14,7 +14,7 @@ const inheritedOptions = ['master-key-file', 'backup-key-file', 'backup-url', 't
 /** The tenants read their objects in these buckets with their old keys. Then the machine is switched off for good. */
 export async function restoreElsewhere(world: World, site: Site, snapshot: Snapshot, buckets: readonly string[]) {
   const { deployment } = world;
-  const host = await deployment.addHost(uniqueName('new'));
+  const host = await deployment.addHost(timestampedName('new'));
   deployment.hosts.splice(deployment.hosts.indexOf(host), 1);
   const volumes = [await addDisk(host), await addDisk(host), await addDisk(host)];
   const options = Object.fromEntries(Object.entries(site.options).filter(([name]) => inheritedOptions.includes(name)));
@@ -40,14 +40,14 @@ export async function restoreElsewhere(world: World, site: Site, snapshot: Snaps
         await checkRestored(sessionAt(world, node, bucket, tenant), objects, snapshot);
       }
     }
-    await checkIsApart(world, node);
+    await checkIsIndependent(world, node);
   } finally {
     await host.kill();
   }
 }
 
 /** Keys keep their limits, and the copy must not pass for the original. */
-async function checkIsApart(world: World, node: Node): Promise<void> {
+async function checkIsIndependent(world: World, node: Node): Promise<void> {
   const { timeline, hostile } = world;
   if (isSuccess(await sessionAt(world, node, localBucketOf(node.site), hostile).s3('GET', '?list-type=2')))
     timeline.report('isolation', `In the restored site, ${hostile.name} can list the objects of all tenants.`);

@@ -2,29 +2,29 @@
 import type { Random } from '../../../src/base/random.ts';
 import { findText } from '../../support/client.ts';
 import { attempt, command, eventually, readyNode, watchRollbacks } from '../checks/deferred.ts';
-import { OwnBucket, uniqueName } from '../clients/own-bucket.ts';
+import { OwnBucket, timestampedName } from '../clients/own-bucket.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { chance } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import type { Calendar } from './calendar.ts';
 import {
-  besiegedPrefix,
-  Collection,
+  attackedPrefix,
   fillPlain,
   fillVersioned,
   intervene,
   type Specimen,
+  SpecimenBucket,
   vanishingPrefix,
 } from './specimens.ts';
 
 /** `early` and `late` have a sentence for each specimen whose state does not fit the day. */
-type Census = { readonly early: string[]; readonly late: string[] };
+type Mismatches = { readonly early: string[]; readonly late: string[] };
 
 export class Cohort {
   readonly home: Site;
-  readonly plain: Collection;
-  readonly #versioned: Collection;
+  readonly plain: SpecimenBucket;
+  readonly #versioned: SpecimenBucket;
   readonly #world: World;
   readonly #calendar: Calendar;
   readonly #wasRolledBack: () => boolean;
@@ -52,25 +52,25 @@ export class Cohort {
     this.#world = world;
     this.#calendar = calendar;
     this.home = world.deployment.site(node.site);
-    this.plain = new Collection(new OwnBucket(world, uniqueName('aging'), node), random);
-    this.#versioned = new Collection(new OwnBucket(world, uniqueName('aging-versions'), node), random);
+    this.plain = new SpecimenBucket(new OwnBucket(world, timestampedName('aging'), node), random);
+    this.#versioned = new SpecimenBucket(new OwnBucket(world, timestampedName('aging-versions'), node), random);
     this.#wasRolledBack = watchRollbacks(world, this.home);
   }
 
-  get #collections(): Collection[] {
+  get #buckets(): SpecimenBucket[] {
     return [this.plain, this.#versioned];
   }
 
   /** False after a documented loss: a start of the home from an old copy, or a forced failover of these buckets. */
   get isIntact(): boolean {
-    const names = this.#collections.map(({ bucket }) => bucket.name);
+    const names = this.#buckets.map(({ bucket }) => bucket.name);
     return !this.#wasRolledBack() && !this.#world.history.excuses.some(({ bucket }) => names.includes(bucket));
   }
 
   /** The sites that share both buckets with the first home. It is empty if that site has been left behind. */
   async holders(): Promise<Site[]> {
     const { replication = [], dropped = [] } = (await (await readyNode(this.home)).status()) ?? {};
-    const names = this.#collections.map(({ bucket }) => bucket.name);
+    const names = this.#buckets.map(({ bucket }) => bucket.name);
     if (dropped.some(({ bucket }) => names.includes(bucket))) return [];
     const lists = names.map((name) => replication.find(({ bucket }) => bucket === name)?.sites ?? [this.home.name]);
     return this.#world.deployment.sites.filter(({ name }) => lists.every((list) => list.includes(name)));
@@ -78,15 +78,15 @@ export class Cohort {
 
   async intervene(): Promise<void> {
     const node = await readyNode(this.home);
-    for (const each of this.#collections) each.bucket = each.bucket.at(node);
+    for (const each of this.#buckets) each.bucket = each.bucket.at(node);
     await intervene(this.plain, this.#versioned, this.#calendar);
   }
 
   /** Tries to delete the locked versions, and reports what the home has removed before its day. */
   async checkNothingIsEarly(day = this.#calendar.today): Promise<void> {
     const node = await readyNode(this.home);
-    await this.#besiege(node);
-    for (const text of (await this.#census(node, day)).early) this.#world.timeline.report('retention', text);
+    await this.#tryToDeleteLocked(node);
+    for (const text of (await this.#findMismatches(node, day)).early) this.#world.timeline.report('retention', text);
     this.#world.timeline.count('check: nothing expires early');
   }
 
@@ -94,8 +94,8 @@ export class Cohort {
   async untilUpToDate(site: Site): Promise<void> {
     await eventually(this.#world, 'expiry by rules and the end of retention', async () => {
       const node = await readyNode(site);
-      const { early, late } = await this.#census(node, this.#calendar.today);
-      if (late.length > 0) await this.#besiege(node);
+      const { early, late } = await this.#findMismatches(node, this.#calendar.today);
+      if (late.length > 0) await this.#tryToDeleteLocked(node);
       return [...early, ...late][0];
     });
   }
@@ -112,9 +112,9 @@ export class Cohort {
   /** Reads all that is left. The home completes its uploads, whose parts have lain there for weeks. */
   async checkContents(site: Site): Promise<void> {
     const node = await readyNode(site);
-    for (const collection of this.#collections) {
-      const bucket = collection.bucket.at(node);
-      for (const { kind, key, id, content, safeDay } of collection.specimens) {
+    for (const each of this.#buckets) {
+      const bucket = each.bucket.at(node);
+      for (const { kind, key, id, content, safeDay } of each.specimens) {
         if (content === undefined || safeDay <= this.#calendar.today) continue;
         if (kind === 'upload') {
           if (site !== this.home) continue;
@@ -127,16 +127,16 @@ export class Cohort {
     }
   }
 
-  async #besiege(node: Node): Promise<void> {
+  async #tryToDeleteLocked(node: Node): Promise<void> {
     const bucket = this.#versioned.bucket.at(node);
-    const besieged = this.#versioned.specimens.filter(({ key }) => key.startsWith(besiegedPrefix));
-    await Promise.all(besieged.map(({ key, id }) => bucket.ask('DELETE', `${key}?versionId=${id}`)));
+    const attacked = this.#versioned.specimens.filter(({ key }) => key.startsWith(attackedPrefix));
+    await Promise.all(attacked.map(({ key, id }) => bucket.ask('DELETE', `${key}?versionId=${id}`)));
   }
 
-  async #census(node: Node, day: number): Promise<Census> {
-    const census: Census = { early: [], late: [] };
+  async #findMismatches(node: Node, day: number): Promise<Mismatches> {
+    const mismatches: Mismatches = { early: [], late: [] };
     const isHome = node.site === this.home.name;
-    for (const { bucket, specimens } of this.#collections) {
+    for (const { bucket, specimens } of this.#buckets) {
       const versions = await bucket.at(node).versions();
       // Uploads are not replicated.
       const uploads = isHome && bucket === this.plain.bucket ? await bucket.at(node).uploads() : [];
@@ -148,12 +148,12 @@ export class Cohort {
         const exists = version !== undefined || uploads.some(isSame);
         const { kind, key, id, safeDay, dueDay, hiddenDay = Number.NaN } = specimen;
         const subject = `On day ${day.toFixed(2)} at ${node.name}, the ${kind} ${id} of ${bucket.name}/${key}`;
-        if (!exists && day < safeDay) census.early.push(`${subject} is gone before day ${safeDay}.`);
-        if (exists && day >= dueDay) census.late.push(`${subject} has outlived day ${dueDay}.`);
-        if (version?.isLatest === false && day < hiddenDay) census.early.push(`${subject} is hidden too early.`);
-        if (version?.isLatest === true && day >= hiddenDay) census.late.push(`${subject} is still current.`);
+        if (!exists && day < safeDay) mismatches.early.push(`${subject} is gone before day ${safeDay}.`);
+        if (exists && day >= dueDay) mismatches.late.push(`${subject} has outlived day ${dueDay}.`);
+        if (version?.isLatest === false && day < hiddenDay) mismatches.early.push(`${subject} is hidden too early.`);
+        if (version?.isLatest === true && day >= hiddenDay) mismatches.late.push(`${subject} is still current.`);
       }
     }
-    return census;
+    return mismatches;
   }
 }

@@ -5,7 +5,7 @@ import { type Ask, findText } from '../../support/client.ts';
 import { presign } from '../../support/s3-signer.ts';
 import { adminCall, eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import { describeAnswer, endpointOf, isSuccess, send } from '../clients/endpoints.ts';
-import { type OwnBucket, uniqueName } from '../clients/own-bucket.ts';
+import { type OwnBucket, timestampedName } from '../clients/own-bucket.ts';
 import { rootKey, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
@@ -27,7 +27,7 @@ export async function issueCredentials({ world, name, node }: OwnBucket): Promis
   const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
   const maxSessionSeconds = (12 * hourMs) / 1000;
   const role = await adminCall((call) =>
-    node.admin.createRole({ name: uniqueName('aging'), policy, maxSessionSeconds }, call),
+    node.admin.createRole({ name: timestampedName('aging'), policy, maxSessionSeconds }, call),
   );
   const form = `Action=AssumeRole&RoleArn=${role.arn}&RoleSessionName=aging&DurationSeconds=${maxSessionSeconds}`;
   const answer = await send(endpointOf(world.deployment.site(node.site), node), rootKey, {

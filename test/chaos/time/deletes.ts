@@ -8,7 +8,7 @@ import { command, eventually, readyNode } from '../checks/deferred.ts';
 import type { OwnBucket } from '../clients/own-bucket.ts';
 import type { Site } from '../deployment/deployment.ts';
 import { runLine } from '../operator/run-line.ts';
-import { metricOf, statusOf } from './chores.ts';
+import { metricOf, statusOf } from './scheduled-jobs.ts';
 
 const keys = { regretted: 'regretted/a', forgotten: 'forgotten/a' };
 

@@ -25,12 +25,12 @@ type Shape = { readonly bytes?: number; readonly headers?: Headers };
 /** So much data expires on day 2, which is enough to show on the volumes. */
 export const bulkBytes = 3 * MiB;
 /** No rule covers these versions. A client tries to delete them at every stop. */
-export const besiegedPrefix = 'besieged/';
+export const attackedPrefix = 'besieged/';
 /** Rules hide these objects, then delete their versions, and at last remove their markers. */
 export const vanishingPrefix = 'logs/';
 
 const stays: Fate = { hiddenDay: Infinity };
-const goesOn = (day: number): Fate => ({ safeDay: day, dueDay: day });
+const expiresOn = (day: number): Fate => ({ safeDay: day, dueDay: day });
 const prefix = (text: string) => `<Prefix>${text}</Prefix>`;
 const tag = (name: string, value: string) => `<Tag><Key>${name}</Key><Value>${value}</Value></Tag>`;
 const tagged = (tags: string): Shape => ({ headers: { 'x-amz-tagging': tags } });
@@ -40,7 +40,7 @@ function noncurrentAfter(days: number, more = ''): string {
 }
 
 /** The specimens of one bucket. */
-export class Collection {
+export class SpecimenBucket {
   readonly specimens: Specimen[] = [];
   bucket: OwnBucket;
   readonly #random: Random;
@@ -77,7 +77,7 @@ export class Collection {
     const specimen = this.specimens.find((each) => each.key === key) as Specimen;
     Object.assign(specimen, { safeDay: Math.min(specimen.safeDay, day), dueDay: Infinity });
     await request(specimen);
-    Object.assign(specimen, goesOn(day));
+    Object.assign(specimen, expiresOn(day));
   }
 
   #add(identity: Omit<Specimen, keyof Fate>, fate: Fate): Specimen {
@@ -88,7 +88,7 @@ export class Collection {
 }
 
 /** Fills a bucket that has no versioning. */
-export async function fillPlain(plain: Collection, calendar: Calendar): Promise<void> {
+export async function fillPlain(plain: SpecimenBucket, calendar: Calendar): Promise<void> {
   const sizes = '<ObjectSizeGreaterThan>100</ObjectSizeGreaterThan><ObjectSizeLessThan>200</ObjectSizeLessThan>';
   const abort = '<DaysAfterInitiation>3</DaysAfterInitiation>';
   const rules = lifecycleOf(
@@ -109,26 +109,26 @@ export async function fillPlain(plain: Collection, calendar: Calendar): Promise<
   const transition = '<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>';
   await plain.bucket.ask('PUT', '?lifecycle=', lifecycleOf(rule('', transition + expireAfter(2))));
 
-  await plain.write('logs/bulk', goesOn(2), { bytes: bulkBytes });
-  await plain.copy(await plain.write('logs/source', goesOn(2), { bytes: 140_000 }), 'copy');
-  await plain.write('logs/renewed', goesOn(2));
+  await plain.write('logs/bulk', expiresOn(2), { bytes: bulkBytes });
+  await plain.copy(await plain.write('logs/source', expiresOn(2), { bytes: 140_000 }), 'copy');
+  await plain.write('logs/renewed', expiresOn(2));
   for (const key of ['logs', 'logs0', 'old/logs/a', 'pardoned', 'parts/object']) await plain.write(key, stays);
-  await plain.write('month/a', goesOn(31));
-  await plain.write('month/week/a', goesOn(8));
-  await plain.write('dated/a', goesOn(4));
-  for (const key of ['short', 'untagged']) await plain.write(key, goesOn(2), tagged('life=short'));
+  await plain.write('month/a', expiresOn(31));
+  await plain.write('month/week/a', expiresOn(8));
+  await plain.write('dated/a', expiresOn(4));
+  for (const key of ['short', 'untagged']) await plain.write(key, expiresOn(2), tagged('life=short'));
   await plain.write('long', stays, tagged('life=long'));
-  await plain.write('tags/both', goesOn(4), tagged('a=1&b=2&c=3'));
+  await plain.write('tags/both', expiresOn(4), tagged('a=1&b=2&c=3'));
   await plain.write('tags/one', stays, tagged('a=1'));
   await plain.write('both', stays, tagged('a=1&b=2'));
-  for (const bytes of [101, 199]) await plain.write(`sizes/${bytes}`, goesOn(2), { bytes });
+  for (const bytes of [101, 199]) await plain.write(`sizes/${bytes}`, expiresOn(2), { bytes });
   for (const bytes of [100, 200]) await plain.write(`sizes/${bytes}`, stays, { bytes });
-  await plain.upload('parts/abandoned', goesOn(4));
+  await plain.upload('parts/abandoned', expiresOn(4));
   await plain.upload('logs/slow', {});
 }
 
 /** Fills a bucket that has object lock, and so versioning. */
-export async function fillVersioned(versioned: Collection, calendar: Calendar): Promise<void> {
+export async function fillVersioned(versioned: SpecimenBucket, calendar: Calendar): Promise<void> {
   const rules = lifecycleOf(
     rule(prefix(vanishingPrefix), expireAfter(1) + noncurrentAfter(1)),
     rule(prefix('hidden'), expireAfter(3)),
@@ -140,7 +140,7 @@ export async function fillVersioned(versioned: Collection, calendar: Calendar): 
   await versioned.bucket.must('PUT', '?lifecycle=', rules);
   await versioned.write(`${vanishingPrefix}a`, { hiddenDay: 2, safeDay: 4 });
   await versioned.write('hidden', { hiddenDay: 4 });
-  for (const fate of [goesOn(4), goesOn(4), {}, {}, stays]) await versioned.write('many', fate);
+  for (const fate of [expiresOn(4), expiresOn(4), {}, {}, stays]) await versioned.write('many', fate);
   await versioned.write('replaced', {});
   await versioned.write('deleted/version', {});
   await versioned.hide('deleted/version', stays);
@@ -150,28 +150,28 @@ export async function fillVersioned(versioned: Collection, calendar: Calendar): 
     headers: { 'x-amz-object-lock-mode': mode, 'x-amz-object-lock-retain-until-date': calendar.dateOf(day) },
   });
   const held = { headers: { ...retained('GOVERNANCE', 1).headers, 'x-amz-object-lock-legal-hold': 'ON' } };
-  for (const key of ['locked', `${besiegedPrefix}a`]) {
+  for (const key of ['locked', `${attackedPrefix}a`]) {
     // The first of these retentions is extended on day 1.
-    await versioned.write(key, goesOn(3), retained('COMPLIANCE', 3));
-    await versioned.write(key, goesOn(30), retained('COMPLIANCE', 30));
-    await versioned.write(key, goesOn(4), retained('GOVERNANCE', 4));
+    await versioned.write(key, expiresOn(3), retained('COMPLIANCE', 3));
+    await versioned.write(key, expiresOn(30), retained('COMPLIANCE', 30));
+    await versioned.write(key, expiresOn(4), retained('GOVERNANCE', 4));
     await versioned.write(key, {}, held);
   }
   await versioned.write('locked', stays);
   const lock = `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>
     <Mode>COMPLIANCE</Mode><Days>2</Days></DefaultRetention></Rule></ObjectLockConfiguration>`;
   await versioned.bucket.must('PUT', '?object-lock=', lock);
-  await versioned.write(`${besiegedPrefix}default`, goesOn(2.5));
+  await versioned.write(`${attackedPrefix}default`, expiresOn(2.5));
 }
 
 /** On day 1, clients change the fates of some specimens. */
-export async function intervene(plain: Collection, versioned: Collection, calendar: Calendar): Promise<void> {
+export async function intervene(plain: SpecimenBucket, versioned: SpecimenBucket, calendar: Calendar): Promise<void> {
   await plain.reschedule('logs/renewed', 3, ({ key, content }) => plain.bucket.must('PUT', key, content));
   await plain.reschedule('untagged', Infinity, ({ key }) => plain.bucket.must('DELETE', `${key}?tagging=`));
   await versioned.reschedule('replaced', 5, ({ key }) => versioned.write(key, stays));
   const date = calendar.dateOf(16);
   const longer = `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
-  for (const key of ['locked', `${besiegedPrefix}a`])
+  for (const key of ['locked', `${attackedPrefix}a`])
     await versioned.reschedule(key, 16, ({ id }) =>
       versioned.bucket.must('PUT', `${key}?retention=&versionId=${id}`, longer),
     );

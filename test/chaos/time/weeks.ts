@@ -14,10 +14,10 @@ import { SnapshotWatch } from '../restores/snapshots.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { Calendar, confirmDates, fewStops, hasTrueDate, maxRunDays, noon, stops } from './calendar.ts';
-import { liveBytesOf, untilBackedUp, untilCompacted, untilCompared, untilScrubbed } from './chores.ts';
 import { Cohort } from './cohort.ts';
 import { type Credential, checkCredential, issueCredentials } from './credentials.ts';
 import { Deletes } from './deletes.ts';
+import { liveBytesOf, untilBackedUp, untilCompacted, untilCompared, untilScrubbed } from './scheduled-jobs.ts';
 import { bulkBytes } from './specimens.ts';
 
 const lastDay = Math.max(...stops);
@@ -76,8 +76,9 @@ export class Weeks {
   async pass(troubled: readonly Host[]): Promise<number> {
     const world = this.#world;
     const { sites } = world.deployment;
-    const isWell = ({ nodes }: Site) => 2 * nodes.filter(({ host }) => troubled.includes(host)).length < nodes.length;
-    const wellSites = this.#isDrill ? sites.filter(isWell) : [];
+    const isHealthy = ({ nodes }: Site) =>
+      2 * nodes.filter(({ host }) => troubled.includes(host)).length < nodes.length;
+    const healthySites = this.#isDrill ? sites.filter(isHealthy) : [];
     const all = troubled.length === 0 ? stops : fewStops;
     const days = this.#isDrill ? all : all.slice(0, 2 + this.#random.integer(all.length));
     for (const day of days) {
@@ -85,12 +86,12 @@ export class Weeks {
       await this.#calendar.leapTo(day);
       await this.cohort?.checkNothingIsEarly().catch(ignoreUnavailable);
       await attempt(world, async () => {
-        for (const site of wellSites) await this.#checkSchedules(site, wellSites);
+        for (const site of healthySites) await this.#checkSchedules(site, healthySites);
         if (this.#isDrill && troubled.length === 0) await this.#checkUpkeep(day);
-        if (wellSites.includes(this.home) && this.replica !== undefined && !isWell(this.replica))
+        if (healthySites.includes(this.home) && this.replica !== undefined && !isHealthy(this.replica))
           await this.#deletes?.checkLog(day > 30 + noon ? 'dropped' : 'kept');
       });
-      await Promise.all(sites.map((site) => this.#visit(site, wellSites.includes(site)).catch(ignoreUnavailable)));
+      await Promise.all(sites.map((site) => this.#visit(site, healthySites.includes(site)).catch(ignoreUnavailable)));
       if (Math.floor(day) === 1 && hasTrueDate(this.home)) await this.cohort?.intervene().catch(ignoreUnavailable);
     }
     world.whenHealthy.push(() => this.#checkAfterwards(this.#isDrill && troubled.length === 0));
@@ -98,17 +99,17 @@ export class Weeks {
   }
 
   /** These checks hold whatever else is wrong. The write and the delete make the snapshots of all stops differ. */
-  async #visit(site: Site, isWell: boolean): Promise<void> {
+  async #visit(site: Site, isHealthy: boolean): Promise<void> {
     const world = this.#world;
-    for (const credential of this.#credentials) await checkCredential(world, site, credential, isWell);
+    for (const credential of this.#credentials) await checkCredential(world, site, credential, isHealthy);
     await this.#snapshots.get(site)?.look();
     const session = sessionAt(world, await readyNode(site), localBucketOf(site.name), world.tenants[0]);
     await remove(session, this.#random);
     await put(session, this.#random, 20_000);
   }
 
-  async #checkSchedules(site: Site, wellSites: readonly Site[]): Promise<void> {
-    if (wellSites.includes(this.home)) await this.cohort?.untilUpToDate(site);
+  async #checkSchedules(site: Site, healthySites: readonly Site[]): Promise<void> {
+    if (healthySites.includes(this.home)) await this.cohort?.untilUpToDate(site);
     await untilBackedUp(this.#world, site);
     await this.#snapshots.get(site)?.untilPruned();
   }
@@ -138,7 +139,7 @@ export class Weeks {
     await untilCompacted(this.#world, site);
   }
 
-  async #checkAfterwards(wasAllWell: boolean): Promise<void> {
+  async #checkAfterwards(wasAllHealthy: boolean): Promise<void> {
     const { cohort } = this;
     await confirmDates(this.#world);
     if (cohort?.isIntact) {
@@ -147,9 +148,9 @@ export class Weeks {
       for (const site of holders) await cohort.untilUpToDate(site);
       for (const site of holders) await cohort.checkContents(site);
     }
-    const count = wasAllWell ? Infinity : 2;
+    const count = wasAllHealthy ? Infinity : 2;
     await this.#snapshots
       .get(this.home)
-      ?.restore(wasAllWell ? 'time' : 'id', (all) => shuffled(this.#random, all).slice(0, count));
+      ?.restore(wasAllHealthy ? 'time' : 'id', (all) => shuffled(this.#random, all).slice(0, count));
   }
 }

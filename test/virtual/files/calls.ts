@@ -240,7 +240,7 @@ export function call(name: CallName, given: unknown, ...rest: unknown[]): unknow
     return Reflect.apply(simulated[name], undefined, [file, ...rest]);
   } catch (error) {
     if (error instanceof SystemError)
-      error.blame(name.replace('Sync', ''), typeof file === 'string' ? file : undefined);
+      error.addCall(name.replace('Sync', ''), typeof file === 'string' ? file : undefined);
     throw error;
   }
 }

@@ -26,7 +26,7 @@ export class SystemError extends Error {
   }
 
   /** Adds the call that has failed, unless an inner call has already done so. */
-  blame(syscall: string, path: string | undefined): void {
+  addCall(syscall: string, path: string | undefined): void {
     if (this.syscall !== undefined) return;
     this.syscall = syscall;
     this.path = path;

@@ -199,7 +199,7 @@ export class RealHost implements Host {
     await this.#shell(`rm -f ${disk}/filler; sync -f ${disk}`);
   }
 
-  afflictDisk(): never {
+  injectDefect(): never {
     throw new Error('A real disk cannot fail or delay single calls.');
   }
 

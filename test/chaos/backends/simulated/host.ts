@@ -11,7 +11,7 @@ import { startProgram } from '../../../virtual/program.ts';
 import { random } from '../../../virtual/random.ts';
 import { after, sleep } from '../../../virtual/scheduler.ts';
 import { now } from '../../timeline.ts';
-import { type Ailment, type CommandResult, configFile, type Host, type Server } from '../backend.ts';
+import { type CommandResult, configFile, type DiskDefect, type Host, type Server } from '../backend.ts';
 
 /** A command that has not ended this long after Ctrl-C is killed. */
 const killAfterMs = 2_000;
@@ -168,15 +168,15 @@ export class SimulatedHost implements Host {
     this.disk(disk).setFull(false);
   }
 
-  afflictDisk(name: string, ailment: Ailment): () => number {
+  injectDefect(name: string, defect: DiskDefect): () => number {
     const disk = this.disk(name);
-    const apply = ({ isHung = false, delayMs = 0, errorRates = {} }: Ailment) => {
+    const apply = ({ isHung = false, delayMs = 0, errorRates = {} }: DiskDefect) => {
       disk.setHung(isHung);
       disk.setDelay(delayMs);
       disk.setErrors(errorRates);
     };
     const before = disk.disturbedCalls;
-    apply(ailment);
+    apply(defect);
     return () => {
       apply({});
       return disk.disturbedCalls - before;

@@ -8,7 +8,7 @@ import type { Node } from '../../deployment/node.ts';
 import { localBucketOf } from '../../deployment/plan.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, type Key, uniqueName } from '../desk.ts';
-import { newContent } from '../stock.ts';
+import { newContent } from '../fixtures.ts';
 
 type Credentials = Key & { readonly sessionToken?: string };
 

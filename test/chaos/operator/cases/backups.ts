@@ -4,21 +4,21 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import type { BackupProgress } from '../../../../src/clients/admin/backup-service.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, uniqueName } from '../desk.ts';
-import { findOnDisk, flipByte, startGuest } from '../guests.ts';
 import {
   below,
-  checkStock,
+  checkFixture,
+  type Fixture,
   newBucketName,
   newContent,
   newFiles,
+  newFixture,
   newFolder,
-  newStock,
   putFiles,
   readFolder,
-  type Stock,
   someFiles,
   without,
-} from '../stock.ts';
+} from '../fixtures.ts';
+import { findOnDisk, flipByte, startGuest } from '../guests.ts';
 
 function backupUrlOf({ world, node }: Desk): string {
   return world.deployment.shared(`backups-${node.site}`);
@@ -33,10 +33,10 @@ async function snapshotIds(desk: Desk): Promise<string[]> {
   return (await desk.rows<{ id: string }>('backup ls')).map(({ id }) => id);
 }
 
-async function checkRestore(desk: Desk, url: string, { bucket, files }: Stock, flags = ''): Promise<void> {
+async function checkRestore(desk: Desk, url: string, { bucket, files }: Fixture, flags = ''): Promise<void> {
   const into = newBucketName(desk);
   await desk.run(`backup restore ${url} s3://${bucket} --into ${into} ${flags}`);
-  await checkStock(desk, { bucket: into, files });
+  await checkFixture(desk, { bucket: into, files });
 }
 
 /** Returns a store without a schedule, whose retention keeps only the last backup. */
@@ -57,18 +57,18 @@ function startBackedUp(desk: Desk, url: string): Promise<Desk> {
 async function twoSnapshots(desk: Desk) {
   const url = await newFolder(desk);
   const guest = await startBackedUp(desk, url);
-  const { bucket, files } = await newStock(guest);
+  const { bucket, files } = await newFixture(guest);
   const older = await backUp(guest);
   const changed = await putFiles(guest, bucket, below(someFiles(), 'a/'));
-  return { guest, url, older, newer: await backUp(guest), stock: { bucket, files: { ...files, ...changed } } };
+  return { guest, url, older, newer: await backUp(guest), fixture: { bucket, files: { ...files, ...changed } } };
 }
 
 /** Another store reads the backups, so that neither a cache nor the original's blocks can hide a loss. */
-async function checkRestoreElsewhere(desk: Desk, url: string, stock: Stock, flags = ''): Promise<void> {
+async function checkRestoreElsewhere(desk: Desk, url: string, fixture: Fixture, flags = ''): Promise<void> {
   await checkRestore(
     await startGuest(desk),
     url,
-    stock,
+    fixture,
     `--backup-key-file ${desk.world.deployment.shared('backup.key')} ${flags}`,
   );
 }
@@ -86,8 +86,8 @@ function keyCreation(command: string, use: (desk: Desk, file: string) => Promise
   };
 }
 
-async function encryptedStock(desk: Desk): Promise<Stock> {
-  const { bucket } = await newStock(desk, {});
+async function encryptedFixture(desk: Desk): Promise<Fixture> {
+  const { bucket } = await newFixture(desk, {});
   const rule =
     '<ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault>';
   await desk.configure(
@@ -124,25 +124,25 @@ export const backups: Topic = {
   commands: {
     'backup create-key': keyCreation('backup create-key', async (desk, file) => {
       const [guest, url] = [await startGuest(desk), await newFolder(desk)];
-      const stock = await newStock(guest);
+      const fixture = await newFixture(guest);
       await guest.run(`backup create ${url} --backup-key-file ${file}`);
       await desk.refused(`backup verify ${url}`, /key/);
-      await checkRestore(desk, url, stock, `--backup-key-file ${file}`);
+      await checkRestore(desk, url, fixture, `--backup-key-file ${file}`);
     }),
     'backup create': {
       now: dangerous(async (desk) => {
-        const stock = await newStock(desk);
+        const fixture = await newFixture(desk);
         await desk.change('backup create');
-        await checkRestoreElsewhere(desk, backupUrlOf(desk), stock);
+        await checkRestoreElsewhere(desk, backupUrlOf(desk), fixture);
       }),
       'into the backups of another store': onlyInDrills(async (desk) => {
-        const { guest, url, stock, newer } = await twoSnapshots(desk);
+        const { guest, url, fixture, newer } = await twoSnapshots(desk);
         const second = await startBackedUp(desk, url);
         for (const line of ['backup create', 'backup create --adopt', 'backup prune'])
           await second.refused(line, /--force/);
         await second.change('backup create --adopt --force');
         await guest.refused('backup create', /--force/);
-        await checkRestore(second, url, stock, `--at ${newer}`);
+        await checkRestore(second, url, fixture, `--at ${newer}`);
       }),
     },
     'backup ls': {
@@ -153,21 +153,21 @@ export const backups: Topic = {
     },
     'backup restore': {
       'a prefix': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const line = `backup restore ${backupUrlOf(desk)} s3://${bucket}/a/ --at ${await backUp(desk)}`;
         const later = await putFiles(desk, bucket, newFiles(['a/1', 'a/later']));
         for (const key of ['a/2', 'ab/4']) await desk.request('DELETE', `${bucket}/${key}`);
         await desk.attempt(line);
         checkEqual((await desk.request('GET', `${bucket}/a/1`)).body, later['a/1'], 'the newer object');
         await desk.change(`${line} --overwrite`);
-        await checkStock(desk, { bucket, files: { ...later, ...below(files, 'a/') } });
+        await checkFixture(desk, { bucket, files: { ...later, ...below(files, 'a/') } });
       }),
       'over the running store': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         await backUp(desk);
         await desk.request('DELETE', `${bucket}/a/1`);
         await desk.refused(`backup restore ${backupUrlOf(desk)}`, /store/);
-        await checkStock(desk, { bucket, files: without(files, 'a/1') });
+        await checkFixture(desk, { bucket, files: without(files, 'a/1') });
       },
     },
     'backup verify': {
@@ -178,7 +178,7 @@ export const backups: Topic = {
         await desk.untilStatus('a new drill', ({ backups }) => backups?.drill.lastGoodMs !== before);
       },
       damaged: onlyInDrills(async (desk) => {
-        const { guest, url, stock } = await twoSnapshots(desk);
+        const { guest, url, fixture } = await twoSnapshots(desk);
         for (const [name, { length }] of Object.entries(await readFolder(`${url}/packs`)))
           await flipByte(`${url}/packs/${name}`, length >> 1);
         await guest.refused('backup verify', /damaged/);
@@ -188,18 +188,18 @@ export const backups: Topic = {
         );
         await backUp(guest);
         await guest.run('backup verify');
-        await checkRestoreElsewhere(desk, url, stock);
+        await checkRestoreElsewhere(desk, url, fixture);
       }),
     },
     'backup prune': {
       'an old snapshot': onlyInDrills(
         dangerous(async (desk) => {
-          const { guest, url, stock, older, newer } = await twoSnapshots(desk);
+          const { guest, url, fixture, older, newer } = await twoSnapshots(desk);
           await guest.run('backup prune --dry-run');
           checkEqual(await snapshotIds(guest), [older, newer], 'the snapshots after a dry run');
           await guest.change('backup prune');
           checkEqual(await snapshotIds(guest), [newer], 'the snapshots');
-          await checkRestoreElsewhere(desk, url, stock);
+          await checkRestoreElsewhere(desk, url, fixture);
         }),
       ),
       'young snapshots': onlyInDrills(async (desk) => {
@@ -210,13 +210,13 @@ export const backups: Topic = {
     },
     'backup rm': {
       'an older snapshot': dangerous(async (desk) => {
-        const stock = await newStock(desk);
+        const fixture = await newFixture(desk);
         const [older, newer] = [await backUp(desk), await backUp(desk)];
         await desk.refused(`backup rm ${older}`, /--force/);
         check((await snapshotIds(desk)).includes(older), 'the snapshot stays without --force');
         await desk.change(`backup rm ${older} --force`);
         check(!(await snapshotIds(desk)).includes(older), 'the snapshot is gone');
-        await checkRestoreElsewhere(desk, backupUrlOf(desk), stock, `--at ${newer}`);
+        await checkRestoreElsewhere(desk, backupUrlOf(desk), fixture, `--at ${newer}`);
       }),
       'the last snapshots': onlyInDrills(async (desk) => {
         const { guest, older, newer } = await twoSnapshots(desk);
@@ -232,15 +232,15 @@ export const backups: Topic = {
     },
     'encryption create-master-key': keyCreation('encryption create-master-key', async (desk, file) => {
       const guest = await startGuest(desk, { options: { 'master-key-file': file } });
-      const stock = await encryptedStock(guest);
-      await checkStock(guest, stock);
-      for (const content of Object.values(stock.files))
+      const fixture = await encryptedFixture(guest);
+      await checkFixture(guest, fixture);
+      for (const content of Object.values(fixture.files))
         checkEqual(await findOnDisk(guest.node.host, 'disk1', content), undefined, 'plaintext on the disk');
     }),
     'encryption ls': { 'the current key': async (desk) => check(await untilKeyIsUsed(desk), 'a key is current') },
     'encryption create-key': {
       'a named key': async (desk) => {
-        const [{ bucket }, name, body] = [await newStock(desk, {}), uniqueName(), newContent()];
+        const [{ bucket }, name, body] = [await newFixture(desk, {}), uniqueName(), newContent()];
         const headers = [
           ['x-amz-server-side-encryption', 'aws:kms'],
           ['x-amz-server-side-encryption-aws-kms-key-id', name],
@@ -252,17 +252,17 @@ export const backups: Topic = {
         );
         await desk.change(`encryption create-key ${name}`);
         await desk.until('the new key', () => desk.request('PUT', `${bucket}/a`, { body, headers }));
-        await checkStock(desk, { bucket, files: { a: body } });
+        await checkFixture(desk, { bucket, files: { a: body } });
       },
     },
     'encryption rotate': {
       'in two steps': dangerous(async (desk) => {
-        const [stock, old] = [await encryptedStock(desk), await currentKey(desk)];
+        const [fixture, old] = [await encryptedFixture(desk), await currentKey(desk)];
         await changeKeyFile(desk, 'encryption rotate --prepare');
         checkEqual(await currentKey(desk), old, 'the current key after the preparation');
         await changeKeyFile(desk, 'encryption rotate');
         check((await untilKeyIsUsed(desk)) !== old, 'the server has a new key');
-        await checkStock(desk, stock);
+        await checkFixture(desk, fixture);
       }),
     },
     'encryption rewrap': {
@@ -271,7 +271,7 @@ export const backups: Topic = {
           const file = desk.newPath();
           await desk.run(`encryption create-master-key ${file}`);
           const guest = await startGuest(desk, { options: { 'master-key-file': file } });
-          const { bucket, files: older } = await encryptedStock(guest);
+          const { bucket, files: older } = await encryptedFixture(guest);
           await guest.run(`bucket versioning ${bucket} on`);
           const files = await putFiles(guest, bucket, someFiles());
           await guest.run('encryption rotate');
@@ -281,19 +281,19 @@ export const backups: Topic = {
           await guest.stop();
           await writeFile(file, (await readFile(file, 'utf8')).replace(/^old .*\n/gm, ''));
           await guest.start();
-          await checkStock(guest, { bucket, files });
+          await checkFixture(guest, { bucket, files });
           checkEqual((await guest.request('GET', `${bucket}/a/1?versionId=null`)).body, older['a/1'], 'an old version');
         }),
       ),
       'under traffic': async (desk) => {
-        const [stock, old] = [await encryptedStock(desk), await currentKey(desk)];
+        const [fixture, old] = [await encryptedFixture(desk), await currentKey(desk)];
         await desk.run('encryption rotate');
         await untilKeyIsUsed(desk);
         await desk.change('encryption rewrap');
         await desk.untilStatus('the end of the old key', ({ encryption }) =>
           encryption?.neededKeys.every((key) => key !== old),
         );
-        await checkStock(desk, stock);
+        await checkFixture(desk, fixture);
       },
     },
   },

@@ -9,16 +9,16 @@ import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';
 import {
   below,
-  checkStock,
+  checkFixture,
   listVersions,
   newBucketName,
   newContent,
   newFiles,
-  newStock,
+  newFixture,
   putFiles,
   sizeOf,
   someFiles,
-} from '../stock.ts';
+} from '../fixtures.ts';
 
 function creation(command: string) {
   return {
@@ -27,7 +27,7 @@ function creation(command: string) {
       await desk.change(`${command} s3://${bucket}`);
       const files = await putFiles(desk, bucket, someFiles());
       await desk.attempt(`${command} s3://${bucket}`);
-      await checkStock(desk, { bucket, files });
+      await checkFixture(desk, { bucket, files });
     },
   };
 }
@@ -35,12 +35,12 @@ function creation(command: string) {
 function removal(command: string) {
   return {
     'an empty bucket': dangerous(async (desk) => {
-      const { bucket } = await newStock(desk, {});
+      const { bucket } = await newFixture(desk, {});
       await desk.change(`${command} s3://${bucket}`);
       checkEqual((await desk.ask('HEAD', bucket)).status, 404, 'the answer about the bucket');
     }),
     'a bucket with only an old version': async (desk: Desk) => {
-      const { bucket, files } = await newStock(desk, newFiles(['old']));
+      const { bucket, files } = await newFixture(desk, newFiles(['old']));
       await desk.refused(`${command} s3://${bucket}`, /empty|objects/);
       await desk.run(`bucket versioning ${bucket} on`);
       await desk.request('DELETE', `${bucket}/old`);
@@ -59,13 +59,13 @@ export const buckets: Topic = {
     'bucket rm': removal('bucket rm'),
     'bucket set': {
       'the size of blocks': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         await desk.change(`bucket set ${bucket} --block-bytes 4MiB`);
         await putFiles(desk, bucket, newFiles(['large'], 1_100_000));
         checkEqual((await desk.rows(`object locations ${bucket}/large`)).length, 1, 'the number of blocks');
       },
       'a lower write quorum': onlyInDrills(async (desk) => {
-        const { bucket } = await newStock(desk, {}, { copies: 3, writeQuorum: 3 });
+        const { bucket } = await newFixture(desk, {}, { copies: 3, writeQuorum: 3 });
         const line = `bucket set ${bucket} --write-quorum 2`;
         await desk.refused(line, /--force/);
         checkEqual((await desk.value<{ writeQuorum: number }>(`${line} --force`)).writeQuorum, 2, 'the write quorum');
@@ -73,17 +73,20 @@ export const buckets: Topic = {
     },
     'bucket quota': {
       'a limit, and none': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         await desk.change(`bucket quota ${bucket} ${sizeOf(files) + 1_000}B`);
         const { body } = await desk.ask('PUT', `${bucket}/more`, { body: newContent() });
         check(body.includes('QuotaExceeded'), 'the quota refuses a write');
         await desk.run(`bucket quota ${bucket} none`);
-        await checkStock(desk, { bucket, files: { ...files, ...(await putFiles(desk, bucket, newFiles(['more']))) } });
+        await checkFixture(desk, {
+          bucket,
+          files: { ...files, ...(await putFiles(desk, bucket, newFiles(['more']))) },
+        });
       },
     },
     'bucket versioning': {
       'on and off': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         await desk.change(`bucket versioning ${bucket} on`);
         const body = newContent();
         const version = String((await desk.request('PUT', `${bucket}/a`, { body })).headers['x-amz-version-id']);
@@ -95,14 +98,14 @@ export const buckets: Topic = {
     },
     'bucket ls': {
       sizes: async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const row = (await desk.rows<BucketStatus>('bucket ls')).find(({ name }) => name === bucket);
         checkEqual([row?.objects, row?.usedBytes], [4, sizeOf(files)], 'the objects and bytes');
       },
     },
     ls: {
       'a folder': async (desk) => {
-        const { bucket } = await newStock(desk);
+        const { bucket } = await newFixture(desk);
         const rows = await desk.rows<{ key?: string; prefix?: string }>(`ls s3://${bucket}/a/`);
         checkEqual(rows.map(({ key, prefix }) => key ?? prefix ?? '').sort(), ['a/1', 'a/2', 'a/deep/'], 'the listing');
       },
@@ -110,27 +113,27 @@ export const buckets: Topic = {
     cat: {
       'an object': async (desk) => {
         const text = newContent().toString('base64');
-        const { bucket } = await newStock(desk, { text: Buffer.from(text) });
+        const { bucket } = await newFixture(desk, { text: Buffer.from(text) });
         checkEqual((await desk.run(`cat s3://${bucket}/text`)).out, text, 'the output');
       },
     },
     du: {
       'a folder': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const { objects, bytes } = await desk.value<{ objects: number; bytes: number }>(`du s3://${bucket}/a`);
         checkEqual([objects, bytes], [3, sizeOf(below(files, 'a/'))], 'the objects and bytes');
       },
     },
     locate: {
       'a folder': async (desk) => {
-        const stock = await newStock(desk);
-        const { files, bytes } = await desk.value<{ files: number; bytes: number }>(`locate s3://${stock.bucket}/a/`);
-        checkEqual([files, bytes], [3, sizeOf(below(stock.files, 'a/'))], 'the files and bytes');
+        const fixture = await newFixture(desk);
+        const { files, bytes } = await desk.value<{ files: number; bytes: number }>(`locate s3://${fixture.bucket}/a/`);
+        checkEqual([files, bytes], [3, sizeOf(below(fixture.files, 'a/'))], 'the files and bytes');
       },
     },
     shards: {
       'two workers': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const { workers } = await desk.value<ShardPlan>(`shards s3://${bucket} --workers 2`);
         checkEqual(
           workers.flatMap((worker) => worker.files.map(({ key }) => key)).sort(),
@@ -142,17 +145,17 @@ export const buckets: Topic = {
     },
     'lifecycle explain': {
       'now and later': onlyInDrills(async (desk) => {
-        const { bucket, files } = await newStock(desk, someFiles(), { expireDays: 5 });
+        const { bucket, files } = await newFixture(desk, someFiles(), { expireDays: 5 });
         const dueWithin = async (time: string) =>
           (await desk.rows<{ key: string }>(`lifecycle explain ${bucket} --within ${time}`)).map(({ key }) => key);
         checkEqual(await dueWithin('119h'), [], 'the objects that expire early');
         checkEqual(await dueWithin('7d'), Object.keys(files), 'the objects that expire');
-        await checkStock(desk, { bucket, files });
+        await checkFixture(desk, { bucket, files });
       }),
     },
     'lock ls': {
       'a held and a released lock': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         const held = async () => (await desk.rows<{ token: number }>(`lock ls s3://${bucket}`)).map((row) => row.token);
         const { token } = JSON.parse(
           (await desk.request('POST', `${bucket}/job?copyset-lock=&ttl=60`)).body.toString(),

@@ -10,29 +10,29 @@ import { Node } from '../../deployment/node.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, isSince, type Key, uniqueName } from '../desk.ts';
-import { cutOff, newMachine } from '../guests.ts';
 import {
   below,
+  checkFixture,
   checkFolder,
-  checkStock,
   type Files,
+  type Fixture,
   newFiles,
+  newFixture,
   newFolder,
-  newStock,
   putFiles,
   readFolder,
-  type Stock,
   sizeOf,
   someFiles,
   without,
-} from '../stock.ts';
+} from '../fixtures.ts';
+import { cutOff, newMachine } from '../guests.ts';
 
 async function newTarget(desk: Desk, flags = '', present: Files = {}) {
-  const [stock, folder, name] = [await newStock(desk), await newFolder(desk, present), uniqueName()];
+  const [fixture, folder, name] = [await newFixture(desk), await newFolder(desk, present), uniqueName()];
   desk.runAfterwards(`target rm ${name}`);
-  await desk.run(`target add ${name} s3://${stock.bucket}/a ${folder} ${flags}`);
+  await desk.run(`target add ${name} s3://${fixture.bucket}/a ${folder} ${flags}`);
   await untilHandled(desk, name);
-  return { bucket: stock.bucket, files: below(stock.files, 'a/'), folder, name };
+  return { bucket: fixture.bucket, files: below(fixture.files, 'a/'), folder, name };
 }
 
 /** Waits until the target claims to have dealt with everything that was written before now. */
@@ -46,18 +46,18 @@ async function untilHandled(desk: Desk, name: string): Promise<void> {
 
 /** Starts an edge for a new bucket. `serves` uses the edge's own key. */
 async function newEdge(desk: Desk) {
-  const [stock, name] = [await newStock(desk), uniqueName()];
+  const [fixture, name] = [await newFixture(desk), uniqueName()];
   desk.runAfterwards(`edge rm ${name}`);
-  const key = await desk.value<Key & { token: string }>(`edge add ${name} --buckets ${stock.bucket}`);
+  const key = await desk.value<Key & { token: string }>(`edge add ${name} --buckets ${fixture.bucket}`);
   const host = await newMachine(desk);
   const options = ['--dir', host.path(systemDisk, 'data'), '--listen', '0.0.0.0:9000', '--budget', '32MiB'];
   host.servers.set('copyset', { program: 'copyset', args: ['edge', 'serve', ...options, '--token', key.token] });
   host.boot();
   const edge = desk.at(new Node(host, 'edge'));
-  const serves = async ({ bucket, files }: Stock, path = 'a/1') =>
+  const serves = async ({ bucket, files }: Fixture, path = 'a/1') =>
     isDeepStrictEqual((await edge.send('GET', `${bucket}/${path}`, { key })).body, files[path]);
-  await desk.until('the edge', () => serves(stock));
-  return { name, stock, key, edge, serves };
+  await desk.until('the edge', () => serves(fixture));
+  return { name, fixture, key, edge, serves };
 }
 
 export const copies: Topic = {
@@ -127,35 +127,35 @@ export const copies: Topic = {
     },
     'edge add': {
       'for one bucket': async (desk) => {
-        const other = await newStock(desk);
-        const { stock, key, edge, serves } = await newEdge(desk);
+        const other = await newFixture(desk);
+        const { fixture, key, edge, serves } = await newEdge(desk);
         check(!(await serves(other)), 'the edge serves no other bucket');
-        checkEqual((await desk.ask('GET', `${stock.bucket}/a/1`, { key })).status, 403, "the edge's key at the site");
-        await edge.send('DELETE', `${stock.bucket}/a/1`, { key });
-        await checkStock(desk, stock);
+        checkEqual((await desk.ask('GET', `${fixture.bucket}/a/1`, { key })).status, 403, "the edge's key at the site");
+        await edge.send('DELETE', `${fixture.bucket}/a/1`, { key });
+        await checkFixture(desk, fixture);
       },
     },
     'edge ls': {
       'a new edge': async (desk) => {
-        const { name, stock } = await newEdge(desk);
+        const { name, fixture } = await newEdge(desk);
         await desk.until('the report of the edge', async () => {
           const row = (await desk.rows<EdgeStatus>('edge ls')).find((each) => each.name === name);
-          checkEqual([row?.state, row?.buckets], ['connected', [stock.bucket]], 'the edge');
+          checkEqual([row?.state, row?.buckets], ['connected', [fixture.bucket]], 'the edge');
         });
       },
     },
     'edge set': {
       'another bucket': async (desk) => {
-        const other = await newStock(desk);
-        const { name, stock, serves } = await newEdge(desk);
+        const other = await newFixture(desk);
+        const { name, fixture, serves } = await newEdge(desk);
         await desk.change(`edge set ${name} --buckets ${other.bucket}`);
-        check(!(await serves(stock, 'a/2')), 'the edge gets nothing more of its former bucket');
-        await desk.until('the new grant', async () => (await serves(other)) && !(await serves(stock)));
+        check(!(await serves(fixture, 'a/2')), 'the edge gets nothing more of its former bucket');
+        await desk.until('the new grant', async () => (await serves(other)) && !(await serves(fixture)));
       },
       'a new bucket with an old name': async (desk) => {
         const {
           name,
-          stock: { bucket },
+          fixture: { bucket },
           serves,
         } = await newEdge(desk);
         for (const line of ['rm -r --yes', 'rb', 'mb']) await desk.run(`${line} s3://${bucket}`);
@@ -169,20 +169,20 @@ export const copies: Topic = {
     },
     'edge rm': {
       'a running edge': async (desk) => {
-        const { name, stock, serves } = await newEdge(desk);
+        const { name, fixture, serves } = await newEdge(desk);
         await desk.change(`edge rm ${name}`);
-        check(!(await serves(stock, 'a/2')), 'the edge gets nothing more');
-        await desk.until('the end of the cache', async () => !(await serves(stock)));
+        check(!(await serves(fixture, 'a/2')), 'the edge gets nothing more');
+        await desk.until('the end of the cache', async () => !(await serves(fixture)));
       },
     },
     warmup: {
       'before the link fails': onlyInDrills(
         dangerous(async (desk) => {
-          const { name, stock, edge, serves } = await newEdge(desk);
-          await desk.change(`warmup s3://${stock.bucket}/a/ --edge ${name}`);
+          const { name, fixture, edge, serves } = await newEdge(desk);
+          await desk.change(`warmup s3://${fixture.bucket}/a/ --edge ${name}`);
           await cutOff(edge);
-          for (const key of Object.keys(below(stock.files, 'a/')))
-            check(await serves(stock, key), `the edge has ${key}`);
+          for (const key of Object.keys(below(fixture.files, 'a/')))
+            check(await serves(fixture, key), `the edge has ${key}`);
         }),
       ),
     },

@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { publishedBucket } from '../../deployment/plan.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { checkEqual, type Desk, required } from '../desk.ts';
+import { checkFixture, type Files, newFiles, putFiles, someFiles, without } from '../fixtures.ts';
 import { checkHandover, holdLock } from '../locks.ts';
 import { checkPair, extraSite, rolesOf, splitPair, untilConnected, untilInSync, withGuestHome } from '../replicas.ts';
-import { checkStock, type Files, newFiles, putFiles, someFiles, without } from '../stock.ts';
 
 async function checkHome(desk: Desk, bucket: string): Promise<void> {
   checkEqual((await rolesOf(desk, bucket))?.home, desk.node.site, `the home of ${bucket}`);
@@ -19,7 +19,7 @@ async function rejoinedPair(desk: Desk) {
 }
 
 async function checkSetAside(desk: Desk, bucket: string, files: Files): Promise<void> {
-  await checkStock(desk, { bucket: `${bucket}.unreplicated`, files });
+  await checkFixture(desk, { bucket: `${bucket}.unreplicated`, files });
 }
 
 export const failover: Topic = {
@@ -37,7 +37,7 @@ export const failover: Topic = {
         await desk.change(`failover ${pair.bucket}`);
         await pair.home.stop();
         await checkHome(desk, pair.bucket);
-        await checkStock(desk, { ...pair, files });
+        await checkFixture(desk, { ...pair, files });
       }),
       'to a standby, by force': dangerous(async (desk) => {
         const { home, bucket } = await withGuestHome(desk, '--standby REPLICA');
@@ -45,7 +45,10 @@ export const failover: Topic = {
         await home.stop();
         await desk.refused(`failover --from ${home.node.site}`, /--force/);
         await desk.change(`failover --from ${home.node.site} --force`);
-        await checkStock(desk, { bucket, files: { ...files, ...(await putFiles(desk, bucket, newFiles(['later']))) } });
+        await checkFixture(desk, {
+          bucket,
+          files: { ...files, ...(await putFiles(desk, bucket, newFiles(['later']))) },
+        });
       }),
       'while a lock is held': onlyInDrills(async (desk) => {
         const { home, bucket } = await withGuestHome(desk);
@@ -77,7 +80,7 @@ export const failover: Topic = {
         await untilConnected(desk, behind);
         await behind.change(`failover ${bucket} --force`);
         await checkHome(behind, bucket);
-        await checkStock(behind, { bucket, files });
+        await checkFixture(behind, { bucket, files });
       },
     },
     failback: {
@@ -100,7 +103,7 @@ export const failover: Topic = {
         const pair = await splitPair(desk);
         await desk.refused(`bucket rejoin ${pair.bucket}`, /home/);
         await pair.home.change(`bucket rejoin ${pair.bucket}`);
-        await checkStock(pair.home, pair);
+        await checkFixture(pair.home, pair);
         await checkSetAside(pair.home, pair.bucket, pair.pending);
       }),
     },

@@ -6,8 +6,8 @@ import { makeToken } from '../../../../src/clients/hub/format/tokens.ts';
 import { rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';
+import { checkFixture, type Files, type Fixture, newFiles, newFixture, putFiles, without } from '../fixtures.ts';
 import { startGuest } from '../guests.ts';
-import { checkStock, type Files, newFiles, newStock, putFiles, type Stock, without } from '../stock.ts';
 
 function checkpointFiles(...steps: number[]): Files {
   return newFiles(
@@ -21,16 +21,16 @@ function ruleLine(bucket: string, flags: string): string {
 }
 
 /** Returns a run with the steps 8 to 11 and an unfinished step 12, under a rule that deletes nothing. */
-async function newRun(desk: Desk): Promise<Stock> {
-  const stock = await newStock(desk, without(checkpointFiles(8, 9, 10, 11, 12), 'run/step-12/done'));
-  await desk.run(ruleLine(stock.bucket, '--yes'));
-  return stock;
+async function newRun(desk: Desk): Promise<Fixture> {
+  const fixture = await newFixture(desk, without(checkpointFiles(8, 9, 10, 11, 12), 'run/step-12/done'));
+  await desk.run(ruleLine(fixture.bucket, '--yes'));
+  return fixture;
 }
 
 /** Waits until exactly these steps are gone. */
-async function untilDeleted(desk: Desk, { bucket, files }: Stock, steps: readonly number[]): Promise<void> {
+async function untilDeleted(desk: Desk, { bucket, files }: Fixture, steps: readonly number[]): Promise<void> {
   const left = steps.reduce((rest, step) => without(rest, `run/step-${step}/`), files);
-  await desk.until('the work of the rule', () => checkStock(desk, { bucket, files: left }));
+  await desk.until('the work of the rule', () => checkFixture(desk, { bucket, files: left }));
 }
 
 async function checkLatest(desk: Desk, bucket: string, step: number): Promise<void> {
@@ -63,14 +63,14 @@ async function newRepository(desk: Desk, bucket: string, name = 'model') {
 }
 
 async function newHub(desk: Desk) {
-  return await newRepository(desk, (await newStock(desk, {})).bucket);
+  return await newRepository(desk, (await newFixture(desk, {})).bucket);
 }
 
 function readAtHub(desk: Desk, bucket: string, path: string, token = rootToken(bucket)) {
   return desk.ask('GET', `_hf/${bucket}/team/${path}`, { token });
 }
 
-async function checkRepository(desk: Desk, { bucket, files }: Stock, name = 'model'): Promise<void> {
+async function checkRepository(desk: Desk, { bucket, files }: Fixture, name = 'model'): Promise<void> {
   for (const [path, content] of Object.entries(files))
     check(
       (await readAtHub(desk, bucket, `${name}/resolve/main/${path}`)).body.equals(content),
@@ -98,7 +98,7 @@ export const models: Topic = {
         const run = await newRun(desk);
         await desk.change(`checkpoint rule s3://${run.bucket}/run/step-{step}/ --off`);
         checkEqual(await desk.rows(`checkpoint ls s3://${run.bucket}`), [], 'the checkpoints');
-        await checkStock(desk, run);
+        await checkFixture(desk, run);
       },
     },
     'checkpoint ls': {
@@ -130,7 +130,7 @@ export const models: Topic = {
         await desk.refused(`wait s3://${bucket}/run/step-11/ --sites 1 --timeout 1s`, /has changed/);
         await desk.change(`checkpoint accept s3://${bucket}/run/step-11/ --yes`);
         await checkLatest(desk, bucket, 11);
-        await checkStock(desk, { bucket, files: { ...files, ...changed } });
+        await checkFixture(desk, { bucket, files: { ...files, ...changed } });
       }),
     },
     'hub token': {
@@ -214,7 +214,7 @@ export const models: Topic = {
     },
     'hub namespaces': {
       'only local ones': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         await desk.change(`hub namespaces --bucket ${bucket} --local team --new-namespaces refuse`);
         await checkRepository(desk, await newRepository(desk, bucket));
         const request = { token: rootToken(bucket), body: Buffer.from('{"organization":"other","name":"model"}') };

@@ -8,8 +8,8 @@ import { isManaged } from '../../deployment/plan.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';
+import { checkCopies, checkFixture, type Fixture, manyFiles, newFixture, someFiles } from '../fixtures.ts';
 import { installGuest, startGuest } from '../guests.ts';
-import { checkCopies, checkStock, manyFiles, newStock, type Stock, someFiles } from '../stock.ts';
 
 function otherNodes(desk: Desk): [Desk, Desk] {
   return desk.site.nodes.filter((node) => node !== desk.node).map((node) => desk.at(node)) as [Desk, Desk];
@@ -44,10 +44,10 @@ async function extraNode(desk: Desk): Promise<Desk> {
   return guest;
 }
 
-async function spreadStock(desk: Desk, copies = 3): Promise<Stock> {
-  const stock = await newStock(desk, manyFiles(24), { copies });
+async function spreadFixture(desk: Desk, copies = 3): Promise<Fixture> {
+  const fixture = await newFixture(desk, manyFiles(24), { copies });
   await desk.untilSettled();
-  return stock;
+  return fixture;
 }
 
 export const nodes: Topic = {
@@ -67,13 +67,13 @@ export const nodes: Topic = {
     },
     'node drain': {
       'and the loss of the node': dangerous(async (desk) => {
-        const [guest, stock] = [await extraNode(desk), await spreadStock(desk)];
+        const [guest, fixture] = [await extraNode(desk), await spreadFixture(desk)];
         await desk.change(`node drain ${guest.node.name}`);
         await guest.stop();
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
       'a dry run, and the way back': async (desk) => {
-        const [guest, stock] = [await extraNode(desk), await spreadStock(desk)];
+        const [guest, fixture] = [await extraNode(desk), await spreadFixture(desk)];
         for (const [flag, disks] of [
           ['--dry-run', 'active'],
           ['', 'drained'],
@@ -81,7 +81,7 @@ export const nodes: Topic = {
         ]) {
           await desk.change(`node drain ${guest.node.name} ${flag}`);
           checkEqual((await entryOf(desk, guest))?.disks, disks, 'the disks of the node');
-          await checkCopies(desk, stock);
+          await checkCopies(desk, fixture);
         }
       },
       'one of three nodes': onlyInDrills(async (desk) => {
@@ -99,33 +99,33 @@ export const nodes: Topic = {
     'node replace': {
       'by itself, with new disks': onlyInDrills(
         dangerous(async (desk) => {
-          const [[victim], stock] = [otherNodes(desk), await spreadStock(desk)];
+          const [[victim], fixture] = [otherNodes(desk), await spreadFixture(desk)];
           await victim.stop();
           await victim.node.host.installDisk('disk1', 600);
           await victim.start();
           await desk.until('the node', async () => (await entryOf(desk, victim))?.state === 'up');
           await desk.change(`node replace ${victim.node.name}`);
-          await checkCopies(desk, stock);
+          await checkCopies(desk, fixture);
         }),
       ),
       'a lost node': async (desk) => {
-        const [old, successor, stock] = [await extraNode(desk), await extraNode(desk), await spreadStock(desk)];
+        const [old, successor, fixture] = [await extraNode(desk), await extraNode(desk), await spreadFixture(desk)];
         await stopNode(desk, old);
         await desk.change(`node replace ${old.node.name} ${successor.node.name}`);
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       },
     },
     'node forget': {
       'a running and a lost node': dangerous(async (desk) => {
-        const [guest, stock] = [await extraNode(desk), await spreadStock(desk)];
+        const [guest, fixture] = [await extraNode(desk), await spreadFixture(desk)];
         await desk.refused(`node forget ${guest.node.name}`, /running|is up/);
         await stopNode(desk, guest);
         await desk.change(`node forget ${guest.node.name}`);
         checkEqual(await entryOf(desk, guest), undefined, 'the node');
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
       'with the last copies': onlyInDrills(async (desk) => {
-        const [guest, stock] = [await extraNode(desk), await spreadStock(desk, 1)];
+        const [guest, fixture] = [await extraNode(desk), await spreadFixture(desk, 1)];
         await desk.refused(`node maintenance on ${guest.node.name}`, /fail|cop(y|ies)/);
         await stopNode(desk, guest);
         await desk.refused(`node forget ${guest.node.name}`, /cop(y|ies)/);
@@ -133,7 +133,7 @@ export const nodes: Topic = {
         await desk.untilSettled();
         await desk.run(`node drain ${guest.node.name}`);
         await guest.stop();
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
     },
     'node maintenance': {
@@ -163,12 +163,12 @@ export const nodes: Topic = {
       'while another node is down': onlyInDrills(async (desk) => {
         const [victim] = otherNodes(desk);
         await stopNode(desk, victim);
-        const stock = await newStock(desk, manyFiles(24));
+        const fixture = await newFixture(desk, manyFiles(24));
         await desk.refused('node wait --timeout 1s', /Do not stop/);
         await desk.refused(`node maintenance on ${desk.node.name}`, /fail|stop/);
         await desk.refused(`node forget ${victim.node.name}`, /nodes/);
         await Promise.all([victim.start(), desk.change('node wait')]);
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
     },
   },
@@ -192,9 +192,9 @@ async function siteOfTwo(desk: Desk) {
   const [{ first, invitation }, second] = [await foundSite(desk), await installGuest(desk, smallSite)];
   await second.change(setUpLine(second, `join ${invitation}`));
   await second.start();
-  const stock = await first.until('a second disk', () => newStock(first, someFiles(), { copies: 2 }));
-  await first.until('all copies', () => checkCopies(first, stock));
-  return { first, second, stock };
+  const fixture = await first.until('a second disk', () => newFixture(first, someFiles(), { copies: 2 }));
+  await first.until('all copies', () => checkCopies(first, fixture));
+  return { first, second, fixture };
 }
 
 export const managed: Topic = {
@@ -204,13 +204,13 @@ export const managed: Topic = {
     'node init': {
       'a single server': onlyInDrills(async (desk) => {
         const guest = await startGuest(desk, smallSite);
-        const stock = await newStock(guest);
+        const fixture = await newFixture(guest);
         await guest.refused(setUpLine(guest, 'init'), /running|in use|stop/i);
         await guest.stop();
         await guest.change(setUpLine(guest, 'init'));
         await guest.start();
         await guest.untilStatus('its own etcd', ({ database }) => database?.managed?.voters === 1);
-        await checkStock(guest, stock);
+        await checkFixture(guest, fixture);
       }),
     },
     'node invite': {
@@ -224,30 +224,30 @@ export const managed: Topic = {
     },
     'node join': {
       'a second node': onlyInDrills(async (desk) => {
-        const { second, stock } = await siteOfTwo(desk);
-        await checkStock(second, stock);
+        const { second, fixture } = await siteOfTwo(desk);
+        await checkFixture(second, fixture);
       }),
     },
     'node rekey': {
       'with a node that is left out': onlyInDrills(async (desk) => {
-        const { first, second, stock } = await siteOfTwo(desk);
+        const { first, second, fixture } = await siteOfTwo(desk);
         const { siteKey } = await first.value<{ siteKey: string }>('node rekey');
         await first.stop();
         await first.start();
         await first.until('the exclusion of the old key', async () => (await entryOf(first, second))?.state === 'down');
         check(
-          (await second.send('GET', `${stock.bucket}/a/1`)).status !== 200,
+          (await second.send('GET', `${fixture.bucket}/a/1`)).status !== 200,
           'the node with the old key serves nothing',
         );
         await second.change(`node rekey ${siteKey}`);
         await second.stop();
         await second.start();
-        await checkStock(second, stock);
+        await checkFixture(second, fixture);
       }),
     },
     'catalog replace-etcd': {
       'after the loss of the only member': onlyInDrills(async (desk) => {
-        const { first, second, stock } = await siteOfTwo(desk);
+        const { first, second, fixture } = await siteOfTwo(desk);
         const writtenMs = now();
         const line = `catalog replace-etcd --lost ${first.node.name} --yes`;
         await second.refused(line, /catalog/);
@@ -261,7 +261,7 @@ export const managed: Topic = {
         await first.stop();
         await second.refused('catalog replace-etcd --yes', /--lost/);
         await second.change(line);
-        await checkStock(second, stock);
+        await checkFixture(second, fixture);
       }),
     },
   },

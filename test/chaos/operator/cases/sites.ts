@@ -8,6 +8,18 @@ import type { Verification } from '../../../../src/clients/admin/verification.ts
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, type Key, uniqueName } from '../desk.ts';
+import {
+  below,
+  checkCopies,
+  checkFixture,
+  manyFiles,
+  newContent,
+  newFiles,
+  newFixture,
+  putFiles,
+  someFiles,
+  without,
+} from '../fixtures.ts';
 import { cutOff, damageCopy, startGuest } from '../guests.ts';
 import {
   checkPair,
@@ -21,18 +33,6 @@ import {
   withGuestHome,
   withGuestReplica,
 } from '../replicas.ts';
-import {
-  below,
-  checkCopies,
-  checkStock,
-  manyFiles,
-  newContent,
-  newFiles,
-  newStock,
-  putFiles,
-  someFiles,
-  without,
-} from '../stock.ts';
 
 const inGroup = {
   drillsOn: ['two sites'],
@@ -53,14 +53,14 @@ function departure(callOf: (groupHome: Desk, guest: Desk) => readonly [Desk, str
       await caller.change(line);
       check(!(await memberNames(groupHome)).includes(pair.replica.node.site), 'the site has left the group');
       await checkReadOnly(pair.replica, pair);
-      await checkStock(desk, { ...pair, files: await putFiles(desk, pair.bucket, someFiles()) });
+      await checkFixture(desk, { ...pair, files: await putFiles(desk, pair.bucket, someFiles()) });
     }),
     'a standby': async (desk: Desk) => {
       const pair = await withGuestReplica(desk, '--standby REPLICA');
       const [caller, line] = callOf(await desk.atGroupHome(), pair.replica);
       await caller.refused(line, /--force/);
       await caller.change(`${line} --force`);
-      await checkStock(desk, { ...pair, files: await putFiles(desk, pair.bucket, someFiles()) });
+      await checkFixture(desk, { ...pair, files: await putFiles(desk, pair.bucket, someFiles()) });
     },
     'a home': async (desk: Desk) => {
       const pair = await withGuestHome(desk);
@@ -69,7 +69,7 @@ function departure(callOf: (groupHome: Desk, guest: Desk) => readonly [Desk, str
       await caller.change(`${line} --force`);
       await checkReadOnly(pair.home, pair);
       await desk.run(`failover ${pair.bucket} --force`);
-      await checkStock(desk, pair);
+      await checkFixture(desk, pair);
     },
     'a writer with pending changes': async (desk: Desk) => {
       const pair = await withGuestReplica(desk, '--multi-primary');
@@ -79,7 +79,7 @@ function departure(callOf: (groupHome: Desk, guest: Desk) => readonly [Desk, str
       await caller.refused(line, /--force/);
       await pair.replica.run(`site limit ${desk.node.site} off`);
       await caller.change(line);
-      await checkStock(desk, { ...pair, files: { ...pair.files, ...pending } });
+      await checkFixture(desk, { ...pair, files: { ...pair.files, ...pending } });
     },
   };
 }
@@ -109,10 +109,10 @@ export const sites: Topic = {
     'site join': {
       'a store with a bucket': dangerous(async (desk) => {
         const { guest, invitation } = await invitedSite(desk);
-        const own = await newStock(guest);
+        const own = await newFixture(guest);
         await guest.change(`site join ${invitation}`);
         await untilConnected(desk, guest);
-        await checkStock(guest, own);
+        await checkFixture(guest, own);
       }),
       'with a withdrawn invitation': async (desk) => {
         const { guest, groupHome, invitation } = await invitedSite(desk);
@@ -203,21 +203,21 @@ export const replication: Topic = {
   commands: {
     'bucket replicate': {
       'a first replica': dangerous(async (desk) => {
-        const [replica, stock] = [await extraSite(desk), await newStock(desk)];
-        await desk.change(`bucket replicate ${stock.bucket} --sites ${desk.node.site},${replica.node.site}`);
-        await checkPair({ ...stock, home: desk, replica });
-        await checkCopies(replica, stock);
-        await replica.refused(`bucket replicate ${stock.bucket} --multi-primary`, /home/);
+        const [replica, fixture] = [await extraSite(desk), await newFixture(desk)];
+        await desk.change(`bucket replicate ${fixture.bucket} --sites ${desk.node.site},${replica.node.site}`);
+        await checkPair({ ...fixture, home: desk, replica });
+        await checkCopies(replica, fixture);
+        await replica.refused(`bucket replicate ${fixture.bucket} --multi-primary`, /home/);
       }),
       'onto a bucket with the same name': async (desk) => {
-        const [replica, stock] = [await extraSite(desk), await newStock(desk)];
-        await replica.request('PUT', stock.bucket);
-        const files = await putFiles(replica, stock.bucket, newFiles(['a/1', 'own']));
+        const [replica, fixture] = [await extraSite(desk), await newFixture(desk)];
+        await replica.request('PUT', fixture.bucket);
+        const files = await putFiles(replica, fixture.bucket, newFiles(['a/1', 'own']));
         await desk.refused(
-          `bucket replicate ${stock.bucket} --sites ${desk.node.site},${replica.node.site}`,
+          `bucket replicate ${fixture.bucket} --sites ${desk.node.site},${replica.node.site}`,
           /has|exists/,
         );
-        await checkStock(replica, { ...stock, files });
+        await checkFixture(replica, { ...fixture, files });
       },
       'without a site, and with it again': async (desk) => {
         const [other, pair] = [await extraSite(desk), await withGuestReplica(desk)];
@@ -232,12 +232,12 @@ export const replication: Topic = {
       'a standby, and none': dangerous(async (desk) => {
         const { bucket, replica } = await withGuestReplica(desk);
         await desk.change(`bucket replicate ${bucket} --standby ${replica.node.site}`);
-        await checkStock(replica, { bucket, files: await putFiles(desk, bucket, someFiles()) });
+        await checkFixture(replica, { bucket, files: await putFiles(desk, bucket, someFiles()) });
         await replica.stop();
         check((await desk.send('PUT', `${bucket}/a/1`)).status !== 200, 'a write needs the standby');
         await desk.refused(`bucket replicate ${bucket} --standby none`, /--force/);
         await desk.change(`bucket replicate ${bucket} --standby none --force`);
-        await checkStock(desk, { bucket, files: await putFiles(desk, bucket, someFiles()) });
+        await checkFixture(desk, { bucket, files: await putFiles(desk, bucket, someFiles()) });
       }),
       'latest and local reads': async (desk) => {
         const { bucket, replica } = await withGuestReplica(desk);
@@ -247,12 +247,12 @@ export const replication: Topic = {
         const files = await putFiles(desk, bucket, someFiles());
         check((await replica.send('GET', `${bucket}/a/1`)).status !== 200, 'the replica serves no old object');
         await reconnect();
-        await checkStock(replica, { bucket, files });
+        await checkFixture(replica, { bucket, files });
         await desk.refused(`bucket replicate ${bucket} --reads local`, /--force/);
         await desk.change(`bucket replicate ${bucket} --reads local --force`);
         await untilInSync(replica, bucket);
         await cutOff(replica);
-        await checkStock(replica, { bucket, files });
+        await checkFixture(replica, { bucket, files });
       },
       'many writers, and one': dangerous(async (desk) => {
         const pair = await withGuestReplica(desk);
@@ -273,8 +273,8 @@ export const replication: Topic = {
         await replica.change(`bucket replicate ${bucket} --stop`);
         const files = await putFiles(replica, bucket, someFiles());
         await desk.refused(`bucket replicate ${bucket} --sites ${desk.node.site},${replica.node.site}`, /--force/);
-        await checkStock(replica, { bucket, files });
-        await checkStock(desk, pair);
+        await checkFixture(replica, { bucket, files });
+        await checkFixture(desk, pair);
       },
     },
     wait: {
@@ -290,7 +290,7 @@ export const replication: Topic = {
         await replica.node.host.cutPower();
         await cutOff(replica);
         await replica.start();
-        await checkStock(replica, { bucket, files });
+        await checkFixture(replica, { bucket, files });
       },
     },
     conflicts: {
@@ -325,7 +325,7 @@ export const replication: Topic = {
         await untilInSync(desk, bucket);
         await home.refused(line, /replica|site/);
         await desk.run(`${line} --dry-run`);
-        await checkStock(home, { bucket, files: newer });
+        await checkFixture(home, { bucket, files: newer });
         await desk.change(line);
         await checkPair(pair, { ...below(files, 'a/1'), ...newer });
       }),

@@ -5,22 +5,22 @@ import { pick } from '../../../../src/base/random.ts';
 import { rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';
-import { startGuest } from '../guests.ts';
 import {
   below,
+  checkFixture,
   checkFolder,
-  checkStock,
   type Files,
+  type Fixture,
   listVersions,
   newFiles,
+  newFixture,
   newFolder,
-  newStock,
   putFiles,
   readFolder,
-  type Stock,
   someFiles,
   without,
-} from '../stock.ts';
+} from '../fixtures.ts';
+import { startGuest } from '../guests.ts';
 
 /** Returns the flags with which `import` or `export` reaches another store. */
 async function flagsFor(other: Desk, side: 'from' | 'to'): Promise<string> {
@@ -33,8 +33,8 @@ async function flagsFor(other: Desk, side: 'from' | 'to'): Promise<string> {
 }
 
 /** Returns a bucket in which every object has an older version. */
-async function versionedStock(desk: Desk): Promise<Stock & { readonly older: Files }> {
-  const { bucket, files: older } = await newStock(desk);
+async function versionedFixture(desk: Desk): Promise<Fixture & { readonly older: Files }> {
+  const { bucket, files: older } = await newFixture(desk);
   await desk.run(`bucket versioning ${bucket} on`);
   return { bucket, older, files: await putFiles(desk, bucket, someFiles()) };
 }
@@ -44,19 +44,19 @@ export const transfers: Topic = {
   commands: {
     cp: {
       upload: dangerous(async (desk) => {
-        const { bucket } = await newStock(desk);
+        const { bucket } = await newFixture(desk);
         const files = { ...someFiles(), empty: Buffer.alloc(0) };
         await desk.change(`cp -r ${await newFolder(desk, files)} s3://${bucket}/`);
-        await checkStock(desk, { bucket, files });
+        await checkFixture(desk, { bucket, files });
       }),
       download: dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const folder = await newFolder(desk, newFiles(['1']));
         await desk.change(`cp -r s3://${bucket}/a ${folder}`);
         await checkFolder(folder, below(files, 'a/', ''));
       }),
       'in parts': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         const files = newFiles(['large'], 5.5 * 2 ** 20);
         await desk.change(`cp ${await newFolder(desk, files)}/large s3://${bucket}/first --part-bytes 5MiB`);
         await desk.run(`cp s3://${bucket}/first s3://${bucket}/large --part-bytes 5MiB`);
@@ -67,16 +67,16 @@ export const transfers: Topic = {
     },
     sync: {
       'to a bucket': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const local = newFiles(['1', '5']);
         const line = `sync ${await newFolder(desk, local)} s3://${bucket}/a --delete`;
         await desk.run(`${line} --dry-run`);
-        await checkStock(desk, { bucket, files });
+        await checkFixture(desk, { bucket, files });
         await desk.change(line);
-        await checkStock(desk, { bucket, files: { ...without(files, 'a/'), ...below(local, '', 'a/') } });
+        await checkFixture(desk, { bucket, files: { ...without(files, 'a/'), ...below(local, '', 'a/') } });
       }),
       'to a folder': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const local = newFiles(['a/1', 'extra', 'excluded']);
         const folder = await newFolder(desk, local);
         await desk.run(`sync s3://${bucket} ${folder}`);
@@ -85,61 +85,61 @@ export const transfers: Topic = {
         await checkFolder(folder, { ...without(local, 'extra'), ...files });
       },
       'from a missing source': async (desk) => {
-        const stock = await newStock(desk);
-        await desk.refused(`sync ${desk.newPath()} s3://${stock.bucket} --delete`, /no such|not exist/i);
-        await desk.refused(`sync s3://${stock.bucket}/typo s3://${stock.bucket}/a --delete`, /typo/);
-        await checkStock(desk, stock);
+        const fixture = await newFixture(desk);
+        await desk.refused(`sync ${desk.newPath()} s3://${fixture.bucket} --delete`, /no such|not exist/i);
+        await desk.refused(`sync s3://${fixture.bucket}/typo s3://${fixture.bucket}/a --delete`, /typo/);
+        await checkFixture(desk, fixture);
       },
     },
     mv: {
       'between prefixes': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk, { ...someFiles(), ...newFiles(['b/1']) });
+        const { bucket, files } = await newFixture(desk, { ...someFiles(), ...newFiles(['b/1']) });
         await desk.change(`mv -r s3://${bucket}/a s3://${bucket}/b`);
-        await checkStock(desk, { bucket, files: { ...without(files, 'a/'), ...below(files, 'a/', 'b/') } });
+        await checkFixture(desk, { bucket, files: { ...without(files, 'a/'), ...below(files, 'a/', 'b/') } });
       }),
       'to a folder': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const folder = await newFolder(desk);
         await desk.change(`mv -r s3://${bucket}/a ${folder}`);
         await checkFolder(folder, below(files, 'a/', ''));
-        await checkStock(desk, { bucket, files: without(files, 'a/') });
+        await checkFixture(desk, { bucket, files: without(files, 'a/') });
       }),
       'onto itself, or into a full bucket': async (desk) => {
-        const [stock, full] = [await newStock(desk), await newStock(desk, {})];
-        const folder = await newFolder(desk, stock.files);
+        const [fixture, full] = [await newFixture(desk), await newFixture(desk, {})];
+        const folder = await newFolder(desk, fixture.files);
         await desk.run(`bucket quota ${full.bucket} 1KiB`);
-        await desk.refused(`mv s3://${stock.bucket}/a/1 s3://${stock.bucket}/a/1`, /same|itself/);
-        for (const source of [`s3://${stock.bucket}`, folder])
+        await desk.refused(`mv s3://${fixture.bucket}/a/1 s3://${fixture.bucket}/a/1`, /same|itself/);
+        for (const source of [`s3://${fixture.bucket}`, folder])
           await desk.refused(`mv -r ${source} s3://${full.bucket}`, /quota/i);
-        await checkStock(desk, stock);
-        await checkFolder(folder, stock.files);
+        await checkFixture(desk, fixture);
+        await checkFolder(folder, fixture.files);
       },
     },
     rm: {
       'an object': async (desk) => {
-        const { bucket, files } = await newStock(desk, newFiles(['a', 'ab']));
+        const { bucket, files } = await newFixture(desk, newFiles(['a', 'ab']));
         await desk.change(`rm s3://${bucket}/a ${pick(desk.random, ['', '--versions'])}`);
-        await checkStock(desk, { bucket, files: below(files, 'ab') });
+        await checkFixture(desk, { bucket, files: below(files, 'ab') });
       },
       'a prefix': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         await desk.refused(`rm -r s3://${bucket}/a`, /"wouldDelete":3/);
-        await checkStock(desk, { bucket, files });
+        await checkFixture(desk, { bucket, files });
         await desk.change(`rm -r s3://${bucket}/a --yes`);
-        await checkStock(desk, { bucket, files: without(files, 'a/') });
+        await checkFixture(desk, { bucket, files: without(files, 'a/') });
       }),
       'old versions': dangerous(async (desk) => {
-        const { bucket, files } = await versionedStock(desk);
+        const { bucket, files } = await versionedFixture(desk);
         await desk.request('DELETE', `${bucket}/a/1`);
         await desk.change(`rm -r s3://${bucket} --old-versions --yes`);
-        await checkStock(desk, { bucket, files: without(files, 'a/1') });
+        await checkFixture(desk, { bucket, files: without(files, 'a/1') });
         checkEqual((await listVersions(desk, bucket)).length, 3, 'the number of versions');
       }),
       'one version': onlyInDrills(async (desk) => {
-        const { bucket, files, older } = await versionedStock(desk);
+        const { bucket, files, older } = await versionedFixture(desk);
         const [newest] = await listVersions(desk, bucket);
         await desk.change(`rm s3://${bucket}/a/1 --version-id ${newest?.versionId}`);
-        await checkStock(desk, { bucket, files: { ...files, ...below(older, 'a/1') } });
+        await checkFixture(desk, { bucket, files: { ...files, ...below(older, 'a/1') } });
       }),
       'a locked version': onlyInDrills(async (desk) => {
         const files = await putFiles(desk, 'runs', newFiles(['operator/locked']));
@@ -154,26 +154,26 @@ export const transfers: Topic = {
     import: {
       'a bucket, and then its changes': dangerous(async (desk) => {
         const other = await startGuest(desk);
-        const source = await newStock(other);
-        const { bucket, files: own } = await newStock(desk, newFiles(['own']));
+        const source = await newFixture(other);
+        const { bucket, files: own } = await newFixture(desk, newFiles(['own']));
         const line = `import s3://${source.bucket} s3://${bucket} ${await flagsFor(other, 'from')} --delete`;
         await desk.change(line);
-        await checkStock(desk, { bucket, files: { ...own, ...source.files } });
+        await checkFixture(desk, { bucket, files: { ...own, ...source.files } });
         const changed = await putFiles(other, source.bucket, newFiles(['a/1']));
         await other.request('DELETE', `${source.bucket}/a/2`);
         await desk.run(line);
-        await checkStock(desk, { bucket, files: { ...own, ...without(source.files, 'a/2'), ...changed } });
+        await checkFixture(desk, { bucket, files: { ...own, ...without(source.files, 'a/2'), ...changed } });
       }),
     },
     export: {
       'to a folder': dangerous(async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const folder = await newFolder(desk);
         await desk.change(`export s3://${bucket} ${folder}`);
         await checkFolder(folder, files);
       }),
       'over a foreign file': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         const foreign = newFiles(['a/1']);
         const folder = await newFolder(desk, foreign);
         await desk.refused(`export s3://${bucket} ${folder}`, /"conflict":1/);
@@ -182,41 +182,41 @@ export const transfers: Topic = {
         await checkFolder(folder, files);
       },
       'to another store': async (desk) => {
-        const [stock, other] = [await newStock(desk), await startGuest(desk)];
-        await desk.change(`export s3://${stock.bucket} s3://${stock.bucket} ${await flagsFor(other, 'to')}`);
-        await checkStock(other, stock);
+        const [fixture, other] = [await newFixture(desk), await startGuest(desk)];
+        await desk.change(`export s3://${fixture.bucket} s3://${fixture.bucket} ${await flagsFor(other, 'to')}`);
+        await checkFixture(other, fixture);
       },
     },
     bench: {
       'beside other objects': async (desk) => {
-        const stock = await newStock(desk);
+        const fixture = await newFixture(desk);
         const { out } = await desk.run(
-          `bench s3://${stock.bucket}/a --checkpoint-bytes 1MiB --samples 3 --sample-bytes 1KiB --force`,
+          `bench s3://${fixture.bucket}/a --checkpoint-bytes 1MiB --samples 3 --sample-bytes 1KiB --force`,
         );
         check(out.includes(String(2 ** 20)), 'the report has the size of the checkpoint');
-        await checkStock(desk, stock);
+        await checkFixture(desk, fixture);
       },
     },
     'cache set': {
       'a value': async (desk) => {
-        const { bucket } = await newStock(desk, {}, { expireDays: 1 });
+        const { bucket } = await newFixture(desk, {}, { expireDays: 1 });
         const files = newFiles(['value']);
         await desk.change(`cache set ${bucket}/value ${await newFolder(desk, files)}/value`);
-        await checkStock(desk, { bucket, files });
+        await checkFixture(desk, { bucket, files });
       },
     },
     'cache get': {
       'a value, and none': async (desk) => {
-        const { bucket } = await newStock(desk, { value: Buffer.from('cached') });
+        const { bucket } = await newFixture(desk, { value: Buffer.from('cached') });
         checkEqual((await desk.run(`cache get ${bucket}/value`)).out, 'cached', 'the value');
         await desk.refused(`cache get ${bucket}/other`, /^$/);
       },
     },
     'cache rm': {
       'a value': async (desk) => {
-        const { bucket, files } = await newStock(desk);
+        const { bucket, files } = await newFixture(desk);
         await desk.change(`cache rm ${bucket}/a/1`);
-        await checkStock(desk, { bucket, files: without(files, 'a/1') });
+        await checkFixture(desk, { bucket, files: without(files, 'a/1') });
       },
     },
   },
@@ -228,14 +228,14 @@ export const locks: Topic = {
   commands: {
     lock: {
       'two programs at once': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         const log = desk.newPath();
         const line = `lock s3://${bucket}/job -- sh -c 'echo begin >>${log}; sleep 2; echo end >>${log}'`;
         await Promise.all([desk.run(line), desk.run(line)]);
         checkEqual(await readFile(log, 'utf8'), 'begin\nend\nbegin\nend\n', 'the order of the programs');
       },
       'a lock that is held': async (desk) => {
-        const { bucket } = await newStock(desk, {});
+        const { bucket } = await newFixture(desk, {});
         const folder = await newFolder(desk);
         await desk.request('POST', `${bucket}/job?copyset-lock=&ttl=60`);
         await desk.refused(`lock s3://${bucket}/job --no-wait -- touch ${folder}/ran`, /held|holds/);

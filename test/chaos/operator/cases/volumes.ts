@@ -8,22 +8,22 @@ import type { BlockCopies } from '../../../../src/clients/admin/object-data.ts';
 import { addDisk, rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, rowsOf } from '../desk.ts';
-import { damageCopy, findOnDisk, newEtcd, startGuest } from '../guests.ts';
-import { watchMargins } from '../margins.ts';
 import {
   checkCopies,
+  checkFixture,
   checkFolder,
-  checkStock,
+  type Fixture,
   manyFiles,
   newContent,
   newFiles,
+  newFixture,
   newFolder,
-  newStock,
   putFiles,
   readFolder,
-  type Stock,
   someFiles,
-} from '../stock.ts';
+} from '../fixtures.ts';
+import { damageCopy, findOnDisk, newEtcd, startGuest } from '../guests.ts';
+import { watchMargins } from '../margins.ts';
 
 /** Enough objects that every volume has copies of some. */
 const spreadCount = 24;
@@ -52,13 +52,13 @@ async function newDisk(desk: Desk): Promise<string> {
 async function extraVolume(desk: Desk) {
   const path = await newDisk(desk);
   const { id } = await desk.value<VolumeStatus>(`volume add ${path}`);
-  const stock = await newStock(desk, manyFiles(spreadCount));
+  const fixture = await newFixture(desk, manyFiles(spreadCount));
   await desk.untilSettled();
-  return { id, path, stock };
+  return { id, path, fixture };
 }
 
-async function countCopiesOn(desk: Desk, id: string | undefined, stock: Stock): Promise<number> {
-  return (await checkCopies(desk, stock)).filter(({ copies }) => copies.some(({ volume }) => volume === id)).length;
+async function countCopiesOn(desk: Desk, id: string | undefined, fixture: Fixture): Promise<number> {
+  return (await checkCopies(desk, fixture)).filter(({ copies }) => copies.some(({ volume }) => volume === id)).length;
 }
 
 async function destroyDisk(desk: Desk, path: string): Promise<void> {
@@ -79,11 +79,11 @@ export const volumes: Topic = {
   commands: {
     'volume add': {
       'a new disk': dangerous(async (desk) => {
-        const [path, stock] = [await newDisk(desk), await newStock(desk, manyFiles(spreadCount))];
+        const [path, fixture] = [await newDisk(desk), await newFixture(desk, manyFiles(spreadCount))];
         await desk.change(`volume add ${path}`);
         await desk.untilSettled();
         const id = (await volumeAt(desk, path))?.id;
-        await desk.until('copies on the new volume', async () => (await countCopiesOn(desk, id, stock)) > 0);
+        await desk.until('copies on the new volume', async () => (await countCopiesOn(desk, id, fixture)) > 0);
       }),
       'a folder with other files': async (desk) => {
         const files = someFiles();
@@ -94,62 +94,62 @@ export const volumes: Topic = {
     },
     'volume drain': {
       'and the loss of the disk': dangerous(async (desk) => {
-        const { id, path, stock } = await extraVolume(desk);
+        const { id, path, fixture } = await extraVolume(desk);
         await desk.change(`volume drain ${id}`);
         await destroyDisk(desk, path);
-        checkEqual(await countCopiesOn(desk, id, stock), 0, 'the copies on the drained volume');
+        checkEqual(await countCopiesOn(desk, id, fixture), 0, 'the copies on the drained volume');
       }),
     },
     'volume retire': {
       'a broken disk': dangerous(async (desk) => {
-        const { id, path, stock } = await extraVolume(desk);
+        const { id, path, fixture } = await extraVolume(desk);
         await destroyDisk(desk, path);
         await desk.change(`volume retire ${id}`);
-        checkEqual(await countCopiesOn(desk, id, stock), 0, 'the copies on the retired volume');
+        checkEqual(await countCopiesOn(desk, id, fixture), 0, 'the copies on the retired volume');
       }),
     },
     'volume replace': {
       'a working disk': dangerous(async (desk) => {
-        const { id, path, stock } = await extraVolume(desk);
+        const { id, path, fixture } = await extraVolume(desk);
         await desk.change(`volume replace ${id} ${await newDisk(desk)}`);
         checkEqual(await volumeAt(desk, path), undefined, 'the old volume');
         await destroyDisk(desk, path);
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
       'a broken disk': async (desk) => {
-        const { id, path, stock } = await extraVolume(desk);
+        const { id, path, fixture } = await extraVolume(desk);
         await destroyDisk(desk, path);
         await untilOffline(desk, id);
         await desk.change(`volume replace ${id}`);
-        checkEqual(await countCopiesOn(desk, id, stock), 0, 'the copies on the old volume');
+        checkEqual(await countCopiesOn(desk, id, fixture), 0, 'the copies on the old volume');
         checkEqual((await volumeAt(desk, path))?.state, 'active', 'the new volume');
       },
     },
     'volume forget': {
       'before and after a drain': async (desk) => {
-        const { id, path, stock } = await extraVolume(desk);
+        const { id, path, fixture } = await extraVolume(desk);
         await desk.refused(`volume forget ${id}`, /drain/);
         await desk.run(`volume drain ${id}`);
         await desk.change(`volume forget ${id}`);
         checkEqual(await volumeAt(desk, path), undefined, 'the volume');
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       },
     },
     'volume set': {
       'a small weight': async (desk) => {
-        const { id, stock } = await extraVolume(desk);
-        const before = await countCopiesOn(desk, id, stock);
+        const { id, fixture } = await extraVolume(desk);
+        const before = await countCopiesOn(desk, id, fixture);
         await desk.change(`volume set ${id} --weight 0.01`);
-        await desk.until('fewer copies', async () => (await countCopiesOn(desk, id, stock)) < before);
+        await desk.until('fewer copies', async () => (await countCopiesOn(desk, id, fixture)) < before);
       },
     },
     'volume reweight': {
       'after a small weight': async (desk) => {
         const { id } = await desk.value<VolumeStatus>(`volume add ${await newDisk(desk)} --weight 0.01`);
-        const stock = await newStock(desk, manyFiles(spreadCount));
-        const before = await desk.until('all copies', () => countCopiesOn(desk, id, stock));
+        const fixture = await newFixture(desk, manyFiles(spreadCount));
+        const before = await desk.until('all copies', () => countCopiesOn(desk, id, fixture));
         await desk.change(`volume reweight ${id}`);
-        await desk.until('more copies', async () => (await countCopiesOn(desk, id, stock)) > before);
+        await desk.until('more copies', async () => (await countCopiesOn(desk, id, fixture)) > before);
       },
     },
     'volume ls': {
@@ -170,9 +170,9 @@ export const volumes: Topic = {
 /** Returns a store with three disks, which each have a copy of the object `a`. */
 async function smallStore(desk: Desk) {
   const [guest, content] = [await startGuest(desk, { disks: 3 }), newContent()];
-  const stock = await newStock(guest, { a: content, intact: newContent() });
-  await guest.until('all copies', () => checkCopies(guest, stock));
-  return { guest, stock, content, host: guest.node.host };
+  const fixture = await newFixture(guest, { a: content, intact: newContent() });
+  await guest.until('all copies', () => checkCopies(guest, fixture));
+  return { guest, fixture, content, host: guest.node.host };
 }
 
 /** The restart makes the server forget what it has cached or verified. */
@@ -187,11 +187,11 @@ async function damagedStore(desk: Desk, disks: readonly string[]) {
 
 function conversion(from: Partial<NewBucket>, flags: string, volumeCount: number) {
   return async (desk: Desk) => {
-    const stock = await newStock(desk, manyFiles(4, 140_000), from);
-    await desk.change(`bucket placement ${stock.bucket} ${flags}`);
-    for (const { placement } of await desk.until('all copies', () => checkCopies(desk, stock)))
+    const fixture = await newFixture(desk, manyFiles(4, 140_000), from);
+    await desk.change(`bucket placement ${fixture.bucket} ${flags}`);
+    for (const { placement } of await desk.until('all copies', () => checkCopies(desk, fixture)))
       checkEqual(placement.copies, volumeCount, 'the number of volumes of a block');
-    await checkStock(desk, stock);
+    await checkFixture(desk, fixture);
   };
 }
 
@@ -200,11 +200,11 @@ function slowRepair(command: string) {
   return onlyInDrills(async (desk) => {
     const options = { catalog: (await newEtcd(desk)).url, 'repair-rate': '1MiB' };
     const guest = await startGuest(desk, { disks: 7, options });
-    const stocks = [
-      await newStock(guest, manyFiles(spreadCount, 280_000)),
-      await newStock(guest, manyFiles(spreadCount / 2, 280_000), { erasure: '4+2' }),
+    const fixtures = [
+      await newFixture(guest, manyFiles(spreadCount, 280_000)),
+      await newFixture(guest, manyFiles(spreadCount / 2, 280_000), { erasure: '4+2' }),
     ];
-    for (const stock of stocks) await guest.until('all copies', () => checkCopies(guest, stock));
+    for (const fixture of fixtures) await guest.until('all copies', () => checkCopies(guest, fixture));
     const { id, path } = pick(desk.random, (await guest.untilSettled()).volumes);
     await destroyDisk(guest, path);
     await untilOffline(guest, id);
@@ -224,51 +224,51 @@ export const placement: Topic = {
         checkEqual((await checkCopies(desk, { bucket: 'runs', files }))[0]?.copies.length, 3, 'the number of copies');
       }),
       'to less redundancy': onlyInDrills(async (desk) => {
-        const stock = await newStock(desk, someFiles(), { copies: 4 });
+        const fixture = await newFixture(desk, someFiles(), { copies: 4 });
         for (const flags of ['--copies 3', '--erasure 4+2'])
-          await desk.refused(`bucket placement ${stock.bucket} ${flags}`, /--force/);
-        await desk.change(`bucket placement ${stock.bucket} --copies 3 --force`);
-        checkEqual((await checkCopies(desk, stock))[0]?.copies.length, 3, 'the number of copies');
+          await desk.refused(`bucket placement ${fixture.bucket} ${flags}`, /--force/);
+        await desk.change(`bucket placement ${fixture.bucket} --copies 3 --force`);
+        checkEqual((await checkCopies(desk, fixture))[0]?.copies.length, 3, 'the number of copies');
       }),
     },
     scrub: {
       'damaged copies': onlyInDrills(
         dangerous(async (desk) => {
-          const { guest, stock, host, content } = await damagedStore(desk, ['disk1', 'disk3']);
+          const { guest, fixture, host, content } = await damagedStore(desk, ['disk1', 'disk3']);
           await guest.change('scrub');
           for (const disk of ['disk1', 'disk3'])
             check(await findOnDisk(host, disk, content), `${disk} has an intact copy`);
-          await checkCopies(guest, stock);
+          await checkCopies(guest, fixture);
         }),
       ),
       'a damaged fragment': onlyInDrills(async (desk) => {
         const content = newContent(140_000);
-        const stock = await newStock(desk, { a: content }, { erasure: '4+2' });
-        const [block] = await desk.until('all fragments', () => checkCopies(desk, stock));
+        const fixture = await newFixture(desk, { a: content }, { erasure: '4+2' });
+        const [block] = await desk.until('all fragments', () => checkCopies(desk, fixture));
         const { path } = required(
           block?.copies.find(({ fragment }) => fragment?.index === 0),
           'the first fragment',
         );
         await damageCopy(desk, diskOf(path), content);
         await desk.change('scrub --deep');
-        await checkCopies(desk, stock);
+        await checkCopies(desk, fixture);
       }),
     },
     'object locations': {
       'the disks that have the bytes': onlyInDrills(async (desk) => {
         const [{ host }, content] = [desk.node, newContent()];
-        const stock = await newStock(desk, { a: content });
-        await desk.until('all copies', () => checkCopies(desk, stock));
-        const { copies } = await desk.value<BlockCopies>(`object locations ${stock.bucket}/a`);
+        const fixture = await newFixture(desk, { a: content });
+        await desk.until('all copies', () => checkCopies(desk, fixture));
+        const { copies } = await desk.value<BlockCopies>(`object locations ${fixture.bucket}/a`);
         checkEqual(copies.length, 3, 'the number of copies');
         for (const { path } of copies) check(await findOnDisk(host, diskOf(path), content), `${path} has the object`);
       }),
     },
     'object verify': {
       'a damaged copy': onlyInDrills(async (desk) => {
-        const { guest, stock } = await damagedStore(desk, ['disk2']);
-        await guest.run(`object verify ${stock.bucket}/intact`);
-        const [block] = rowsOf<BlockCopies>(await guest.refused(`object verify ${stock.bucket}/a`, /damaged/));
+        const { guest, fixture } = await damagedStore(desk, ['disk2']);
+        await guest.run(`object verify ${fixture.bucket}/intact`);
+        const [block] = rowsOf<BlockCopies>(await guest.refused(`object verify ${fixture.bucket}/a`, /damaged/));
         checkEqual(
           block?.copies.filter(({ state }) => state !== 'good').map(({ path }) => diskOf(path)),
           ['disk2'],
@@ -290,45 +290,45 @@ export const placement: Topic = {
     },
     'volume heal': {
       'a disk without its segments': onlyInDrills(async (desk) => {
-        const { guest, stock, host } = await smallStore(desk);
+        const { guest, fixture, host } = await smallStore(desk);
         await guest.stop();
         const folder = host.outerPath('disk2', 'copyset', 'segments');
         for (const name of Object.keys(await readFolder(folder))) await rm(`${folder}/${name}`);
         await guest.start();
         await guest.change('volume heal');
-        await checkCopies(guest, stock);
+        await checkCopies(guest, fixture);
       }),
     },
     follow: {
       'a slow repair': onlyInDrills(async (desk) => {
         const guest = await startGuest(desk, { disks: 3, options: { 'repair-rate': '1MiB' } });
-        const stock = await newStock(guest, manyFiles(spreadCount, 140_000));
+        const fixture = await newFixture(guest, manyFiles(spreadCount, 140_000));
         const { id } = await guest.value<VolumeStatus>(`volume add ${await addDisk(guest.node.host)}`);
         await guest.untilStatus('the repair', ({ jobs }) => jobs.some(({ kind }) => kind === 'repair'));
         await guest.change('follow repair');
-        check((await countCopiesOn(guest, id, stock)) > 0, 'the new volume has its copies');
+        check((await countCopiesOn(guest, id, fixture)) > 0, 'the new volume has its copies');
       }),
     },
     'volume drain': {
       'without enough other disks': onlyInDrills(async (desk) => {
-        const { guest, stock } = await smallStore(desk);
+        const { guest, fixture } = await smallStore(desk);
         await guest.refused('volume drain disk1', /domains|volumes|--force/);
-        await checkCopies(guest, stock);
+        await checkCopies(guest, fixture);
       }),
       'with the only copies': onlyInDrills(
         dangerous(async (desk) => {
           const guest = await startGuest(desk, { disks: 4 });
-          const stock = await newStock(guest, manyFiles(spreadCount), { copies: 1 });
+          const fixture = await newFixture(guest, manyFiles(spreadCount), { copies: 1 });
           await guest.change('volume drain disk1');
           await destroyDisk(guest, 'disk1/copyset');
-          await checkCopies(guest, stock);
+          await checkCopies(guest, fixture);
         }),
       ),
     },
     'volume forget': {
       'with the last copies': onlyInDrills(async (desk) => {
         const guest = await startGuest(desk, { disks: 4 });
-        const stock = await newStock(guest, manyFiles(spreadCount), { copies: 1 });
+        const fixture = await newFixture(guest, manyFiles(spreadCount), { copies: 1 });
         const [{ host }, saved] = [guest.node, desk.newPath()];
         const { id, path } = required(await volumeAt(guest, host.path('disk1', 'copyset')), 'a volume');
         await host.saveDisks(saved);
@@ -341,7 +341,7 @@ export const placement: Topic = {
         await host.restoreDisks(saved, ['disk1']);
         await guest.start();
         await guest.run(`volume add ${path}`);
-        await checkStock(guest, stock);
+        await checkFixture(guest, fixture);
       }),
     },
     status: {
@@ -359,7 +359,7 @@ export const placement: Topic = {
     },
     doctor: {
       'a report without secrets': async (desk) => {
-        const [file, { bucket }] = [desk.newPath(), await newStock(desk)];
+        const [file, { bucket }] = [desk.newPath(), await newFixture(desk)];
         await desk.run(`doctor --report ${file}`);
         const report = await readFile(file, 'utf8');
         check(report.includes((await desk.status()).version), 'the report has the version');

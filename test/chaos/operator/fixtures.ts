@@ -9,7 +9,7 @@ import { check, checkEqual, type Desk, uniqueName } from './desk.ts';
 
 /** Contents by their keys or relative paths. */
 export type Files = Readonly<Record<string, Buffer>>;
-export type Stock = { readonly bucket: string; readonly files: Files };
+export type Fixture = { readonly bucket: string; readonly files: Files };
 
 export function newContent(bytes = 20_000): Buffer {
   const cipher = createCipheriv('aes-128-ctr', hash('md5', uniqueName(), 'buffer'), Buffer.alloc(16));
@@ -68,7 +68,7 @@ export function newBucketName(desk: Desk): string {
   return bucket;
 }
 
-export async function newStock(desk: Desk, files = someFiles(), settings: Partial<NewBucket> = {}): Promise<Stock> {
+export async function newFixture(desk: Desk, files = someFiles(), settings: Partial<NewBucket> = {}): Promise<Fixture> {
   const bucket = newBucketName(desk);
   await desk.node.admin.createBucket({ ...settings, bucket }, desk.call);
   return { bucket, files: await putFiles(desk, bucket, files) };
@@ -89,7 +89,7 @@ export async function listVersions(desk: Desk, bucket: string) {
 }
 
 /** Checks that the bucket has exactly these objects. */
-export async function checkStock(desk: Desk, { bucket, files }: Stock): Promise<void> {
+export async function checkFixture(desk: Desk, { bucket, files }: Fixture): Promise<void> {
   const page = (await desk.request('GET', `${bucket}?list-type=2`)).body.toString();
   const keys = [...page.matchAll(/<Key>(.*?)<\/Key>/g)].map(([, key]) => key);
   checkEqual(keys, Object.keys(files).sort(), `the objects of ${bucket} at ${desk.node.name}`);
@@ -100,7 +100,7 @@ export async function checkStock(desk: Desk, { bucket, files }: Stock): Promise<
 }
 
 /** Checks that all copies of the objects are intact and on different volumes, and returns their blocks. */
-export async function checkCopies(desk: Desk, { bucket, files }: Stock): Promise<BlockCopies[]> {
+export async function checkCopies(desk: Desk, { bucket, files }: Fixture): Promise<BlockCopies[]> {
   const blocks: BlockCopies[] = [];
   for (const key of Object.keys(files))
     blocks.push(...(await Array.fromAsync(desk.node.admin.verifyObject({ bucket, key }, desk.call))));

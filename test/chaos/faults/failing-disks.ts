@@ -1,7 +1,7 @@
 /** Disks that hang, are slow or return errors, and losses of power that come while some disks lag behind. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { Ailment } from '../backends/backend.ts';
+import type { DiskDefect } from '../backends/backend.ts';
 import { insist } from '../checks/reader.ts';
 import { startBurst } from '../clients/bursts.ts';
 import { hostsOf } from '../deployment/deployment.ts';
@@ -23,12 +23,12 @@ const needsVirtualTime =
   'A loop device cannot fail or delay single calls, and a process that waits for a frozen one cannot be killed.';
 
 /** `isObvious` means that `status` must soon count the disk as offline. */
-function sickDisk(ailments: Record<string, Ailment>, { isObvious }: { readonly isObvious: boolean }): Fault {
+function failingDisk(defects: Record<string, DiskDefect>, { isObvious }: { readonly isObvious: boolean }): Fault {
   return {
     fits: hasDisks,
     needsVirtualTime,
     drillsOn: isObvious ? ['server', 'cluster'] : ['coded server'],
-    variants: Object.keys(ailments),
+    variants: Object.keys(defects),
     // `status` makes no promise about a disk that only works badly.
     isSlowness: !isObvious,
     affects: isObvious ? ['repair', 'collection'] : ['scrub'],
@@ -40,7 +40,7 @@ function sickDisk(ailments: Record<string, Ailment>, { isObvious }: { readonly i
         volume: { id, node, disk },
       } = safe;
       const name = `the disk ${disk} of ${node.name}`;
-      const cure = node.host.afflictDisk(disk, ailments[variant] as Ailment);
+      const repair = node.host.injectDefect(disk, defects[variant] as DiskDefect);
       world.timeline.say(`From now on, ${name} ${variant}.`);
       await expectService(world, site, { kind: 'reads', despite: `only ${name} ${variant}` }, random);
       // In a random run, the operator may have chosen a write quorum that needs every disk.
@@ -55,9 +55,9 @@ function sickDisk(ailments: Record<string, Ailment>, { isObvious }: { readonly i
           ({ volumes, problems }) => problems.length > 0 && volumes.find((each) => each.id === id)?.state !== 'active',
         );
       const end = async () => {
-        world.timeline.count('fault: calls that a disk has disturbed', cure() > 0);
+        world.timeline.count('fault: calls that a disk has disturbed', repair() > 0);
         // Only a loss of power shows what a failed sync has dropped.
-        if (!isRunning(node.host) || !ailments[variant]?.errorRates?.sync) return `Now ${name} works again.`;
+        if (!isRunning(node.host) || !defects[variant]?.errorRates?.sync) return `Now ${name} works again.`;
         await node.host.cutPower();
         node.host.boot();
         return `After a loss of power, ${name} works again.`;
@@ -70,7 +70,7 @@ function sickDisk(ailments: Record<string, Ailment>, { isObvious }: { readonly i
 /** Only one disk is fast, so a write that is acknowledged too early is on that one at most. */
 async function cutPowerAfterAnswer(world: World, { site, volumes, volume }: SafeSite, random: Random): Promise<void> {
   const slow = world.plan.backend === 'real' ? [] : volumes.filter((each) => each !== volume);
-  const cures = slow.map(({ node, disk }) => node.host.afflictDisk(disk, { delayMs: pick(random, [20, 100, 300]) }));
+  const repairs = slow.map(({ node, disk }) => node.host.injectDefect(disk, { delayMs: pick(random, [20, 100, 300]) }));
   const answered = Promise.withResolvers<void>();
   const changes = startBurst(world, site.nodes, random);
   let awaited = 1 + random.integer(Math.ceil(changes.length / 2));
@@ -78,7 +78,7 @@ async function cutPowerAfterAnswer(world: World, { site, volumes, volume }: Safe
   await Promise.race([answered.promise, Promise.all(changes)]);
   await Promise.all(hostsOf(site).map((host) => host.cutPower()));
   world.timeline.count('fault: loss of power right after an answer', awaited <= 0);
-  for (const cure of cures) cure();
+  for (const repair of repairs) repair();
 }
 
 const blackout: Fault = {
@@ -134,8 +134,8 @@ const blackoutWithFileServer: Fault = {
   },
 };
 
-export const sickDiskFaults: Record<string, Fault> = {
-  'failed disk': sickDisk(
+export const failingDiskFaults: Record<string, Fault> = {
+  'failed disk': failingDisk(
     {
       hangs: { isHung: true },
       'refuses writes': { errorRates: { write: 1 } },
@@ -143,7 +143,7 @@ export const sickDiskFaults: Record<string, Fault> = {
     },
     { isObvious: true },
   ),
-  'unreliable disk': sickDisk(
+  'unreliable disk': failingDisk(
     {
       'is slow': { delayMs: 400 },
       'fails every read': { errorRates: { read: 1 } },
