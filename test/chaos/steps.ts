@@ -17,7 +17,7 @@ import { runCarelessly } from './operator/operator.ts';
 import { runCase } from './operator/run-case.ts';
 import { describeStep, type Step } from './plan.ts';
 import type { Counts } from './timeline.ts';
-import type { Disturbance, World } from './world.ts';
+import { type Disturbance, endDisturbances, type World } from './world.ts';
 
 /** Stops at the first finding. No fault is left afterwards. */
 export async function takeSteps(world: World): Promise<void> {
@@ -26,7 +26,7 @@ export async function takeSteps(world: World): Promise<void> {
     if (timeline.findings.length > 0) break;
     await (plan.drill === undefined ? takeRandomStep : takeDrillStep)(world, step, seededRandom(step.seed));
   }
-  await endDisturbances(world, Infinity);
+  await endDisturbances(world);
   if (plan.drill === undefined || timeline.findings.length > 0) return;
   // A fault may stop a job in some of its places. If it always does, the drill has not tested that job.
   for (const [event, { effective }] of Object.entries(timeline.counts))
@@ -52,7 +52,7 @@ async function takeDrillStep(world: World, step: Step, random: Random): Promise<
   if (disturbance !== undefined) {
     world.disturbances.set(disturbance, step.number);
     if (step.kind === 'fault') await keepFault(world, step, disturbance, random);
-    await endDisturbances(world, Infinity);
+    await endDisturbances(world);
   }
   if (timeline.findings.length > 0) return;
   const isEffective = hasTakenEffect(step, before, timeline.counts);
@@ -99,14 +99,6 @@ async function keepFault(world: World, step: Step, { hosts = [] }: Disturbance, 
     );
   await change();
   if (step.course === 'with a second failure') await checkSomeCluster(world, random);
-}
-
-async function endDisturbances({ disturbances }: World, step: number): Promise<void> {
-  for (const [disturbance, endStep] of disturbances) {
-    if (endStep > step) continue;
-    await disturbance.end();
-    disturbances.delete(disturbance);
-  }
 }
 
 async function checkSomeCluster(world: World, random: Random): Promise<void> {

@@ -33,3 +33,12 @@ export type World = Accounts & {
   /** The time to which the clocks have last leapt, if they have. */
   lastLeapMs?: number;
 };
+
+/** Ends the disturbances that are due to end before this step, by default all. */
+export async function endDisturbances({ disturbances }: World, step = Infinity): Promise<void> {
+  for (const [disturbance, endStep] of disturbances) {
+    if (endStep > step) continue;
+    await disturbance.end();
+    disturbances.delete(disturbance);
+  }
+}

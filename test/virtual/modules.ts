@@ -1,7 +1,7 @@
 /**
  * Leads imports of Node's modules and of packages to simulated ones. This applies to all code that is loaded
- * afterwards, including packages, but not to the platform in this folder, which gets the originals. Its tests and
- * stories get the simulated ones if their names contain `.test.` or `.story.`.
+ * afterwards, including packages, but not to the platform in this folder, which gets the originals. Its tests get the
+ * simulated ones.
  */
 import { isBuiltin, Module, registerHooks } from 'node:module';
 
@@ -14,7 +14,7 @@ const fullName = (specifier: string): string =>
   !specifier.startsWith('node:') && isBuiltin(specifier) ? `node:${specifier}` : specifier;
 
 const isPlatform = (url: string): boolean =>
-  url.startsWith(platformUrl) && !/\.(test|story)\./.test(url.slice(platformUrl.length));
+  url.startsWith(platformUrl) && !url.slice(platformUrl.length).includes('.test.');
 
 /**
  * A module of Node keeps the exports that are not given. A package has only those that are given. `NAME?QUERY` replaces

@@ -21,9 +21,9 @@ export function after(ms: number, act: () => void, owner: VirtualProcess = curre
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => after(ms, resolve));
 
 /** Lets time stand still during real asynchronous work, which must not wait for anything simulated. */
-export async function outside<T>(work: Promise<T> | (() => Promise<T>)): Promise<T> {
+export async function outside<T>(work: () => Promise<T>): Promise<T> {
   const release = holdTime();
-  const result = typeof work === 'function' ? Promise.try(work) : work;
+  const result = Promise.try(work);
   result.then(release, release);
   await sleep(0);
   return await result;

@@ -7,7 +7,7 @@ import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import type { Proof } from './signatures.ts';
 
-type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
+export type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
 export type Tenant = Key & {
   readonly name: string;
   readonly sessionToken?: string;

@@ -15,7 +15,7 @@ function signingMs({ host }: Endpoint, { proof }: Tenant): number {
   return Date.now() + host.clockAheadMs - (proof === 'expired' ? expiredAgeMs : 0);
 }
 
-function amzDateOf(ms: number): string {
+export function amzDateOf(ms: number): string {
   return new Date(ms).toISOString().replace(/[-:]|\.\d+/g, '');
 }
 

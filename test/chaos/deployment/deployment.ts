@@ -83,10 +83,20 @@ export class Deployment {
     for (const node of this.nodes) await until(`${node.name} to be ready`, () => node.isReady(), { withinMs: 180_000 });
   }
 
+  backupUrlOf(site: string): string {
+    return this.shared(`backups-${site}`);
+  }
+
   async addHost(name: string): Promise<Host> {
+    const host = await this.addUnlistedHost(name);
+    this.hosts.push(host);
+    return host;
+  }
+
+  /** The machine is not among `hosts`, so no fault or recovery starts or stops it. */
+  async addUnlistedHost(name: string): Promise<Host> {
     const host = await this.network.add(name);
     await host.installDisk(systemDisk, 1500);
-    this.hosts.push(host);
     return host;
   }
 
@@ -125,7 +135,7 @@ export class Deployment {
     const hosts: Host[] = [];
     for (const at of plan.nodes.keys()) hosts.push(await this.addHost(`${name}${at + 1}`));
     const { catalog, database } = await this.#installDatabase(plan, hosts);
-    await mkdir(this.shared(`backups-${name}`));
+    await mkdir(this.backupUrlOf(name));
     const s3Volume = (id: string) => ({ path: volumeUrl?.(`${name}-${id}`), domain: `site/zone/rack/${id}/volume` });
     const options = {
       catalog,
@@ -136,7 +146,7 @@ export class Deployment {
       threads: this.plan.threads,
       'block-bytes': '1MiB',
       'master-key-file': this.shared('master.key'),
-      'backup-url': this.shared(`backups-${name}`),
+      'backup-url': this.backupUrlOf(name),
       'backup-key-file': this.shared('backup.key'),
       ...(!this.plan.hasDefaultPeriods && shortPeriods),
       ...(isManaged(plan) && { 'catalog-copy-period': '10s' }),

@@ -1,10 +1,11 @@
 /** Observes the background jobs from outside, so that a fault can last until they have met it. */
-import { hash } from 'node:crypto';
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { findText } from '../../support/client.ts';
 import { sessionAt } from '../checks/reader.ts';
+import { documentOf } from '../clients/session.ts';
 import { askSite, type Site } from '../deployment/deployment.ts';
 import { followLog } from '../deployment/logs.ts';
 import type { Node } from '../deployment/node.ts';
@@ -99,11 +100,10 @@ function hasReplicated({ lastFaultMs }: World, { name }: Site, { replication = [
 /** The next pass would begin only after an hour, but any change of the rules begins one. */
 async function renameRules(world: World, site: Site): Promise<void> {
   const buckets = world.deployment.plan.buckets.filter((each) => each.hasLifecycle && each.sites.includes(site.name));
-  const body = Buffer.from(documents.lifecycle.replace('<ID>', `<ID>${Math.round(now())}-`));
-  const headers = [['content-md5', hash('md5', body, 'base64')]] as const;
+  const request = documentOf(documents.lifecycle.replace('<ID>', `<ID>${Math.round(now())}-`));
   for (const { name } of buckets)
     for (const node of site.nodes)
-      if ((await sessionAt(world, node, name).s3('PUT', '?lifecycle=', { body, headers })).status === 200) break;
+      if ((await sessionAt(world, node, name).s3('PUT', '?lifecycle=', request)).status === 200) break;
 }
 
 /** Aborts an upload that no check knows of. A deleted object would keep its blocks in a bucket with versions. */

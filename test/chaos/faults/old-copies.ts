@@ -59,8 +59,7 @@ function excuseRestore(world: World, { site }: Node, copiedMs: number, [before, 
 /** An operator tries a restore with the site's configuration, and accepts the old catalog while the site restarts. */
 async function rehearse(world: World, site: Site, copy: string): Promise<string> {
   const { deployment } = world;
-  const host = await deployment.addHost(`trial${Math.round(performance.now())}`);
-  deployment.hosts.pop();
+  const host = await deployment.addUnlistedHost(`trial${Math.round(performance.now())}`);
   await partition(deployment.network, [host], deployment.hosts);
   if (site.plan.catalog === 'PostgreSQL') await host.restoreDisks(copy, [systemDisk]);
   const catalog = site.plan.catalog === 'etcd' ? await restoreEtcd(host, copy) : await installPostgres(host);

@@ -10,7 +10,7 @@ import { backUp } from '../restores/snapshots.ts';
 import { restoreElsewhere } from '../restores/whole-site.ts';
 import { statusOf } from '../time/scheduled-jobs.ts';
 import { now } from '../timeline.ts';
-import type { World } from '../world.ts';
+import { endDisturbances, type World } from '../world.ts';
 import { type Fault, isRunning } from './fault.ts';
 
 /** The buckets for which the site decides. A replica that is behind or in a scan may lack objects. */
@@ -72,8 +72,7 @@ export const restoreFaults: Record<string, Fault> = {
     fits: ({ sites }) => sites.every(({ catalog, hasS3Volumes }) => catalog === 'etcd' && hasS3Volumes),
     begin: async (world, random) => {
       // A current copy needs a healthy site. Later faults overlap with the old catalog, until the operator accepts it.
-      for (const disturbance of world.disturbances.keys()) await disturbance.end();
-      world.disturbances.clear();
+      await endDisturbances(world);
       if (!(await recover(world))) return undefined;
       const site = world.deployment.sites[0] as Site;
       world.whenHealthy.push(() => restoreCatalog(world, site, random));

@@ -48,12 +48,12 @@ export function choicesAt(world: World, node: Node, status: StoreStatus | undefi
       return `s3://${object?.bucket}/${object?.key}`;
     },
     file: (name: string) => deployment.shared(name),
-    backupUrl: () => deployment.shared(`backups-${site()}`),
-    ownBackupUrl: () => deployment.shared(`backups-${node.site}`),
+    backupUrl: () => deployment.backupUrlOf(site()),
+    ownBackupUrl: () => deployment.backupUrlOf(node.site),
     targetFolder: () => {
       const folder = deployment.shared(`target-${node.site}`);
       mkdirSync(folder, { recursive: true });
-      return pick(random, [folder, folder, deployment.shared(`backups-${node.site}`)]);
+      return pick(random, [folder, folder, deployment.backupUrlOf(node.site)]);
     },
     snapshot: async () => (await node.admin.listBackups({}, call()).catch(() => undefined))?.snapshots[0]?.id ?? 'none',
     spareKey: async () => {

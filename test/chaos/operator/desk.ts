@@ -2,14 +2,15 @@
  * What a case can do at one node. A case ends early in two ways. A `WrongEffect` is always a finding. Any other error,
  * such as a failed command, is a finding only in a drill, because in a random run a fault may have caused it.
  */
-import { hash } from 'node:crypto';
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Ask, S3Answer } from '../../support/client.ts';
 import type { CommandResult } from '../backends/backend.ts';
-import { describeAnswer, isSuccess, send } from '../clients/endpoints.ts';
+import { describeAnswer, isSuccess, type Key, send } from '../clients/endpoints.ts';
+import { documentOf } from '../clients/session.ts';
 import { rootKey, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
@@ -19,7 +20,6 @@ import { runLine } from './run-line.ts';
 export const manners = ['once', 'twice', 'interrupted'] as const;
 export type Manner = (typeof manners)[number];
 
-export type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
 type Request = Partial<Ask> & { readonly key?: Key };
 
 export class WrongEffect extends Error {}
@@ -208,8 +208,7 @@ export class Desk {
 
   /** Stores a setting of a bucket, such as `lifecycle`. */
   async configure(bucket: string, setting: string, document: string): Promise<void> {
-    const headers = [['content-md5', hash('md5', document, 'base64')]] as const;
-    await this.request('PUT', `${bucket}?${setting}=`, { body: Buffer.from(document), headers });
+    await this.request('PUT', `${bucket}?${setting}=`, documentOf(document));
   }
 
   /** Repeats `attempt` while it throws or returns false. */

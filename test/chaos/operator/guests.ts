@@ -11,11 +11,10 @@ import { readFolder } from './fixtures.ts';
 
 type Outline = { readonly disks?: number; readonly site?: string; readonly options?: object };
 
-/** The machine is not among those of the deployment, so nothing else starts or stops it. */
+/** Returns a machine that is killed when the case ends. */
 export async function newMachine(desk: Desk): Promise<Host> {
   const { deployment, timeline } = desk.world;
-  const host = await deployment.addHost(uniqueName('guest'));
-  deployment.hosts.splice(deployment.hosts.indexOf(host), 1);
+  const host = await deployment.addUnlistedHost(uniqueName('guest'));
   desk.afterwards(async () => {
     if (!deployment.hosts.includes(host)) await host.kill();
     if (host.exits.some(({ code }) => code === 1)) timeline.report('crash', `A server on ${host.name} has crashed.`);

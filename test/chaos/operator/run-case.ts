@@ -6,7 +6,7 @@ import { recover } from '../checks/recovery.ts';
 import type { Node } from '../deployment/node.ts';
 import { isRunning, untilNoticed } from '../faults/fault.ts';
 import type { Step } from '../plan.ts';
-import type { World } from '../world.ts';
+import { endDisturbances, type World } from '../world.ts';
 import { operatorCommands, sitesFor } from './commands.ts';
 import { type CaseContext, Desk, required, WrongEffect } from './desk.ts';
 
@@ -60,10 +60,7 @@ async function findReady(nodes: readonly Node[]): Promise<Node | undefined> {
 }
 
 async function restoreHealth(world: World): Promise<boolean> {
-  for (const disturbance of world.disturbances.keys()) {
-    await disturbance.end();
-    world.disturbances.delete(disturbance);
-  }
+  await endDisturbances(world);
   await untilNoticed(world);
   return await recover(world);
 }

@@ -16,7 +16,7 @@ import type { Site } from '../deployment/deployment.ts';
 import { runLine } from '../operator/run-line.ts';
 import { maxRunDays } from '../time/calendar.ts';
 import type { World } from '../world.ts';
-import { backUp, backupUrlOf, listSnapshots } from './snapshots.ts';
+import { backUp, listSnapshots } from './snapshots.ts';
 
 /** `data0` is the first key after the prefix `data/`. */
 const sizes = { 'data/empty': 0, 'data/tiny': 50, 'data/changed': 9_000, 'data/large': 1_200_000, data0: 9_000 };
@@ -75,7 +75,7 @@ export class Accident {
   /** Returns the arguments of the command that restores the prefix. */
   restoring(prefix: string): string {
     const { world, node, name } = this.bucket;
-    return `backup restore ${backupUrlOf(world, node.site)} s3://${name}/${prefix} --at ${this.#snapshot}`;
+    return `backup restore ${world.deployment.backupUrlOf(node.site)} s3://${name}/${prefix} --at ${this.#snapshot}`;
   }
 
   async ruinObjects(): Promise<void> {

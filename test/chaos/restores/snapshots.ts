@@ -15,10 +15,6 @@ import type { World } from '../world.ts';
 /** The snapshot has the state of some moment between these two true times. */
 export type Snapshot = { readonly id: string; readonly fromMs: number; readonly toMs: number };
 
-export function backupUrlOf({ deployment }: World, site: string): string {
-  return deployment.shared(`backups-${site}`);
-}
-
 export async function listSnapshots(node: Node): Promise<readonly SnapshotStatus[]> {
   return (await adminCall((call) => node.admin.listBackups({}, call))).snapshots;
 }
@@ -122,7 +118,7 @@ export class SnapshotWatch {
       await command(
         world,
         node,
-        `backup restore ${backupUrlOf(world, node.site)} s3://${bucket} --at ${at} --into ${into}`,
+        `backup restore ${world.deployment.backupUrlOf(node.site)} s3://${bucket} --at ${at} --into ${into}`,
       );
       const toMs = this.#firstSeenMs.get(id) ?? now();
       await checkRestored(sessionAt(world, node, into), objects, { id, fromMs: fromMsOf(snapshot), toMs });

@@ -7,22 +7,21 @@ import { addDisk, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
-import { backupUrlOf, checkRestored, type Snapshot } from './snapshots.ts';
+import { checkRestored, type Snapshot } from './snapshots.ts';
 
 const inheritedOptions = ['master-key-file', 'backup-key-file', 'backup-url', 'tls-cert', 'tls-key'];
 
 /** The tenants read their objects in these buckets with their old keys. Then the machine is switched off for good. */
 export async function restoreElsewhere(world: World, site: Site, snapshot: Snapshot, buckets: readonly string[]) {
   const { deployment } = world;
-  const host = await deployment.addHost(timestampedName('new'));
-  deployment.hosts.splice(deployment.hosts.indexOf(host), 1);
+  const host = await deployment.addUnlistedHost(timestampedName('new'));
   const volumes = [await addDisk(host), await addDisk(host), await addDisk(host)];
   const options = Object.fromEntries(Object.entries(site.options).filter(([name]) => inheritedOptions.includes(name)));
   // The machine runs, but its server starts only with the next boot.
   host.boot();
   const node = await deployment.installNode(host, site.name, { ...options, volumes });
   try {
-    await command(world, node, `backup restore ${backupUrlOf(world, site.name)} --at ${snapshot.id}`);
+    await command(world, node, `backup restore ${deployment.backupUrlOf(site.name)} --at ${snapshot.id}`);
     // What the command has reported as restored must be durable.
     await host.cutPower();
     host.boot();

@@ -6,6 +6,8 @@ import { presign } from '../../support/s3-signer.ts';
 import { adminCall, eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import { describeAnswer, endpointOf, isSuccess, send } from '../clients/endpoints.ts';
 import { type OwnBucket, timestampedName } from '../clients/own-bucket.ts';
+import { amzDateOf } from '../clients/signatures.ts';
+import { policyOf } from '../deployment/accounts.ts';
 import { rootKey, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
@@ -24,7 +26,7 @@ const urlLifeMs = 3.5 * dayMs;
 /** Returns a session of a role and a presigned URL. Both list the bucket. */
 export async function issueCredentials({ world, name, node }: OwnBucket): Promise<Credential[]> {
   const statement = { Effect: 'Allow', Action: 's3:ListBucket', Resource: `arn:aws:s3:::${name}` };
-  const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+  const policy = policyOf(statement);
   const maxSessionSeconds = (12 * hourMs) / 1000;
   const role = await adminCall((call) =>
     node.admin.createRole({ name: timestampedName('aging'), policy, maxSessionSeconds }, call),
@@ -40,7 +42,7 @@ export async function issueCredentials({ world, name, node }: OwnBucket): Promis
   if (!isSuccess(answer)) throw new Unavailable(`AssumeRole was answered with ${describeAnswer(answer)}`);
   const text = (field: string) => findText(answer.body.toString(), field) ?? '';
   const listing = { method: 'GET', target: `/${name}?max-keys=1` };
-  const amzDate = new Date(now()).toISOString().replace(/[-:]|\.\d+/g, '');
+  const amzDate = amzDateOf(now());
   return [
     {
       name: 'session',

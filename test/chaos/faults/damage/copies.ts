@@ -40,7 +40,7 @@ const damagedBackup: Fault = {
     const run = async (verb: string) => (await runLine(world, node, `copyset backup ${verb}`, patienceMs)).code;
     if ((await run('create')) !== 0) return undefined;
     const [kind, harm = pick(random, allHarms)] = variant.split(', ') as [string, Harm?];
-    const folder = world.deployment.shared(`backups-${site.name}`);
+    const folder = world.deployment.backupUrlOf(site.name);
     if (kind === 'index') {
       for (const { host } of site.nodes) {
         await host.kill();

@@ -3,11 +3,13 @@
 import { writeFile } from 'node:fs/promises';
 import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
 import { findText } from '../../../support/client.ts';
-import { rootKey } from '../../deployment/deployment.ts';
+import type { Key } from '../../clients/endpoints.ts';
+import { policyOf } from '../../deployment/accounts.ts';
+import { adminPort, rootKey } from '../../deployment/deployment.ts';
 import type { Node } from '../../deployment/node.ts';
 import { localBucketOf } from '../../deployment/plan.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
-import { check, checkEqual, type Desk, type Key, uniqueName } from '../desk.ts';
+import { check, checkEqual, type Desk, uniqueName } from '../desk.ts';
 import { newContent } from '../fixtures.ts';
 
 type Credentials = Key & { readonly sessionToken?: string };
@@ -21,7 +23,7 @@ async function policyFor(desk: Desk, prefix: string): Promise<string> {
     Resource: '*',
     Condition: { StringLike: { 's3:prefix': prefix } },
   };
-  await writeFile(file, JSON.stringify({ Version: '2012-10-17', Statement: [listing] }));
+  await writeFile(file, policyOf(listing));
   return file;
 }
 
@@ -235,7 +237,7 @@ export const access: Topic = {
     console: {
       'a link that works once': onlyInDrills(async (desk) => {
         const link = new URL((await desk.value<{ url: string }>('console')).url).hash.replace('#link=', '');
-        const address = `${desk.node.host.address}:9003`;
+        const address = `${desk.node.host.address}:${adminPort}`;
         // The console needs TLS, so the test acts as the trusted proxy that provides it.
         const request = {
           method: 'POST',

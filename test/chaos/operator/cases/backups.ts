@@ -21,7 +21,7 @@ import {
 import { findOnDisk, flipByte, startGuest } from '../guests.ts';
 
 function backupUrlOf({ world, node }: Desk): string {
-  return world.deployment.shared(`backups-${node.site}`);
+  return world.deployment.backupUrlOf(node.site);
 }
 
 async function backUp(desk: Desk): Promise<string> {

@@ -6,10 +6,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { EdgeStatus } from '../../../../src/clients/admin/edge-service.ts';
 import type { TargetStatus } from '../../../../src/clients/admin/target-service.ts';
 import { systemDisk } from '../../backends/backend.ts';
+import type { Key } from '../../clients/endpoints.ts';
 import { Node } from '../../deployment/node.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
-import { check, checkEqual, type Desk, isSince, type Key, uniqueName } from '../desk.ts';
+import { check, checkEqual, type Desk, isSince, uniqueName } from '../desk.ts';
 import {
   below,
   checkFixture,

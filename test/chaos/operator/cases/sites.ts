@@ -5,9 +5,10 @@ import { pick } from '../../../../src/base/random.ts';
 import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
 import type { GroupStatus } from '../../../../src/clients/admin/group-service.ts';
 import type { Verification } from '../../../../src/clients/admin/verification.ts';
+import type { Key } from '../../clients/endpoints.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
-import { check, checkEqual, type Desk, type Key, uniqueName } from '../desk.ts';
+import { check, checkEqual, type Desk, uniqueName } from '../desk.ts';
 import {
   below,
   checkCopies,
