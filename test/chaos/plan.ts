@@ -29,7 +29,7 @@ export type Step = {
   readonly moment?: Moment;
   /**
    * In a drill, a fault lasts until the jobs that it affects have run, unless it is `brief`. Before it ends, the
-   * operator may follow the advice of `status`, or the nodes may fail that `status` still calls spare.
+   * operator may follow the advice of `status`, or the nodes that `status` still calls spare may fail.
    */
   readonly course?: 'brief' | 'advised' | 'with a second failure';
   /** Which of several remedies the operator of a drill chooses afterwards, from 0. */

@@ -79,7 +79,7 @@ export function describeCounts(counts: Counts): string {
   ].join('\n\n');
 }
 
-/** Adds up how often the events took effect whose names begin with `kind`, and are in the table if one is given. */
+/** Counts the effective events whose names begin with `kind` and, if a table is given, are in that table. */
 function effectiveOf(counts: Counts, kind: string, table?: object): number {
   return Object.entries(counts)
     .filter(([name]) => name.startsWith(kind) && (table === undefined || name.slice(kind.length) in table))

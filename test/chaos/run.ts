@@ -103,7 +103,10 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
   timeline.log('excuses', JSON.stringify(history.excuses));
 }
 
-/** Light traffic would need minutes for that. The sizes fit the catalog, a small block, and one that a code splits. */
+/**
+ * Light traffic would take minutes to reach every bucket. The sizes fit the catalog, a small block, and one that a code
+ * splits.
+ */
 async function writeToEveryBucket(world: World, random: Random): Promise<void> {
   const { deployment, tenants } = world;
   for (const { name, sites } of deployment.plan.buckets) {

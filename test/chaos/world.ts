@@ -1,4 +1,4 @@
-/** What the parts of a run share. */
+/** The state that the parts of a run share. */
 
 import type { Host } from './backends/backend.ts';
 import type { History } from './checks/history.ts';

@@ -1,4 +1,4 @@
-/** What the runner of background jobs does in a whole server. */
+/** Tests the runner of background jobs in a whole server. */
 
 import { rm, writeFile } from 'node:fs/promises';
 import { expect, onTestFinished, test } from 'vitest';

@@ -6,7 +6,7 @@ export type VirtualMachine = {
   readonly address: string;
   /** The error of its wall clock. Its monotonic clock is always right. */
   clockAheadMs: number;
-  /** Whoever reboots the machine gives it a `newBootId`. */
+  /** Code that reboots the machine must set this to `newBootId()`. */
   bootId: string;
 };
 

@@ -1,5 +1,5 @@
 /**
- * Leads imports of Node's modules and of packages to simulated ones. This applies to all code that is loaded
+ * Redirects imports of Node's modules and of packages to simulated ones. This applies to all code that is loaded
  * afterwards, including packages, but not to the platform in this folder, which gets the originals. Its tests get the
  * simulated ones.
  */

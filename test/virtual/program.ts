@@ -18,7 +18,7 @@ type Options = {
   readonly loadMs?: number;
 };
 
-/** Leads all calls of the methods of `shared` to an object that belongs to the calling process. */
+/** Redirects all calls of the methods of `shared` to an object that belongs to the calling process. */
 function separate<T extends object>(shared: T, create: () => T): void {
   const own = perProcess(create);
   const methods = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(own()));

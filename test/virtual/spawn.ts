@@ -1,4 +1,4 @@
-/** Starts a Node for a simulation. It gets nothing of the user's environment, such as the language. */
+/** Starts Node.js for a simulation. It does not inherit the user's environment, such as the locale. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 

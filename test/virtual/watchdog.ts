@@ -1,10 +1,10 @@
-/** Notices a simulation that gets nowhere. No limit is in wall time, so a busy machine cannot fail a run. */
+/** Detects a simulation that makes no progress. No limit is in wall time, so a busy machine cannot fail a run. */
 import { Worker } from 'node:worker_threads';
 import { progress, traceEvents } from './event-loop.ts';
 import { after, tester } from './scheduler.ts';
 
 const periodMs = 10_000;
-/** A program that polls in every turn of its event loop has twice as many. */
+/** A program that polls in every turn of its event loop causes twice this many events. */
 const maxEventsInPeriod = 500_000;
 const shownEvents = 12;
 
@@ -24,7 +24,7 @@ export function watchForEndlessLoop(file: string | number, maxCpuSeconds = 60): 
 }
 
 type Stalls = {
-  /** Returns a number that changes whenever the test gets further. */
+  /** Returns a number that changes whenever the test makes progress. */
   readonly position: () => number;
   /** A leap does not count towards this time. */
   readonly patienceMs: number;
@@ -42,7 +42,7 @@ export function watchForStalls({ position, patienceMs, report }: Stalls): Dispos
     lastEvents = events;
     if (isSpinning) reportNextEvents(report);
     else if (waitedMs < patienceMs) next = after(periodMs, check, tester);
-    else report(new Error(`The run hangs: it has got no further for ${patienceMs / 60_000} virtual minutes.`));
+    else report(new Error(`The run hangs: it has made no progress for ${patienceMs / 60_000} virtual minutes.`));
   };
   let next = after(periodMs, check, tester);
   return { [Symbol.dispose]: () => next.cancel() };

@@ -22,7 +22,7 @@ export type JobRules = {
   readonly isUrgent?: boolean;
   /** `status` has a more specific issue for the failures of this job, so the runner only logs them. */
   readonly hasOwnIssue?: boolean;
-  /** A round runs until something goes wrong. So one that has made progress for a minute counts as a success. */
+  /** Set if a round runs until it fails. A minute of progress then counts as a success. */
   readonly isEndless?: boolean;
   /** How long a round may go without progress before it is reported. */
   readonly stalledAfterMs?: number;

@@ -3,8 +3,8 @@
  * download continues if the object has not changed.
  *
  * A download writes and publishes only a file that it has created. To resume, it replaces the partial file with a copy,
- * because the earlier download may still be running. That one then fails. Locks would save the copy, but many shared
- * file systems have none.
+ * because the earlier download may still be running. The earlier download then fails. Locks would save the copy, but
+ * many shared file systems have none.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { fstatSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
@@ -116,8 +116,8 @@ function isAt(file: FileHandle, path: string): boolean {
 }
 
 /**
- * Another download can replace `partial` at any moment, so the deciding check uses a name that no other one knows. The
- * calls are synchronous, so that an interruption hardly ever leaves a file with that name.
+ * Another download can replace `partial` at any moment, so the deciding check uses a random name. The calls are
+ * synchronous, so that an interruption hardly ever leaves a file with that name.
  */
 function publish(file: FileHandle, partial: string, target: string): void {
   if (!isAt(file, partial)) throw overtaken(target);

@@ -128,8 +128,9 @@ export function readOwnReport(kv: Kv, { id, sites }: ReplicatedBucket, source: s
 }
 
 /**
- * A ready standby can take over while the home is cut off or paused. This returns a time before which it had not, 0 if
- * none is known, and Infinity unless this site is a home with a ready standby.
+ * A ready standby can take over while the home is cut off or paused. Returns the latest time at which the standby is
+ * known not to have taken over, or 0 if there is none. Returns Infinity unless this site is a home with a ready
+ * standby.
  */
 export async function readUnreplacedMs(kv: Kv, { id, sites }: ReplicatedBucket, options: CallOptions): Promise<number> {
   const { home, self, standby } = sites;

@@ -71,8 +71,8 @@ export class Stamps {
   }
 
   /**
-   * Makes sure that processes which start later continue above the stamp. The bound has a commit of its own, because
-   * as a part of their commits it would let only one of the node's writes succeed at a time while the catalog is slow.
+   * Makes sure that processes which start later continue above the stamp. The bound has a commit of its own. If it were
+   * part of each write's commit, the node's concurrent writes would conflict while the catalog is slow.
    */
   async reserve(kv: Kv, stamp: number, { signal }: CallOptions): Promise<void> {
     for (let tries = 0; stamp >= this.#reservedBelow; tries++) {
@@ -118,8 +118,8 @@ const reservedMs = { afterStamp: 60_000, afterClock: 1_000 };
 /**
  * Returns a source of stamps that are greater than all reserved ones. Call this at startup.
  *
- * With `timer`, it first lets the clock pass the reserve. Stamps that are ahead of the clock would win against the
- * later writes of other sites.
+ * With `timer`, it first waits until the clock has passed the reserved stamps. Stamps that are ahead of the clock would
+ * win against the later writes of other sites.
  */
 export async function continueStamps(
   kv: Kv,

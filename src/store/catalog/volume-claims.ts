@@ -39,7 +39,7 @@ export async function withhold(kv: Kv, volume: VolumeId, claim: HistoryMark, opt
   const key = withheldKey(volume);
   const before = (await readRecord(kv, withheldCodec, key, options))?.record;
   if (before?.writer === claim.writer && before.count === claim.count) return false;
-  // An operator may have accepted the claim since the caller has judged it.
+  // An operator may have accepted the claim since the caller judged it.
   const known = await readRecord(kv, markCodec, claimKey(claim.writer), options);
   if ((known?.record.count ?? 0) >= claim.count) return false;
   const expect = [asRead(claimKey(claim.writer), known)];

@@ -1,5 +1,5 @@
 /**
- * Gives the first site a past before the tenants begin: many old objects, garbage on its volumes, and a rule that is
+ * Ages the first site before the tenants begin. It gets many old objects, garbage on its volumes, and a rule that is
  * overdue. The audit lists all old objects, and reads each of their contents.
  */
 import { mapBounded } from '../../../src/base/async/promises.ts';

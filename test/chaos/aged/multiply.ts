@@ -1,5 +1,5 @@
 /**
- * A program that adds the old objects to a catalog, because as many uploads would take too long. It runs on a node's
+ * A program that adds the old objects to a catalog, because uploading them would take too long. It runs on a node's
  * machine. With SQLite, the server must be stopped.
  *
  * Usage: multiply.ts DIRECTORY COUNT TIME_MS [CATALOG_URL]

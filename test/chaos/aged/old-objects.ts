@@ -12,7 +12,10 @@ export function templateKey(number: number): string {
   return `${templatePrefix}${String(number).padStart(4, '0')}`;
 }
 
-/** The ages reach two years. None is close to that of the rule, which covers about one object in a hundred. */
+/**
+ * The objects are up to two years old. None is close to the expiry age of the rule, which covers about one object in a
+ * hundred.
+ */
 export function oldObject(number: number, agedAtMs: number) {
   const days = 20 + 30 * (number % 24);
   const isLog = number % 101 === 0;

@@ -1,4 +1,6 @@
-/** What the whole-system test needs of its machines. They are either real processes in namespaces, or simulated. */
+/**
+ * The interface to the machines of the whole-system test. They are either real processes in namespaces, or simulated.
+ */
 
 export type Backend = 'real' | 'simulated';
 
@@ -15,7 +17,7 @@ export type Server = {
 
 export type CommandResult = { readonly code: number | 'interrupted'; readonly out: string; readonly err: string };
 
-/** What is wrong with a disk. `errorRates` has the share of the calls of each kind that fail. */
+/** Describes how a disk misbehaves. `errorRates` has the share of the calls of each kind that fail. */
 export type DiskDefect = {
   readonly isHung?: boolean;
   readonly delayMs?: number;
@@ -31,7 +33,7 @@ export interface Host {
   readonly servers: Map<string, Server>;
   /** The size of each disk in MiB, by its name. A disk is mounted at `path(name)`. */
   readonly disks: ReadonlyMap<string, number>;
-  /** The servers that have ended although nobody has stopped them. */
+  /** The servers that have exited without being stopped. */
   readonly exits: readonly { readonly server: string; readonly code: number | null }[];
   readonly clockAheadMs: number;
   /** Every call of `setClock`, with its true time. */
@@ -52,7 +54,7 @@ export interface Host {
   cutPower(): Promise<void>;
   /** Kills one server, and leaves it out of later boots. */
   uninstall(server: string): Promise<void>;
-  /** Kills a program, whoever has started it. Returns whether it was running. */
+  /** Kills a program, even one that a server has started. Returns whether it was running. */
   killProgram(program: Server['program']): Promise<boolean>;
   pause(): void;
   resume(): void;
@@ -67,9 +69,9 @@ export interface Host {
   fillDisk(disk: string): Promise<void>;
   /** Gives back what `fillDisk` has taken, if anything. */
   freeDisk(disk: string): Promise<void>;
-  /** Returns the cure, which returns the number of calls that were disturbed. Only simulated machines can do that. */
+  /** Returns a function that ends the defect and returns the number of affected calls. Simulated machines only. */
   injectDefect(disk: string, defect: DiskDefect): () => number;
-  /** Makes the changes durable that the test has made through `outerPath`. */
+  /** Syncs the changes that the test has made through `outerPath`. */
   syncDisk(disk: string): Promise<void>;
   /** Copies the files of all disks into a new folder, as they are at one moment. */
   saveDisks(folder: string): Promise<void>;

@@ -35,7 +35,7 @@ function coveredChange({ history }: World, bucket: string, site: string, waterma
 }
 
 /**
- * Tests all claims of a status that has just arrived. Of a replica it reads the latest objects, or all of
+ * Tests all claims of a status that has just arrived. At each replica, it reads the latest objects, or all objects of
  * `wholeBucket`.
  */
 export async function checkWatermarks(

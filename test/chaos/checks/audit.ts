@@ -223,7 +223,10 @@ async function checkActions(world: World, copies: readonly Session[], random: Ra
   }
 }
 
-/** Every run besieges a bucket, the Hub with the admin API, and the edge. To save time, only one siege is thorough. */
+/**
+ * Every run attacks a bucket, the Hub with the admin API, and the edge. To save time, only one of them is attacked
+ * thoroughly.
+ */
 async function checkIsolation(world: World, copies: readonly Session[], views: readonly View[], random: Random) {
   for (const { node } of views.filter(({ status }) => status.group?.isRemoved === false || views.length === 1))
     for (const revocation of world.history.revocations.slice(-8)) await checkRevocation(world, node.site, revocation);

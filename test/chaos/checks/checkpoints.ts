@@ -72,7 +72,7 @@ export async function auditCheckpoints(session: Session, patienceMs: number): Pr
     timeline.count('check: checkpoint deleted by its rule', !isListed(lastFile));
 }
 
-/** `checkpoint latest` must name a step whose save has ended, and pass over none that this site has acknowledged. */
+/** `checkpoint latest` must name a step whose save has ended, and must skip none that this site has acknowledged. */
 async function checkLatest(session: Session): Promise<void> {
   const { world, bucket, endpoint } = session;
   const { history, timeline, deployment } = world;

@@ -9,7 +9,7 @@ import { trueTimeOf, wasClockWrong } from './clocks.ts';
 
 /** A link counts as unreachable after ten seconds, and the answer of `status` can take eight. */
 export const noticeMs = 20_000;
-/** A store believes a clock that is wrong by five minutes, and two nodes can differ by twice as much. */
+/** A store accepts a clock that is wrong by five minutes, and two nodes can differ by twice as much. */
 const believedErrorMs = 600_000;
 
 /** Whether `status` has had the time to notice the last fault. */

@@ -1,6 +1,6 @@
 /**
- * Some faults tell a story of their own, with buckets that nobody else uses. While other faults last, such a story
- * checks only that nothing bad happens. It checks the rest when the deployment is healthy again.
+ * Some faults run a scenario in buckets of their own. While other faults last, a scenario checks only that nothing bad
+ * happens. It checks the rest when the deployment is healthy again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Site } from '../deployment/deployment.ts';
@@ -13,7 +13,7 @@ import type { World } from '../world.ts';
 /** The store has not carried out a request or a command. */
 export class Unavailable extends Error {}
 
-/** For `catch`, where faults may make any request fail. */
+/** Pass this to `catch` where faults may make any request fail. */
 export function ignoreUnavailable(error: unknown): undefined {
   if (!(error instanceof Unavailable)) throw error;
 }
@@ -49,7 +49,7 @@ export async function readyNode({ name, nodes }: Site): Promise<Node> {
 
 const patienceMs = 90_000;
 
-/** Waits until `complain` returns no sentence, and otherwise reports its last one. `name` is for the counts. */
+/** Waits until `complain` returns undefined, or else reports its last complaint. `name` is for the counts. */
 export async function eventually(
   { timeline }: World,
   name: string,
@@ -60,7 +60,7 @@ export async function eventually(
   while (timeline.findings.length === 0) {
     const complaint = await complain().catch((error: Error) => ignoreUnavailable(error) ?? error.message);
     if (complaint === undefined) return timeline.count(`check: ${name}`);
-    if (now() > endMs) return timeline.report(promise, `The test has waited in vain for "${name}": ${complaint}`);
+    if (now() > endMs) return timeline.report(promise, `The test timed out waiting for "${name}": ${complaint}`);
     await sleep(2_000);
   }
 }

@@ -7,7 +7,7 @@ const reasons = [
   { error: /catalog\.damaged|malformed|copyset catalog /, fault: /^fault: .*catalog/ },
 ];
 
-/** Returns the exit code or the last words of the first exit that no fault of the run explains. */
+/** Returns the exit code or the error message of the first exit that no fault of the run explains. */
 export function findUnexplainedExit(
   codes: readonly (number | null)[],
   log: string,

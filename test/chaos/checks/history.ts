@@ -1,4 +1,4 @@
-/** What the clients have done and seen. judge.ts decides at the end of a run whether the promises allow it. */
+/** Records the clients' requests and results. judge.ts decides at the end of a run whether the promises allow them. */
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import type { Operation } from '../../store/linearizability/checker.ts';
 import { Decks } from '../clients/deck.ts';
@@ -60,7 +60,7 @@ export type Read = {
   /** An `assurance` tests a claim such as a watermark. The `audit` reads everything at the end. */
   readonly kind: 'client' | 'assurance' | 'audit';
   readonly isAtTarget?: boolean;
-  /** The assurance is the state of a link, and not its watermark. */
+  /** Set if the claim being tested is the state of a link, and not its watermark. */
   readonly isAboutState?: boolean;
   /** Completes the sentence "It is missing …". */
   readonly where: string;
@@ -71,13 +71,13 @@ export type Sighting = Read & { readonly object: StoredObject; readonly isPresen
 /** An unconditional write of something that clients in all sites overwrite. Without a value, it is a delete. */
 export type Change = Request & { readonly key: string; readonly value: string | undefined };
 
-/** A read of something that has changes. With `onlyFrom`, it had to see only those that were sent to that site. */
+/** A read of a key that clients overwrite. With `onlyFrom`, it had to see only the changes sent to that site. */
 export type Look = Read & Pick<Change, 'bucket' | 'key' | 'value'> & { readonly onlyFrom?: string | undefined };
 
 /** A finding, unless a limit allows the store to forget one of these requests. */
 export type Breach = Finding & { readonly reliesOn: readonly Request[] };
 
-/** A multipart upload that has its only part. */
+/** An open multipart upload whose only part has been uploaded. */
 export type OpenUpload = {
   readonly object: StoredObject;
   readonly id: string;
@@ -87,7 +87,7 @@ export type OpenUpload = {
 
 export type Revocation = { readonly key: Tenant; readonly how: string; readonly request: Request };
 
-/** What a site has last said about its copy of a bucket, and since when it has named the same home and writers. */
+/** A site's latest report on its copy of a bucket. The home and the writers have not changed since `sinceMs`. */
 export type Roles = { readonly view: BucketReplicationStatus; readonly atMs: number; readonly sinceMs: number };
 
 export type RegisterOperation = Operation & { readonly bucket: string; readonly key: string; readonly site: string };

@@ -93,7 +93,10 @@ function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): 
   conclude(verdict, { promise: promiseOf(sighting), text }, excuse);
 }
 
-/** A look must return a change that has begun, and that no change has replaced which the reader had to see. */
+/**
+ * A read must return the value of a change that has begun. No change that the reader had to see may have replaced that
+ * value.
+ */
 function judgeLook(history: History, look: Look, changes: readonly Change[], verdict: Verdict): void {
   const { value, asOfMs, returnedMs, onlyFrom, where } = look;
   const known = changes.filter((each) => each.returnedMs < asOfMs && each.site === (onlyFrom ?? each.site));

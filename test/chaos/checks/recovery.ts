@@ -23,7 +23,7 @@ import { insist } from './reader.ts';
 const patienceMs = 100_000;
 /** Most problems end by themselves, so the operator waits this long before each remedy. */
 const hesitationMs = 10_000;
-/** These remedies are for a site or a node that is gone for good, which none is. */
+/** These remedies are for a site or a node that is gone for good, which never happens in a run. */
 const forLostMachines = /^copyset (site invite|node forget)/;
 /** These issues name several commands, which are not alternatives. */
 const sequences = ['backup.failed', 'backup.drill_failed', 'backup.prune_failed'];

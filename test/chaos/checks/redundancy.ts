@@ -27,7 +27,7 @@ export async function checkRedundancy(world: World, sampleSize = Infinity): Prom
   for (const site of world.deployment.sites) {
     const suspects = await findShortfalls(world, site, sample);
     if (suspects.size === 0) continue;
-    // An object may also have been deleted or moved between the question and the look at the disks.
+    // An object may also have been deleted or moved between the query and the census of the disks.
     await sleep(settleMs);
     const [first, ...others] = (await findShortfalls(world, site, [...suspects.keys()])).values();
     if (first !== undefined)

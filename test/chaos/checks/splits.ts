@@ -40,7 +40,7 @@ function haveAgreed(world: World, statuses: readonly (StoreStatus | undefined)[]
   return !statuses.some(isLeftOut) && views.length > 0 && views.every(agrees);
 }
 
-/** A home that knows of its restore answers nothing. */
+/** A home that knows that it was restored must refuse reads. */
 export async function checkRefusals(world: World, node: Node, views: readonly BucketReplicationStatus[]) {
   for (const { bucket } of views.filter(({ hold }) => hold === 'restored')) {
     const object = objectsOf(world, bucket).at(-1);

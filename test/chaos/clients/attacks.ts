@@ -1,6 +1,6 @@
 /**
- * The requests that a stranger must not get away with. Most come from the tables of the three APIs, so that a new
- * operation is attacked without further work.
+ * The requests that the store must refuse to an unauthorized client. Most come from the tables of the three APIs, so
+ * that a new operation is attacked without further work.
  */
 import { hash } from 'node:crypto';
 import type { AnyOperation } from '../../../src/api/s3/operation.ts';
@@ -32,7 +32,7 @@ function openUploadOf({ world, bucket }: Session) {
   return world.history.uploads.findLast(({ object }) => object.bucket === bucket.name);
 }
 
-/** The bodies of the operations that read theirs before they decide. */
+/** These operations parse their body before they check permissions, so they need a valid one. */
 const documents: Readonly<Record<string, string>> = {
   PutObjectTagging: '<Tagging><TagSet><Tag><Key>note</Key><Value>public</Value></Tag></TagSet></Tagging>',
   PutObjectLegalHold: '<LegalHold><Status>OFF</Status></LegalHold>',
@@ -40,7 +40,7 @@ const documents: Readonly<Record<string, string>> = {
     '<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2071-01-01T00:00:00Z</RetainUntilDate></Retention>',
 };
 
-/** The sender is checked first, so a complaint about anything else shows that the check has let it pass. */
+/** Permissions are checked first, so any other client error shows that the request has passed that check. */
 function hasPassedCheck({ status, body }: S3Answer): boolean {
   return (
     status >= 200 &&

@@ -1,6 +1,6 @@
 import { type Random, shuffled } from '../../../src/base/random.ts';
 
-/** Deals choices instead of drawing them, so that even a short run meets all of them. */
+/** Deals choices from a shuffled deck, so that even a short run meets all of them. */
 export class Decks {
   readonly #left = new Map<string, number[]>();
 

@@ -108,7 +108,7 @@ export const writeAtEdge: Action = async ({ world, tenant }, random) => {
     object.write.returnedMs - object.write.calledMs < 10_000 &&
     world.lastFaultMs < object.write.calledMs &&
     (world.history.roles.get(`${publishedBucket} ${site}`)?.view.home ?? site) === site;
-  // If the edge has moved meanwhile, nobody knows which site has the write.
+  // If the edge has moved meanwhile, the test cannot tell which site has the write.
   if (site !== (await upstreamOf(world, node))) object.write.returnedMs = Infinity;
   return await readBack(hasCaughtUp && !session.bucket.isEncrypted ? session.as(world.edge.key) : session, object);
 };

@@ -85,7 +85,7 @@ export const attack: Action = async (given, random) => {
   return isAnswered;
 };
 
-/** Tries every attack on the session's bucket. A thorough siege adds the disguises, and a read-only key. */
+/** Tries every attack on the session's bucket. `isThorough` adds the disguises, and a read-only key. */
 export async function tryAllAttacks(session: Session, random: Random, isThorough: boolean): Promise<void> {
   const { world, endpoint, bucket } = session;
   const victim = chooseVictim(session, random);

@@ -1,4 +1,4 @@
-/** What honest tenants do with their private repositories. */
+/** The actions of honest tenants on their private repositories. */
 import { hash } from 'node:crypto';
 import type { StoredObject } from '../checks/history.ts';
 import { now } from '../timeline.ts';

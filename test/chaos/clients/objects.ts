@@ -1,4 +1,4 @@
-/** What honest tenants do with objects. Each action returns whether the store has carried it out. */
+/** The actions of honest tenants on objects. Each action returns whether the store has carried it out. */
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
@@ -198,7 +198,7 @@ export function chooseRange({ bytes }: StoredObject, random: Random): [number, n
   return [Math.min(...ends), Math.max(...ends)];
 }
 
-/** It reads one of the largest objects of the tenant, whichever site has written it. */
+/** Reads a range of one of the largest objects of the tenant, whichever site has written it. */
 export const getRange: Action = async (session, random) => {
   const { world, tenant, bucket } = session;
   const own = world.history.objects.filter((each) => each.tenant === tenant.name && each.bucket === bucket.name);

@@ -13,7 +13,7 @@ import { contentOf, documentOf, type Session } from './session.ts';
 const changesPerKey = 5;
 export const tagsQuery = '?tagging';
 
-/** Returns the label of the version that has this content. A content that nobody has written gets none of them. */
+/** Returns the label of the version that has this content, or `wrong bytes` if no client has written it. */
 export function labelOf({ history }: World, content: Buffer): string {
   const label = /^property of \w+: (.*)\n/.exec(content.subarray(0, 200).toString())?.[1];
   const version = history.versions.find((each) => each.label === label);

@@ -4,7 +4,7 @@ import type { Ask } from '../../support/client.ts';
 import { presign, presignV2, sign } from '../../support/s3-signer.ts';
 import type { Endpoint, Tenant } from './endpoints.ts';
 
-/** The last two are proofs that someone has found: one has expired, and the other was made for something else. */
+/** The last two are leaked signatures: one has expired, and the other was made for something else. */
 export type Proof = 'none' | 'presigned' | 'presigned with version 2' | 'expired' | 'misused';
 
 const lifeMs = 300_000;

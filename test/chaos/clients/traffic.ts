@@ -39,7 +39,7 @@ type Kind = {
   readonly fits: (bucket: BucketPlan) => boolean;
   /** The number of its cards in the deck; one by default. */
   readonly cards?: number;
-  /** It writes megabytes, so it ends after `costlyActions` successes. */
+  /** The action writes megabytes, so it stops after `costlyActions` successes. */
   readonly isCostly?: boolean;
   /** Clients can compete only if they belong to one tenant. */
   readonly competes?: boolean;

@@ -1,4 +1,4 @@
-/** The keys of the tenants. The hostile one has several, and another rule of the store holds back each of them. */
+/** The keys of the tenants. The hostile one has several, and a different access rule restricts each of them. */
 import type { Tenant } from '../clients/endpoints.ts';
 import type { Node } from './node.ts';
 import { hubBucket, publishedBucket } from './plan.ts';

@@ -3,7 +3,7 @@ import { allCodes, codeFits, printCode } from '../../../src/base/erasure-code.ts
 import { pick, type Random } from '../../../src/base/random.ts';
 import { chance, type DeploymentPlan, localBucketOf, planDisk, type SitePlan } from './plan.ts';
 
-/** The codes that the site can hold with the disks of its first day, such as `4+2`. */
+/** The codes that the site can hold with its initial disks, such as `4+2`. */
 export function fittingCodes({ nodes }: SitePlan): string[] {
   const disksPerNode = nodes.map((disks) => disks.length);
   return allCodes.filter((code) => codeFits(code, disksPerNode)).map(printCode);

@@ -18,7 +18,7 @@ export const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-g
 
 export const adminPort = 9003;
 
-/** What takes hours by default must happen within a run. */
+/** Jobs whose default periods are hours must happen within a run. */
 const shortPeriods = {
   'backup-schedule': '* * * * *',
   'collect-period': '8s',

@@ -24,7 +24,7 @@ export function planDrill({ name, deployment, steps, needsRealProcesses }: Outli
 
 /** The same drill with other requests, timings and random choices. */
 export function withSeed(drill: Drill, seed: number): Drill {
-  // With the name, drills on the same deployment do not all begin with the same requests.
+  // The seed includes the name, so that drills on the same deployment do not all begin with the same requests.
   const random = seededRandom(hash('sha256', `${drill.drill} ${seed}`, 'buffer').readUInt32BE());
   const next = () => random.integer(2 ** 31);
   return { ...drill, seed: next(), drillSeed: seed, steps: drill.steps.map((step) => ({ ...step, seed: next() })) };

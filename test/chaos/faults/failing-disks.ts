@@ -101,7 +101,7 @@ const blackout: Fault = {
       if (losesDisk) await node.host.installDisk(disk, 600);
       for (const host of hosts) host.boot();
       if (chance(random, 0.5)) {
-        // The next one interrupts the recovery.
+        // A second power loss interrupts the recovery.
         await sleep(random.integer(1_500));
         await Promise.all(hosts.map((host) => host.cutPower()));
         for (const host of hosts) host.boot();

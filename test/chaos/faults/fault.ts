@@ -25,11 +25,14 @@ export type Fault = {
   readonly drillsOn?: readonly DeploymentName[];
   /** The ways in which the fault can happen. A drill deals them all, and each must take effect. */
   readonly variants?: readonly string[];
-  /** Where it can strike. `begin` gets the machines of one place. Without this field, it chooses them itself. */
+  /**
+   * The places where the fault can strike. `begin` gets the machines of one place. Without this field, it chooses them
+   * itself.
+   */
   readonly places?: readonly Place[];
   /** Whether `begin` takes effect at once, so that the fault can strike at the moments of moments.ts. */
   readonly isSudden?: boolean;
-  /** Whether a site that it strikes no longer answers the others, so that `status` advises to go on without it. */
+  /** Whether a site that it strikes no longer answers the others, so that `status` advises going on without it. */
   readonly isOutage?: boolean;
   /** The number of alternatives that `status` offers, if the fault needs an operator. A drill tries each. */
   readonly remedies?: number;

@@ -69,7 +69,7 @@ function untilChanged(site: Site, withinMs: number, traceOf: (status: StoreStatu
   return untilStatus(site, withinMs, (status) => seen.add(JSON.stringify(traceOf(status))).size > 1);
 }
 
-/** Whether the site has given up what it is going to give up, and has restored the copies that it can restore. */
+/** Whether no node or volume is still due to be declared lost, and all possible repairs have ended. */
 function hasRepaired({ nodes = [], volumes, jobs }: StoreStatus): boolean {
   const absent = nodes.filter(({ state }) => state !== 'up').map(({ name }) => name);
   const gone = volumes.filter(({ state, node = '' }) => state === 'gone' && !absent.includes(node));

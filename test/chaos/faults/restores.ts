@@ -1,4 +1,4 @@
-/** Losses from which only a restore helps. */
+/** Losses that only a restore can repair. */
 import { pick } from '../../../src/base/random.ts';
 import { attempt, readyNode, runDeferredChecks, watchRollbacks } from '../checks/deferred.ts';
 import { recover } from '../checks/recovery.ts';
@@ -13,7 +13,7 @@ import { now } from '../timeline.ts';
 import { endDisturbances, type World } from '../world.ts';
 import { type Fault, isRunning } from './fault.ts';
 
-/** The buckets for which the site decides. A replica that is behind or in a scan may lack objects. */
+/** Returns the buckets whose home is this site. A replica that is behind or in a scan may lack objects. */
 async function homeBucketsOf({ deployment }: World, site: Site): Promise<string[]> {
   const { replication = [] } = await statusOf(site);
   const isHome = (name: string) => replication.some(({ bucket, home }) => bucket === name && home === site.name);

@@ -1,4 +1,4 @@
-/** What the faults have in common that strike a site while it is safe, and expect it to go on serving. */
+/** Helpers for the faults that strike a site while it is safe, and expect it to go on serving. */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { type DiskVolume, volumesOnDisks } from '../checks/census.ts';
@@ -59,7 +59,9 @@ async function statusIfSafe({ nodes }: Site): Promise<StoreStatus | undefined> {
   return statuses.every(isSafe) && nodes.every(({ host }) => host.clockAheadMs === 0) ? statuses[0] : undefined;
 }
 
-/** Reports it unless one of the running nodes serves all requests. `despite` completes "They fail although …". */
+/**
+ * Reports a finding unless one of the running nodes serves all requests. `despite` completes "They fail although …".
+ */
 export async function expectService(
   world: World,
   site: Site,

@@ -10,7 +10,7 @@ import { Weeks } from '../time/weeks.ts';
 import type { World } from '../world.ts';
 import { type Fault, isRunning, namesOf } from './fault.ts';
 
-/** What goes wrong on day 0, and lasts for all the weeks. */
+/** A fault that begins on day 0, and lasts until the last leap. */
 type Trouble = { readonly hosts: readonly Host[]; readonly text: string; end(): unknown };
 type Troubles = Record<string, (world: World, weeks: Weeks, random: Random) => Promise<Trouble | undefined>>;
 
@@ -27,7 +27,7 @@ function weeksWith(troubles: Troubles): Fault {
       if (trouble === undefined) return { text };
       const end = async () => {
         await trouble.end();
-        return `The long trouble of ${namesOf(trouble.hosts)} ends.`;
+        return `The long fault on ${namesOf(trouble.hosts)} ends.`;
       };
       return { text, end };
     },
@@ -49,7 +49,7 @@ async function cutOff({ deployment: { network, hosts: all } }: World, hosts: rea
   return { hosts, text: `The network is cut around ${namesOf(hosts)}.`, end: () => network.heal() };
 }
 
-/** Rules follow no step of a running clock, so the machines reboot. */
+/** Lifecycle rules ignore a clock that jumps while the server runs, so the machines reboot. */
 async function setClocks({ nodes }: Pick<Site, 'nodes'>, days: number): Promise<Trouble> {
   const hosts = nodes.map(({ host }) => host).filter((host) => isRunning(host) && host.clockAheadMs === 0);
   for (const host of hosts) await host.kill();

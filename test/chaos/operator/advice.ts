@@ -26,7 +26,10 @@ export async function pasteAdvice(world: World, random: Random): Promise<void> {
   if (asked !== undefined && offer !== undefined) await applyRemedy(world, asked.node, offer.issue, offer.remedy);
 }
 
-/** Leaves out the remedies that give up a site, the edge or data for good, and those with values that nobody has. */
+/**
+ * Leaves out the remedies that give up a site, the edge or data for good, and those with placeholders that the test
+ * cannot fill in.
+ */
 export function permittedRemedies({ deployment }: World, { code, commands }: Issue): Remedy[] {
   return commands.filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH)[A-Z_]{3,}\b/.test(line))

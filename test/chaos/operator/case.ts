@@ -31,7 +31,7 @@ export function dangerous(run: Story): Case {
   return { run, isDangerous: true };
 }
 
-/** For a case that relies on the drill's deployment, or that uses only guests, which no fault would reach. */
+/** Marks a case that relies on the drill's deployment, or that uses only guests, which no fault would reach. */
 export function onlyInDrills(given: Story | Case): Case {
   return { ...toCase(given), isOnlyForDrills: true };
 }

@@ -1,6 +1,7 @@
 /**
- * What a case can do at one node. A case ends early in two ways. A `WrongEffect` is always a finding. Any other error,
- * such as a failed command, is a finding only in a drill, because in a random run a fault may have caused it.
+ * A `Desk` is the operator's access to one node: a case uses it to run commands, send requests, and stop or start the
+ * machine. A case can end early in two ways. A `WrongEffect` is always a finding. Any other error, such as a failed
+ * command, is a finding only in a drill, because in a random run a fault may have caused it.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,7 +25,7 @@ type Request = Partial<Ask> & { readonly key?: Key };
 
 export class WrongEffect extends Error {}
 
-/** What the desks of one case have in common. */
+/** The state that all desks of one case share. */
 export type CaseContext = {
   readonly world: World;
   readonly random: Random;
@@ -221,7 +222,7 @@ export class Desk {
         return false as const;
       });
       if (result !== false) return result;
-      if (now() > endMs) throw new Error(`At ${this.node.name}, the test has waited in vain for ${what}. ${reason}`);
+      if (now() > endMs) throw new Error(`At ${this.node.name}, the test timed out waiting for ${what}. ${reason}`);
       await sleep(pauseMs);
     }
   }
@@ -247,7 +248,7 @@ export class Desk {
     this.#context.cleanups.push(cleanup);
   }
 
-  /** Like `afterwards`, but the step follows all those, so no guest, target or edge is left by then. */
+  /** Adds a cleanup that runs after all those of `afterwards`, when no guest, target or edge is left. */
   lastly(cleanup: () => unknown): void {
     this.#context.cleanups.unshift(cleanup);
   }
@@ -266,7 +267,7 @@ export class Desk {
     this.world.lastFaultMs = now();
   }
 
-  /** Kills the machine. One of the deployment starts again when the case ends, at the latest. */
+  /** Kills the machine. If it belongs to the deployment, it starts again when the case ends, at the latest. */
   async stop(): Promise<void> {
     const { host } = this.node;
     this.disturb(`The operator stops ${host.name}.`);

@@ -31,7 +31,7 @@ async function readSettings({ admin, host }: Node) {
 
 type Settings = NonNullable<Awaited<ReturnType<typeof readSettings>>>;
 
-/** Call this before a command, and the result after it. */
+/** Call this before a command, and call the returned function after it. */
 export async function watchGuarantees({ timeline }: World, node: Node, line: string) {
   const isForced = line.includes(' --force');
   const before = isForced || now() < unclearUntilMs ? undefined : await readSettings(node);

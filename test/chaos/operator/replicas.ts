@@ -1,4 +1,4 @@
-/** The situations of the cases about sites. The second site is a guest, so the tenants' buckets need no excuse. */
+/** Sets up the cases about sites. The second site is a guest, so the tenants' buckets need no excuse. */
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { now } from '../timeline.ts';
 import { check, type Desk, isSince } from './desk.ts';

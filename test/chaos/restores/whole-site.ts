@@ -22,7 +22,7 @@ export async function restoreElsewhere(world: World, site: Site, snapshot: Snaps
   const node = await deployment.installNode(host, site.name, { ...options, volumes });
   try {
     await command(world, node, `backup restore ${deployment.backupUrlOf(site.name)} --at ${snapshot.id}`);
-    // What the command has reported as restored must be durable.
+    // The restored data must be durable once the command has succeeded.
     await host.cutPower();
     host.boot();
     await eventually(

@@ -10,10 +10,10 @@ import type { Site } from '../deployment/deployment.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 
-/** No run lasts longer. The rules and locks of the buckets in the plan do. */
+/** A run must end before the lifecycle rules and object locks of the planned buckets become due. */
 export const maxRunDays = 360;
 
-/** A story begins at noon of its day 0. */
+/** Each series of leaps begins at noon of its day 0. */
 export const noon = 0.5;
 
 /**
@@ -22,7 +22,7 @@ export const noon = 0.5;
  */
 export const stops = [1 - 1 / 16, 2 - 1 / 16, 2 + 1 / 16, 4 - 1 / 16, 4 + 1 / 16, 9.5, 16.5, 29.5, 37.5] as const;
 
-/** These are enough to show that a trouble does no harm. No leap exceeds the 14 days that a store believes. */
+/** These stops are enough to show that a long fault does no harm. No leap exceeds the 14 days that a store believes. */
 export const fewStops = [2 - 1 / 16, 4 + 1 / 16, 16.5, 29.5, 37.5] as const;
 
 export class Calendar {

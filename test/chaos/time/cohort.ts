@@ -1,4 +1,6 @@
-/** Two buckets of specimens that age together. Nothing in them may go early, and what is due must go in every site. */
+/**
+ * Two buckets of specimens that age together. None may expire early, and those that are due must expire in every site.
+ */
 import type { Random } from '../../../src/base/random.ts';
 import { findText } from '../../support/client.ts';
 import { attempt, command, eventually, readyNode, watchRollbacks } from '../checks/deferred.ts';
@@ -109,7 +111,7 @@ export class Cohort {
     });
   }
 
-  /** Reads all that is left. The home completes its uploads, whose parts have lain there for weeks. */
+  /** Reads all that is left. The home completes its uploads, whose parts are weeks old. */
   async checkContents(site: Site): Promise<void> {
     const node = await readyNode(site);
     for (const each of this.#buckets) {

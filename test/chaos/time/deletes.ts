@@ -1,4 +1,4 @@
-/** What sites remember about deletes in a replicated bucket, and for how long: kept versions, tombstones and logs. */
+/** Checks how long sites keep the deleted versions, tombstones and logs of a replicated bucket. */
 import type { Random } from '../../../src/base/random.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { tombstoneCodec, tombstonesIn } from '../../../src/store/catalog/records/tombstone.ts';

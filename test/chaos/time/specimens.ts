@@ -1,6 +1,6 @@
 /**
- * Versions and uploads whose fates are known: for each rule, some that it must remove, and some that it narrowly
- * misses. The days are written out and not computed, so that the test shares no mistake with the store.
+ * A specimen is a version or an upload with a known expiry date. Each rule must remove some specimens, and narrowly
+ * misses others. The days are written out and not computed, so that the test shares no mistake with the store.
  */
 import type { Random } from '../../../src/base/random.ts';
 import { MiB } from '../../../src/base/units.ts';
@@ -12,17 +12,17 @@ export type Specimen = {
   readonly key: string;
   readonly id: string;
   content?: Buffer | undefined;
-  /** It must exist until this day, and must be gone once the rules have been applied on the day `dueDay`. */
+  /** The specimen must exist until this day, and must be gone once the rules have been applied on the day `dueDay`. */
   safeDay: number;
   dueDay: number;
-  /** It must be the current version until this day, and no longer. Undefined if a client replaces it. */
+  /** The specimen must be the current version until this day, and no longer. Undefined if a client replaces it. */
   readonly hiddenDay?: number;
 };
 
 type Fate = Partial<Pick<Specimen, 'safeDay' | 'dueDay' | 'hiddenDay'>>;
 type Shape = { readonly bytes?: number; readonly headers?: Headers };
 
-/** So much data expires on day 2, which is enough to show on the volumes. */
+/** This much data expires on day 2, which is enough to show on the volumes. */
 export const bulkBytes = 3 * MiB;
 /** No rule covers these versions. A client tries to delete them at every stop. */
 export const attackedPrefix = 'besieged/';

@@ -1,6 +1,6 @@
 /**
- * Lets weeks pass. At every stop, nothing may have ended early. In a drill, the sites that are well must also have
- * done all that is due. In a random run, other faults may keep them from it, so that is checked after the recovery.
+ * Lets weeks pass. At every stop, nothing may have ended early. In a drill, the healthy sites must also have done all
+ * that is due. In a random run, other faults may keep them from it, so that is checked after the recovery.
  */
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
 import { dayMs } from '../../../src/base/units.ts';
@@ -33,7 +33,7 @@ export class Weeks {
   readonly #calendar: Calendar;
   readonly #isDrill: boolean;
   readonly #snapshots: ReadonlyMap<Site, SnapshotWatch>;
-  /** The size of each site's blocks before the bulk of the specimens expires. */
+  /** The size of each site's blocks before the largest specimen expires. */
   readonly #fullBytes = new Map<Site, number>();
   #credentials: Credential[] = [];
   #deletes: Deletes | undefined;
@@ -130,7 +130,7 @@ export class Weeks {
     await this.#deletes?.untilTombstoneIsDropped();
   }
 
-  /** The tenants write much less meanwhile than the copies of the bulk take. */
+  /** The expired copies take much more space than the tenants write meanwhile. */
   async #untilSpaceIsFree(site: Site): Promise<void> {
     await eventually(this.#world, 'collection of expired data', async () => {
       const freedBytes = (this.#fullBytes.get(site) ?? 0) - (await liveBytesOf(site));

@@ -65,7 +65,7 @@ class Pipe {
 
   #arriveIn(ms: number, retryMs: number): void {
     const arrive = () => {
-      // Unsent requests go with the power of their machine. A server's last message stands for its reset after a boot.
+      // A power loss drops unsent requests. A server's last message stands for the reset after its reboot.
       if (this.#isCaller && !hasPower(this.#from.machine)) return;
       if (!this.#isOpen) return this.#arriveIn(retryMs, Math.min(2 * retryMs, maxRetryMs));
       const [message, next] = [this.#queue.shift(), this.#queue[0]];

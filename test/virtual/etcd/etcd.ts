@@ -15,7 +15,7 @@ import { flagIn, settingsOf } from './settings.ts';
 
 const running = new Map<VirtualMachine, { readonly process: VirtualProcess; readonly member: Member }>();
 
-/** Starts a member with etcd's own flags; settings.ts has those that count. */
+/** Starts a member with etcd's own flags; settings.ts has those that the model uses. */
 export function startEtcd(
   machine: VirtualMachine,
   flags: readonly string[],

@@ -1,6 +1,6 @@
 /**
  * Every write that any cluster has committed. A member's disk and a snapshot hold only the number of their last entry,
- * which is cheap to write. Their data still goes wherever that file is copied, and is gone when the file is.
+ * which is cheap to write. Copying or deleting that file still has the effect of copying or deleting the data.
  */
 import { fromBinary } from '@bufbuild/protobuf';
 import { CompactionRequestSchema, TxnRequestSchema } from '../../../src/store/kv/etcd/generated/rpc_pb.js';

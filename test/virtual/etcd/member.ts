@@ -1,7 +1,7 @@
 /**
- * What Raft achieves, without its messages. A leader must reach a majority, and has the newest data of that majority.
- * A write takes effect at one moment, on all members that the leader then reaches. The others lag until it reaches
- * them again. An idle cluster costs nothing, because it notices a failure only when a client calls.
+ * Models the guarantees of Raft, but not its messages. A leader must reach a majority, and has the newest data of that
+ * majority. A write takes effect at one moment, on all members that the leader then reaches. The others lag until it
+ * reaches them again. An idle cluster costs nothing, because it notices a failure only when a client calls.
  */
 import { connects, travelMs } from '../network/links.ts';
 import type { VirtualProcess } from '../process.ts';
@@ -101,7 +101,7 @@ export class Member {
       committer.file.write(append(committer.file.state, call, outcome.database));
       committer.#replicate();
     }
-    // Members can have failed in this very write.
+    // This write may itself have made members fail.
     return nowMs() > endMs || this.leader() !== committer ? timeOutAt(endMs) : outcome;
   }
 

@@ -77,7 +77,7 @@ function askModel(member: Member, { name, input }: DescMethod, request: object):
   return promise;
 }
 
-/** Of the headers, only the revision in the outermost one counts. */
+/** Ignores all headers, except for the revision in the outermost one. */
 function essenceOf({ output }: DescMethod, answer: Uint8Array | GrpcError): object {
   if (answer instanceof Error) return { code: answer.code, details: answer.details };
   const json = toJsonString(output, fromBinary(output, answer));

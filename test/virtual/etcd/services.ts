@@ -20,7 +20,7 @@ import { bytesField, GrpcError, notModelled, numberField, textOf } from './wire.
 
 export const etcdVersion = '3.7.4';
 const grpcOverheadBytes = 512 * 1024;
-/** etcd serves the watches that are behind at this interval, with at most so many revisions. */
+/** etcd serves the watches that are behind at this interval, with at most this many revisions. */
 const watchBatch = { everyMs: 100, revisions: 1_000 };
 
 export async function serve(member: Member, call: ServerCall): Promise<void> {

@@ -1,6 +1,7 @@
 /**
- * What the model and its clients exchange. Bytes are kept as strings with one character for each byte, which sort as
- * bytes do. Answers with records are encoded here, because the generated encoder cannot reuse an encoded record.
+ * The messages between the model and its clients. Bytes are kept as strings with one character for each byte, which
+ * sort as bytes do. Answers with records are encoded here, because the generated encoder cannot reuse an encoded
+ * record.
  */
 
 /** The status codes of gRPC. */

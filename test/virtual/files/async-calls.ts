@@ -1,6 +1,6 @@
 /**
  * The promises, callbacks and streams of `node:fs`. A call takes a seeded time, and has its effect at the end. It uses
- * its buffers only then, so a program that reuses them too early is found out.
+ * its buffers only then, which exposes a program that reuses them too early.
  */
 import type { PathLike } from 'node:fs';
 import { createInterface } from 'node:readline';
@@ -96,7 +96,7 @@ async function open(path: PathLike, ...rest: unknown[]): Promise<FileHandle> {
   return new FileHandle((await later('openSync', path, ...rest)) as number);
 }
 
-/** It takes several steps, so a kill can leave the file empty. */
+/** Writing takes several steps, so a kill can leave the file empty. */
 async function writeFile(path: PathLike, data: Data, options?: { flag?: string; mode?: number }): Promise<void> {
   await using file = await open(path, options?.flag ?? 'w', options?.mode);
   await file.writeFile(data, options);

@@ -230,7 +230,7 @@ const simulated = {
 export type CallName = keyof typeof simulated;
 export const callNames = Object.keys(simulated) as CallName[];
 
-/** Leads a call to the virtual tree, or to Node if the file is a real one. */
+/** Routes a call to the virtual tree, or to Node if the file is a real one. */
 export function call(name: CallName, given: unknown, ...rest: unknown[]): unknown {
   const file = typeof given === 'number' ? given : absolute(given);
   if (name === 'writeSync' && (file === 1 || file === 2)) return print(file, rest[0] as string | Uint8Array);
@@ -245,7 +245,7 @@ export function call(name: CallName, given: unknown, ...rest: unknown[]): unknow
   }
 }
 
-/** The streams know the log of the current process. */
+/** Uses the standard streams, which write to the log of the current process. */
 function print(fd: 1 | 2, data: string | Uint8Array): number {
   const bytes = Buffer.from(data);
   (fd === 1 ? process.stdout : process.stderr).write(bytes.toString());

@@ -116,7 +116,7 @@ export class VirtualDisk {
 /** The disks by their mount points. */
 export const mounts = new Map<string, VirtualDisk>();
 
-/** It is created on first use, because the clock is not yet virtual while this module loads. */
+/** The root disk is created on first use, because the clock is not yet virtual while this module loads. */
 export function rootDisk(): VirtualDisk {
   const disk = mounts.get('/') ?? new VirtualDisk(100_000);
   mounts.set('/', disk);
@@ -132,7 +132,10 @@ export function mountDisk(path: string, sizeMiB: number): VirtualDisk {
   return point.mounted;
 }
 
-/** Shows one machine an empty folder in place of this one, as if a mount were missing. Returns how to undo that. */
+/**
+ * Shows one machine an empty folder in place of this one, as if a mount were missing. Returns a function that undoes
+ * this.
+ */
 export function coverFolder(path: string, machine: VirtualMachine): () => void {
   const { covers } = mountPoint(path);
   covers.set(machine, new VirtualDisk(1024).root);

@@ -12,7 +12,7 @@ export abstract class Inode {
   readonly createdMs = Date.now();
   modifiedMs = this.createdMs;
   permissions: number;
-  /** The number of names that lead to it. */
+  /** The number of hard links. */
   links = 0;
 
   constructor(disk: VirtualDisk, permissions: number) {
@@ -28,7 +28,7 @@ export abstract class Inode {
 }
 
 export class File extends Inode {
-  /** It is a real file while SQLite has it open. */
+  /** The content is in a real file while SQLite has it open. */
   content: Content = new MemoryContent();
   descriptors = 0;
   #chargedBytes = 0;
@@ -66,7 +66,7 @@ export class Directory extends Inode {
   entries = new Map<string, Inode>();
   /** The disk that is mounted here. */
   mounted: VirtualDisk | undefined;
-  /** What single machines see in its place. */
+  /** The directories that individual machines see in place of this one. */
   readonly covers = new Map<VirtualMachine, Directory>();
   readonly #durable = new Map<string, Inode>();
   /** The changes of each name that are not yet durable, with the oldest first. */

@@ -1,4 +1,4 @@
-/** What a program can learn about files and disks: the results of stat and statfs, and the files in /proc. */
+/** Simulates the results of stat and statfs, and the files in /proc. */
 import type { Stats } from 'node:fs';
 import { current } from '../scheduler.ts';
 import { pageBytes } from './content.ts';

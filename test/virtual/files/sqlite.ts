@@ -65,12 +65,12 @@ const logFormat = { headerBytes: 32, frameHeaderBytes: 24, pageSizeAt: 8, checkp
 export const openDatabases = new Map<File, OpenDatabase>();
 let lastDatabase = 0;
 
-/** What all connections to one file share. */
+/** The state that all connections to one file share. */
 class OpenDatabase {
   readonly realPath: string;
   readonly file: File;
   connections = 0;
-  /** What the program has asked for. The real files are never synced. */
+  /** The value of `PRAGMA synchronous` that the program has set. The real files are never synced. */
   synchronous = 'full';
   readonly #directory: Directory;
   readonly #name: string;
@@ -160,7 +160,7 @@ export class DatabaseSync extends RealDatabase {
 
   constructor(path: string, options: DatabaseSyncOptions = {}) {
     const shared = path === '' || path === ':memory:' ? undefined : openDatabase(resolve(path), options);
-    // Waiting for a lock would be in vain, because its holder runs on the same thread.
+    // Waiting for a lock would be pointless, because its holder runs on the same thread.
     super(shared?.realPath ?? ':memory:', { ...options, timeout: 0 });
     this.#shared = shared;
     if (shared !== undefined) shared.connections += 1;

@@ -66,7 +66,7 @@ export class Endpoint {
     this.#transmit();
   }
 
-  /** Bytes that nobody has read cause a reset. Otherwise the peer still gets all that was sent. */
+  /** Closing with unread bytes causes a reset. Otherwise the peer still gets all that was sent. */
   close(): void {
     if (this.#isClosed) return;
     if (this.received.length > 0 || !hasPower(this.machine)) this.reset();

@@ -79,7 +79,7 @@ export function connects(from: VirtualMachine, to: VirtualMachine): boolean {
   return passes(from, to, true) && passes(to, from, false);
 }
 
-/** The time until a message arrives that is sent now. On a slow link, the call also delays later messages. */
+/** Returns the travel time of a message that is sent now. On a slow link, the call also delays later messages. */
 export function travelMs(from: VirtualMachine, to: VirtualMachine, bytes = 0): number {
   // A few messages are late, so that those of other connections overtake them.
   const latencyMs = 0.2 + random() * (random() < 0.01 ? 30 : 1);

@@ -91,7 +91,7 @@ function compileAtOnce(): void {
   });
 }
 
-/** The language allows that weak references never break, and that finalizers never run. */
+/** Weak references are never cleared, and finalizers never run. The language allows both. */
 function hideGarbageCollection(): void {
   class StrongRef {
     readonly deref: () => unknown;

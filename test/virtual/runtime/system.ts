@@ -1,4 +1,4 @@
-/** What a program can learn about its process and its machine. All simulated machines have the same hardware. */
+/** Simulates `process` and `node:os`. All simulated machines have the same hardware. */
 import { Readable, Writable } from 'node:stream';
 import { inspect } from 'node:util';
 import { replaceModule } from '../modules.ts';

@@ -7,7 +7,7 @@ import type { VirtualProcess } from '../process.ts';
 import { refuse } from '../runtime/unsimulated.ts';
 import { after, current, tester } from '../scheduler.ts';
 
-/** `on-machine NAME COMMAND…` runs a command on another machine than that of the test. */
+/** `on-machine NAME COMMAND…` runs a command on a machine other than the test's. */
 export const onMachine = 'on-machine';
 
 type Output = Record<'out' | 'err', (text: string) => void>;

@@ -1,4 +1,4 @@
-/** Fails a story that gets nowhere, long before the real time limit of Vitest would. */
+/** Fails a story that makes no progress, long before the real time limit of Vitest would. */
 import { type RunnerTestCase, TestRunner } from 'vitest';
 import { tester } from '../scheduler.ts';
 import { watchForStalls } from '../watchdog.ts';

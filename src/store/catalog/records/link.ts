@@ -123,7 +123,10 @@ const reportFields = {
   holdsTombstones: optional(15, flagField),
   /** The source has dropped tombstones up to this revision. The field is removed when `revision` reaches it. */
   droppedTo: optional(16, uintField),
-  /** In the source: a watermark that the reader has sent back. So it still followed the source after that time. */
+  /**
+   * The source stores the last watermark that the reader has sent back. It proves that the reader still followed the
+   * source at that time.
+   */
   confirmedMs: optional(17, uintField),
 };
 

@@ -1,4 +1,4 @@
-/** What a disk or a careless person does to a file. It keeps its inode, so a server that has it open is affected. */
+/** The kinds of damage to a file. The file keeps its inode, so a server that has it open is affected. */
 import {
   closeSync,
   fsyncSync,

@@ -1,6 +1,6 @@
 /**
  * Damages the files of a server. `status` cannot know of damage that nothing has read, so each fault reads and scrubs
- * before the next one may begin. checks/redundancy.ts later looks whether the repair was real.
+ * before the next one may begin. checks/redundancy.ts later verifies the repair on the disks.
  */
 import { relative } from 'node:path';
 import { pick, type Random, shuffled } from '../../../../src/base/random.ts';
@@ -32,11 +32,11 @@ type Kind = {
   readonly home: 'volume' | 'data directory';
   /** Matches the paths of the files within their home. */
   readonly files: RegExp;
-  /** What the log or the scrub says about the damage. A file that the server has replaced is a sign, too. */
+  /** Matches the message about the damage in the log or from the scrub. A replaced file also counts as a sign. */
   readonly sign?: RegExp;
   /** Whether the server reads the files while it runs. Each harm is then a variant of its own. */
   readonly isInUse?: true;
-  /** A start reads such a file, but takes a damaged end for an interrupted write, and says nothing. */
+  /** The server reads such a file at startup, but treats a damaged end as an interrupted write, and says nothing. */
   readonly isLog?: true;
   /** A directory without its identity may belong to another store, so the server must leave it alone. */
   readonly needsNewDisk?: true;
@@ -164,7 +164,10 @@ async function chooseSparePieces(world: World, { volumes, volume }: SafeSite, ra
   });
 }
 
-/** Whatever reads a block now meets damage first, and whatever spreads the damage or deletes a piece loses data. */
+/**
+ * Damages as many pieces as each block can spare. Data is lost if the store spreads the damage or deletes an intact
+ * piece.
+ */
 const allSparePieces: Fault = {
   fits: hasDisks,
   drillsOn: ['coded server', 'cluster'],
