@@ -87,7 +87,7 @@ export type RequestToForward = Pick<AuthorizedRequest, 'target' | 'query' | 'ope
   readonly destination: Destination;
 };
 
-const always = () => true;
+const allRights = { limits: unlimited, may: () => true, mayList: () => true };
 
 const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
 
@@ -159,27 +159,20 @@ export class Authorizer {
         ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
         : undefined;
     const destination = sites && chooseDestination(sites);
-    if (destination !== undefined && isEdgesOwn) throw needsOwnCopy(destination.site);
-    if (destination !== undefined) return { target, query: request.query, operation, identity, destination };
+    if (destination !== undefined && !(destination instanceof Error)) {
+      if (isEdgesOwn) throw needsOwnCopy(destination.site);
+      return { target, query: request.query, operation, identity, destination };
+    }
     const { ownSite } = policies.get(resource.bucket);
     const { bucketIds } = policies;
     // Several clients may create the same bucket at once, and all must succeed.
     if (operation.action === 's3:CreateBucket') bucketIds.clear();
     if (isEdgesOwn) requireGranted(head, bucketIds);
     if (isRoot && !policies.hasAny) {
+      if (destination !== undefined) throw destination;
       if (sites !== undefined) requireCompleteSources(sites);
       this.#checkExpectedOwner(headers);
-      return {
-        ...request,
-        target,
-        client,
-        operation,
-        ownSite,
-        bucketIds,
-        limits: unlimited,
-        may: always,
-        mayList: always,
-      };
+      return { ...request, target, client, operation, ownSite, bucketIds, ...allRights };
     }
     const nowMs = this.#clock.wallMs();
     const input = { target, query: request.query, headers, store: this.#store, signal: options.signal, nowMs };
@@ -192,7 +185,8 @@ export class Authorizer {
     const limits = rights.require(permissions, operation.hasValuesInBody === true);
     // A write that may only create an object is conditional.
     const home =
-      limits.createsOnly && sites !== undefined ? chooseDestination({ ...sites, needsHome: true }) : undefined;
+      limits.createsOnly && sites !== undefined ? chooseDestination({ ...sites, needsHome: true }) : destination;
+    if (home instanceof Error) throw home;
     if (home !== undefined) return { target, query: request.query, operation, identity, destination: home };
     if (operation.authorizesKeys) rights.requireForSomeKey(operation);
     if (sites !== undefined) requireCompleteSources(sites);

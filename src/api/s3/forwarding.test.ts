@@ -176,6 +176,23 @@ test('after the home has moved, an open upload fails clearly, and its parts are 
   expect(await parts()).toEqual([]);
 });
 
+test('only a sender with the permission learns why no site can serve a request', async () => {
+  const { a, b, c } = await start(multiPrimary);
+  const { target, completion } = await beginUpload(b, b);
+  const statement = { Effect: 'Deny', Principal: '*', Action: 's3:PutObject', Resource: 'arn:aws:s3:::bucket/*' };
+  const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+  for (const site of [a, c]) {
+    await site.setRoles({ home: site === a ? 'a' : 'c' });
+    await site.put('/bucket?policy', policy);
+  }
+  const withoutWriter = await a.post(target, completion);
+  await c.setRoles(multiPrimary);
+  const conditional = await c.post(target, completion, ifAbsent);
+  await c.storage.store.createBucket('local');
+  const copy = await c.put('/bucket/copy', '', [['x-amz-copy-source', '/local/key']]);
+  expect([withoutWriter, conditional, copy].map(({ status }) => status)).toEqual([403, 403, 403]);
+});
+
 test("the record of a forwarded request tells the home's SlowDown from its other failures", async () => {
   const { a, b } = await start({});
   for (const code of ['busy', 'not_serving'] as const) {

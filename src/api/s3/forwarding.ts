@@ -77,12 +77,15 @@ const uploadOperations: ReadonlySet<string> = new Set([
   'ListMultipartUploads',
 ]);
 
-/** Returns undefined if this site serves the request. Throws if no site can serve it. */
-export function chooseDestination(request: Request): Destination | undefined {
+/**
+ * Returns undefined if this site serves the request, and an error if no site can serve it. That error tells how the
+ * buckets are replicated, so only an authorized sender may get it. Throws if the sites disagree about their roles.
+ */
+export function chooseDestination(request: Request): Destination | CopysetError | undefined {
   const { operation, head, bucket, sources, policies } = request;
   if (isFromSite(head)) requireShared(request, head.forwarded?.site ?? '');
   const site = request.query.has('uploadId') ? chooseForUpload(request) : chooseHome(request);
-  if (site === undefined) return undefined;
+  if (typeof site !== 'string') return site;
   // A request is never forwarded a second time.
   if (isFromSite(head)) throw hasMoved(site);
   const isHome = site === policies.get(bucket).replicaOf?.home;
@@ -91,7 +94,7 @@ export function chooseDestination(request: Request): Destination | undefined {
     const { replicaOf, writers } = policies.get(source);
     if (replicaOf?.home === site || writers?.includes(site) === true) continue;
     const problem = `This copy to bucket ${bucket} is made in site ${site}, and ${source} is not replicated from there`;
-    throw s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
+    return s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
   }
   // A grant counts as a change, so that the new holder of a lock reads here what the one before has written.
   const isInvisible =
@@ -129,7 +132,7 @@ function chooseHome({ operation, head, bucket, policies, needsHome }: Request): 
 }
 
 /** Returns the site that has the upload, unless it is this site. An id without a site belongs to the home. */
-function chooseForUpload({ operation, head, query, bucket, policies }: Request): string | undefined {
+function chooseForUpload({ operation, head, query, bucket, policies }: Request): string | CopysetError | undefined {
   const info = policies.get(bucket);
   const { replicaOf, sites: [home] = [], ownSite = replicaOf === undefined ? home : undefined } = info;
   const { site = home } = parseUploadId(query.get('uploadId') ?? '') ?? {};
@@ -138,11 +141,11 @@ function chooseForUpload({ operation, head, query, bucket, policies }: Request):
     // The home may know of a writer or a move that this site has not heard of yet.
     if (site !== ownSite && replicaOf !== undefined) return home;
     const problem = `The upload began in site ${site}, which no longer accepts writes to bucket ${bucket}`;
-    throw s3Error('NoSuchUpload', `${problem}. Start the upload again`);
+    return s3Error('NoSuchUpload', `${problem}. Start the upload again`);
   }
   if (site !== home && operation.name === 'CompleteMultipartUpload' && head.headers.hasAny(writeConditions)) {
     const problem = `Only the bucket's home site ${home} decides conditions, but the upload began in site ${site}`;
-    throw s3Error('NotImplemented', `${problem}. Begin it in site ${home}, or write the object with a single PUT`);
+    return s3Error('NotImplemented', `${problem}. Begin it in site ${home}, or write the object with a single PUT`);
   }
   return site === ownSite ? undefined : site;
 }
