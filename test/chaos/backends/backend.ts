@@ -15,6 +15,8 @@ export type Server = {
   readonly args: readonly string[];
 };
 
+export type Exit = { readonly server: string; readonly code: number | null; readonly atMs: number };
+
 export type CommandResult = { readonly code: number | 'interrupted'; readonly out: string; readonly err: string };
 
 /** Describes how a disk misbehaves. `errorRates` has the share of the calls of each kind that fail. */
@@ -34,7 +36,7 @@ export interface Host {
   /** The size of each disk in MiB, by its name. A disk is mounted at `path(name)`. */
   readonly disks: ReadonlyMap<string, number>;
   /** The servers that have exited without being stopped. */
-  readonly exits: readonly { readonly server: string; readonly code: number | null }[];
+  readonly exits: readonly Exit[];
   readonly clockAheadMs: number;
   /** Every call of `setClock`, with its true time. */
   readonly clockSettings: readonly { readonly atMs: number; readonly aheadMs: number }[];

@@ -247,16 +247,15 @@ async function checkFairness(world: World, node: Node, random: Random): Promise<
 }
 
 /** Reports the internal errors that servers have logged, and the servers that have crashed. */
-export async function checkLogs({ deployment, timeline }: World): Promise<void> {
+export async function checkLogs({ deployment, history, timeline }: World): Promise<void> {
   for (const file of (await readdir(timeline.folder)).filter((name) => name.endsWith('.copyset.log'))) {
     const lines = (await readFile(join(timeline.folder, file), 'utf8')).split('\n');
     const bug = lines.find((line) => line.includes('"code":"bug"'));
     if (bug !== undefined) timeline.report('crash', `${file} has an internal error: ${bug.slice(0, 900)}`);
   }
   for (const host of deployment.hosts) {
-    const codes = host.exits.filter(({ server }) => server === 'copyset').map(({ code }) => code);
-    if (codes.length === 0) continue;
-    const exit = findUnexplainedExit(codes, await readFile(host.logOf('copyset'), 'utf8'), timeline.counts);
+    if (!host.exits.some(({ server }) => server === 'copyset')) continue;
+    const exit = findUnexplainedExit(host, await readFile(host.logOf('copyset'), 'utf8'), history.fullSystemDisks);
     if (exit !== undefined) timeline.report('crash', `The server on ${host.name} has ended with ${exit}.`);
   }
 }

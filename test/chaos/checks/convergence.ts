@@ -71,7 +71,9 @@ export async function checkConflicts(
     else if (winner.modifiedAtMs < other.modifiedAtMs && !wasClockWrong(deployment.hosts, 0))
       timeline.report('data', `At ${node.name}, the earlier of two concurrent writes has won ${bucket}/${key}.`);
   }
-  const isCounted = (said?: StoreStatus) => said?.conflicts?.find((each) => each.bucket === bucket)?.count !== 0;
+  // `status` counts only in multi-primary buckets, and the operator may have changed that setting.
+  if (status.replication?.some((each) => each.bucket === bucket && each.writers === undefined)) return;
+  const isCounted = (said?: StoreStatus) => said?.conflicts?.some((each) => each.bucket === bucket && each.count > 0);
   if (
     reported.length > 0 &&
     !isCounted(status) &&

@@ -1,22 +1,27 @@
 /** The machines restart a server that has ended, so no other check would notice that it gave up without a reason. */
-import type { Counts } from '../timeline.ts';
+import type { Exit } from '../backends/backend.ts';
 
-/** A server cannot run without space on its system disk, or without its catalog. */
-const reasons = [
-  { error: /disk\.full|ENOSPC|no space|is full/, fault: /^fault: full (system )?disk/ },
-  { error: /catalog\.damaged|malformed|copyset catalog /, fault: /^fault: .*catalog/ },
-];
+/** The time for which the system disk of a machine was full. */
+export type FullSystemDisk = { readonly host: string; readonly fromMs: number; toMs: number };
 
-/** Returns the exit code or the error message of the first exit that no fault of the run explains. */
+/** A server that has met the full disk may still be shutting down when there is space again. */
+const shutdownMs = 5_000;
+
+/**
+ * A server may end only for lack of space, while its own system disk is full. Returns the exit code or the error
+ * message of the first other exit.
+ */
 export function findUnexplainedExit(
-  codes: readonly (number | null)[],
+  host: { readonly name: string; readonly exits: readonly Exit[] },
   log: string,
-  counts: Counts,
+  fullDisks: readonly FullSystemDisk[],
 ): string | undefined {
-  const crash = codes.find((code) => code !== 2 && code !== 3);
-  if (crash !== undefined) return String(crash ?? 'a signal');
+  const exits = host.exits.filter(({ server }) => server === 'copyset');
+  const crash = exits.find(({ code }) => code !== 2 && code !== 3);
+  if (crash !== undefined) return String(crash.code ?? 'a signal');
   const errors = log.match(/^(\{"error":|copyset: (?!.*Restarting)).*/gm) ?? [];
-  if (errors.length < codes.length) return 'no message';
-  const possible = reasons.filter(({ fault }) => Object.keys(counts).some((event) => fault.test(event)));
-  return errors.find((line) => !possible.some(({ error }) => error.test(line)));
+  if (errors.length < exits.length) return 'no message';
+  const hadSpace = ({ atMs }: Exit) =>
+    !fullDisks.some((full) => full.host === host.name && full.fromMs <= atMs && atMs <= full.toMs + shutdownMs);
+  return errors.find((line) => !/disk\.full|ENOSPC|no space|is full/.test(line)) ?? errors[exits.findIndex(hadSpace)];
 }

@@ -1,9 +1,11 @@
 /** Records the clients' requests and results. judge.ts decides at the end of a run whether the promises allow them. */
+
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import type { Operation } from '../../store/linearizability/checker.ts';
 import { Decks } from '../clients/deck.ts';
 import type { Tenant } from '../clients/endpoints.ts';
 import type { Finding } from '../timeline.ts';
+import type { FullSystemDisk } from './exits.ts';
 import type { Excuse } from './limits.ts';
 
 /** `returnedMs` is Infinity unless the request has succeeded. Such a request may take effect at any time. */
@@ -120,6 +122,7 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
+  readonly fullSystemDisks: FullSystemDisk[] = [];
   /** The sites that are known to have hosted the target (see assurances.ts), and the last checked watermark. */
   readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };
   /** The roles by `BUCKET SITE`. */

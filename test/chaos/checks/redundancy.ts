@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseCode } from '../../../src/base/erasure-code.ts';
+import { isCopysetError } from '../../../src/base/errors.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
 import { askSite, domainOf, type Site } from '../deployment/deployment.ts';
@@ -46,7 +47,12 @@ async function findShortfalls(world: World, site: Site, objects: readonly Stored
   const { node, status } = view;
   const volumes = volumesOnDisks(site, status);
   const located = new Map<StoredObject, BlockCopies[]>();
-  for (const object of objects) located.set(object, await blocksOf(node, object));
+  for (const object of objects) {
+    await blocksOf(node, object).then(
+      (blocks) => located.set(object, blocks),
+      (error) => shortfalls.set(object, `${node.name} cannot locate ${object.bucket}/${object.key}: ${error}`),
+    );
+  }
   const census = Map.groupBy(takeCensus(volumes), ([piece]) => String(piece?.name));
   for (const [object, blocks] of located) {
     for (const block of blocks) {
@@ -62,10 +68,10 @@ async function findShortfalls(world: World, site: Site, objects: readonly Stored
   return shortfalls;
 }
 
-/** Other checks decide whether the site must have the object. */
+/** An object that the site does not have has no blocks. Other checks decide whether the site must have it. */
 export function blocksOf({ admin }: Node, { bucket, key }: StoredObject): Promise<BlockCopies[]> {
   const locations = admin.objectLocations({ bucket, key }, { signal: AbortSignal.timeout(20_000) });
-  return Array.fromAsync(locations).catch(() => []);
+  return Array.fromAsync(locations).catch((error) => (isCopysetError(error, 'not_found') ? [] : Promise.reject(error)));
 }
 
 function judgeByServer({ copies, placement }: BlockCopies): string | undefined {

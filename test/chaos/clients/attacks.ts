@@ -3,6 +3,7 @@
  * that a new operation is attacked without further work.
  */
 import { hash } from 'node:crypto';
+import * as v from 'valibot';
 import type { AnyOperation } from '../../../src/api/s3/operation.ts';
 import { operations } from '../../../src/api/s3/operations/operations.ts';
 import { type OperationName, operationNames, operationOf } from '../../../src/clients/admin/operations.ts';
@@ -195,23 +196,25 @@ export const hubAttacks: readonly Attack[] = routes
     },
   }));
 
-/** Gives each field that an operation needs a value that its schema is likely to accept. */
+/** Throws unless the schema accepts the result, because invalid input never reaches the check of permissions. */
 function adminInputOf(name: OperationName, { bucket, key }: StoredObject): object {
   const byName: Record<string, unknown> = { bucket, key, path: '/nowhere', url: '/nowhere', buckets: [bucket] };
   const byType: Record<string, unknown> = { string: 'none', number: 1, boolean: false, array: ['none'] };
-  const fields = Object.entries(operationOf(name).input).filter(([, { type }]) => type !== 'optional');
-  return Object.fromEntries(
+  const { input } = operationOf(name);
+  const fields = Object.entries(input).filter(([, { type }]) => type !== 'optional');
+  const values = Object.fromEntries(
     fields.map(([field, schema]) => [
       field,
       byName[field] ?? byType[schema.type] ?? (schema as { options?: unknown[] }).options?.[0],
     ]),
   );
+  return v.parse(v.strictObject(input), values);
 }
 
 export const adminAttacks: readonly Attack[] = operationNames.map((name) => ({
   name: `the admin operation ${name}`,
   changes: operationOf(name).changes,
-  hasGotThrough: (answer) => answer.status !== 400 && hasPassedCheck(answer),
+  hasGotThrough: hasPassedCheck,
   send: (session, victim) => {
     const request = documentOf(JSON.stringify(adminInputOf(name, victim)), [overTls]);
     return session

@@ -6,6 +6,7 @@ import { insist } from '../checks/reader.ts';
 import { probe } from '../checks/survival.ts';
 import { chance } from '../deployment/plan.ts';
 import { runLine } from '../operator/run-line.ts';
+import { now } from '../timeline.ts';
 import { chooseNodeWithDisks, dataDisksOf, hasDisks } from './disks.ts';
 import type { Fault } from './fault.ts';
 import { expectInStatus, expectService, patienceMs } from './safe-site.ts';
@@ -26,6 +27,8 @@ const fullDisk: Fault = {
     const ofVolumes = variant === 'one volume' ? [pick(random, dataDisksOf(host))] : dataDisksOf(host);
     const disks = isSystem ? [systemDisk] : ofVolumes;
     const subject = `${disks.join(', ')} of ${host.name}`;
+    const period = { host: host.name, fromMs: now(), toMs: Infinity };
+    if (isSystem) world.history.fullSystemDisks.push(period);
     // The second round takes the reserves that the server has given up.
     for (let round = 0; round < 2; round++) {
       for (const disk of disks) await host.fillDisk(disk);
@@ -52,6 +55,7 @@ const fullDisk: Fault = {
     }
     const end = async () => {
       for (const disk of disks) await host.freeDisk(disk);
+      period.toMs = now();
       return `There is space again on ${subject}.`;
     };
     return { text: `Another program has filled ${subject}.`, end };

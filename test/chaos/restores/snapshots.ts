@@ -100,7 +100,7 @@ export class SnapshotWatch {
   async restore(by: 'time' | 'id', choose: (all: SnapshotStatus[]) => SnapshotStatus[]): Promise<void> {
     const world = this.#world;
     const node = await readyNode(this.#site);
-    const { storeId } = (await node.status()) ?? {};
+    const { storeId } = await adminCall((call) => node.admin.status({}, call));
     const bucket = localBucketOf(node.site);
     const objects = objectsOf(world, bucket);
     const firstMs = Math.min(...objects.map(({ write }) => write.returnedMs));

@@ -1,5 +1,5 @@
 /** Restores a site on a new machine, which gets only the backups and the files with the keys. */
-import { command, eventually } from '../checks/deferred.ts';
+import { adminCall, command, eventually } from '../checks/deferred.ts';
 import { objectsOf, sessionAt } from '../checks/reader.ts';
 import { isSuccess } from '../clients/endpoints.ts';
 import { timestampedName } from '../clients/own-bucket.ts';
@@ -50,7 +50,12 @@ async function checkIsIndependent(world: World, node: Node): Promise<void> {
   const { timeline, hostile } = world;
   if (isSuccess(await sessionAt(world, node, localBucketOf(node.site), hostile).s3('GET', '?list-type=2')))
     timeline.report('isolation', `In the restored site, ${hostile.name} can list the objects of all tenants.`);
-  const { group, replication = [], lifecycle = [], targets = [] } = (await node.status()) ?? {};
+  const {
+    group,
+    replication = [],
+    lifecycle = [],
+    targets = [],
+  } = await adminCall((call) => node.admin.status({}, call));
   const duties = [group ?? [], replication, lifecycle, targets].flat();
   if (duties.length > 0) timeline.report('data', `The restored site has kept ${JSON.stringify(duties)}.`);
   if ((await node.paste('copyset backup create', 30_000)).code === 0)

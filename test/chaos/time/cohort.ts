@@ -10,6 +10,7 @@ import type { Node } from '../deployment/node.ts';
 import { chance } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
 import type { Calendar } from './calendar.ts';
+import { statusOf } from './scheduled-jobs.ts';
 import {
   attackedPrefix,
   fillPlain,
@@ -71,7 +72,7 @@ export class Cohort {
 
   /** The sites that share both buckets with the first home. It is empty if that site has been left behind. */
   async holders(): Promise<Site[]> {
-    const { replication = [], dropped = [] } = (await (await readyNode(this.home)).status()) ?? {};
+    const { replication = [], dropped = [] } = await statusOf(this.home);
     const names = this.#buckets.map(({ bucket }) => bucket.name);
     if (dropped.some(({ bucket }) => names.includes(bucket))) return [];
     const lists = names.map((name) => replication.find(({ bucket }) => bucket === name)?.sites ?? [this.home.name]);

@@ -14,7 +14,7 @@ import { asUser } from '../../../store/cluster/machines/databases.ts';
 import { type Machine, run } from '../../../store/cluster/machines/machine.ts';
 import { fakeTimeVariables } from '../../../support/faketime.ts';
 import { now } from '../../timeline.ts';
-import { type CommandResult, configFile, type Host, type Server } from '../backend.ts';
+import { type CommandResult, configFile, type Exit, type Host, type Server } from '../backend.ts';
 
 /** With these exit codes, `timeout` reports that it has ended the command. */
 const timeoutCodes = [124, 137];
@@ -32,7 +32,7 @@ export class RealHost implements Host {
   state: Host['state'] = 'down';
   readonly servers = new Map<string, Server>();
   readonly disks = new Map<string, number>();
-  readonly exits: { readonly server: string; readonly code: number | null }[] = [];
+  readonly exits: Exit[] = [];
   clockAheadMs = 0;
   readonly clockSettings: { atMs: number; aheadMs: number }[] = [];
   readonly #logFolder: string;
@@ -88,7 +88,7 @@ export class RealHost implements Host {
     closeSync(log);
     const [code] = (await once(child, 'exit')) as [number | null];
     this.#running.delete(server);
-    if (this.state !== 'down' && this.servers.has(server)) this.exits.push({ server, code });
+    if (this.state !== 'down' && this.servers.has(server)) this.exits.push({ server, code, atMs: now() });
   }
 
   async kill(): Promise<void> {

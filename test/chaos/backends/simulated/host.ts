@@ -11,7 +11,7 @@ import { startProgram } from '../../../virtual/program.ts';
 import { random } from '../../../virtual/random.ts';
 import { after, sleep } from '../../../virtual/scheduler.ts';
 import { now } from '../../timeline.ts';
-import { type CommandResult, configFile, type DiskDefect, type Host, type Server } from '../backend.ts';
+import { type CommandResult, configFile, type DiskDefect, type Exit, type Host, type Server } from '../backend.ts';
 
 /** A command that has not ended this long after Ctrl-C is killed. */
 const killAfterMs = 2_000;
@@ -24,7 +24,7 @@ export class SimulatedHost implements Host {
   state: Host['state'] = 'down';
   readonly servers = new Map<string, Server>();
   readonly disks = new Map<string, number>();
-  readonly exits: { readonly server: string; readonly code: number | null }[] = [];
+  readonly exits: Exit[] = [];
   readonly clockSettings: { atMs: number; aheadMs: number }[] = [];
   readonly #logFolder: string;
   readonly #mounted = new Map<string, VirtualDisk>();
@@ -73,7 +73,7 @@ export class SimulatedHost implements Host {
       program === 'etcd' ? startEtcd(this.machine, args) : startProgram(this.machine, args, { out, environment });
     this.#started.set(server, started);
     const code = await this.#untilExit(started, program);
-    if (this.state !== 'down' && this.servers.has(server)) this.exits.push({ server, code });
+    if (this.state !== 'down' && this.servers.has(server)) this.exits.push({ server, code, atMs: now() });
   }
 
   async #untilExit(started: VirtualProcess, program: Server['program']): Promise<number | null> {

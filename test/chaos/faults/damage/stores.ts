@@ -153,7 +153,7 @@ async function scrub(world: World, node: Node): Promise<string> {
 async function chooseSparePieces(world: World, { volumes, volume }: SafeSite, random: Random): Promise<Piece[]> {
   const proper = new Set<string>();
   for (const object of world.history.objects.slice(-100)) {
-    for (const { block, copies, placement } of await blocksOf(volume.node, object)) {
+    for (const { block, copies, placement } of await blocksOf(volume.node, object).catch(() => [])) {
       if (copies.length > placement.copies) continue;
       for (const copy of copies) proper.add(`${block} ${copy.volume} ${(copy.fragment?.index ?? -1) + 1}`);
     }
