@@ -47,6 +47,7 @@ function wrongClocks(nodes: readonly NodeStatus[], isMajority: boolean): Issue[]
     });
 }
 
+/** The command compares the operator's date with the clock, so the advice must not fill it in from that clock. */
 function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issue {
   const day = new Date(systemMs).toISOString().slice(0, 10);
   const isAhead = systemMs > countedMs;
@@ -63,8 +64,8 @@ function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issu
     code,
     {},
     (offer) =>
-      `${fact} ${effect} Correct the clock. Only if today really is ${day}, run ` +
-      `${offer(`copyset clock confirm ${day}`)}; confirming a wrong date can remove objects early.`,
+      `${fact} ${effect} Correct the clock. If it is right, run ${offer('copyset clock confirm DATE')} with ` +
+      "today's date from your own calendar. Confirming a wrong date can remove objects early.",
   );
 }
 

@@ -5,6 +5,7 @@ import { type CommandResult, systemDisk } from '../backends/backend.ts';
 import { addDisk, askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { pickIfAny } from '../faults/fault.ts';
+import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { runLine } from './run-line.ts';
 
@@ -32,7 +33,7 @@ export async function pasteAdvice(world: World, random: Random): Promise<void> {
  */
 export function permittedRemedies({ deployment }: World, { code, commands }: Issue): Remedy[] {
   return commands.filter(({ line }) => {
-    if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH)[A-Z_]{3,}\b/.test(line))
+    if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
     if (query.test(line) && code !== 'replication.unverified') return false;
     const isForceKnown = /^copyset (fail|site take-over|backup create|bucket replicate \S+ --standby)/.test(line);
@@ -44,7 +45,9 @@ export async function applyRemedy(world: World, asked: Node, issue: Issue, remed
   const { deployment, timeline } = world;
   const isNamed = ({ name, site }: Node) => (remedy.node === undefined ? site === remedy.site : name === remedy.node);
   const node = deployment.nodes.find(isNamed) ?? asked;
-  const line = newDisk.test(remedy.line) ? remedy.line.replace(newDisk, await addDisk(node.host)) : remedy.line;
+  const line = newDisk.test(remedy.line)
+    ? remedy.line.replace(newDisk, await addDisk(node.host))
+    : remedy.line.replace(/\bDATE\b/, new Date(now()).toISOString().slice(0, 10));
   timeline.say(`${asked.name} reports ${issue.code}, and the operator follows its advice.`);
   timeline.log('commands', `${asked.name} says: ${issue.message}`);
   if (/^copyset volume replace \S+$/.test(line) && /[Pp]ut in a new disk/.test(issue.message))

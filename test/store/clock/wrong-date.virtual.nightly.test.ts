@@ -55,7 +55,8 @@ test('a year ahead ends nothing until it is confirmed, and a year back makes not
   expect((await back.client.ask({ method: 'DELETE', target: backdated })).status).toBe(403);
 
   const { client, status, metrics } = await startAt(yearHours);
-  await untilReported('clock.ahead', directory);
+  const { commands } = await untilReported('clock.ahead', directory);
+  expect(commands).toEqual([{ line: 'copyset clock confirm DATE' }]);
   await runPass(client, status);
   expect(await countDated(client)).toEqual({ objects: 2, versions: 4, uploads: 2 });
   expect((await client.ask({ method: 'DELETE', target: retained })).status).toBe(403);
@@ -67,12 +68,13 @@ test('a year ahead ends nothing until it is confirmed, and a year back makes not
     err: expect.stringContaining('The date was not confirmed'),
   });
 
-  await followAdvice('clock.ahead', directory);
+  const nextYear = new Date(Date.parse(today) + yearHours * 3_600_000).toISOString().slice(0, 10);
+  await followAdvice('clock.ahead', directory, { fill: { DATE: nextYear } });
   await expect.poll(() => countDated(client), waiting).toEqual({ objects: 1, versions: 3, uploads: 0 });
 
   // The confirmation was a mistake, so the right date now looks a year behind.
   clock.set(0);
-  await followAdvice('clock.behind', directory);
+  await followAdvice('clock.behind', directory, { fill: { DATE: today } });
   await client.put(bucket, 'ahead', Buffer.from('corrected'));
   const latest = await client.get(bucket, 'ahead');
   expect(latest?.body.toString()).toBe('corrected');
