@@ -5,6 +5,7 @@
  */
 import { openSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { constants } from 'node:os';
 
 export type Libc = {
   /**
@@ -46,6 +47,8 @@ export type Libc = {
    * caches (openat2(2) with RESOLVE_CACHED, Linux 5.12) or the file is shorter than `minBytes`.
    */
   cachedIdentity(path: string, minBytes?: number): string | undefined;
+  /** Whether no other descriptor on this machine has the file open; false if unknown (fcntl(2), F_SETLEASE). */
+  isOnlyOpener(fd: number): boolean;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
   /** The memory address of `bytes`. It never changes. */
@@ -151,6 +154,7 @@ function bind(koffi: Koffi): Libc {
     load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
     request: bindRequest(lib),
     hasHungUp: bindHasHungUp(lib),
+    isOnlyOpener: bindIsOnlyOpener(lib),
     ...bindFileStatus(lib),
   };
 }
@@ -168,6 +172,17 @@ function bindHasHungUp(lib: ReturnType<Koffi['load']>): Libc['hasHungUp'] {
     poll(entries, sockets.length, 0);
     return sockets.map((_, at) => events[4 * at + 3] !== 0);
   };
+}
+
+/** The kernel grants a write lease only to the sole opener of a file. */
+function bindIsOnlyOpener(lib: ReturnType<Koffi['load']>): Libc['isOnlyOpener'] {
+  const fcntl = lib.func('int fcntl(int fd, int command, long argument)');
+  const [setSignal, setLease, writeLease, noLease] = [10, 1024, 1, 2];
+  // If another process opens the file during the lease, the default signal would kill this one. SIGURG is ignored.
+  return (fd) =>
+    fcntl(fd, setSignal, constants.signals.SIGURG) === 0 &&
+    fcntl(fd, setLease, writeLease) === 0 &&
+    fcntl(fd, setLease, noLease) === 0;
 }
 
 function bindRequest(lib: ReturnType<Koffi['load']>): Libc['request'] {

@@ -7,16 +7,14 @@
  * 2. A mount that delays its writes hides the marker. So `mv` also never replaces a target, which could be the source.
  */
 import { randomBytes } from 'node:crypto';
-import { rm, stat, statfs, writeFile } from 'node:fs/promises';
+import { rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { overlaps, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-
-/** The file system type that statfs(2) reports for FUSE on Linux (`FUSE_SUPER_MAGIC`). */
-const fuseType = 0x65735546;
+import { fileSystemOf } from './file-systems.ts';
 
 type Ends = { readonly path: string; readonly remote: S3Location };
 
@@ -79,7 +77,7 @@ async function keyOfPath(path: string, find: (marker: string) => Promise<string 
 async function fuseDirectoryOf(path: string): Promise<string | undefined> {
   let directory = resolve(path);
   while (!(await stat(directory).catch(() => undefined))?.isDirectory()) directory = dirname(directory);
-  return (await statfs(directory)).type === fuseType ? directory : undefined;
+  return (await fileSystemOf(directory)) === 'fuse' ? directory : undefined;
 }
 
 /** Searches for the marker at the top of the bucket and in every parent directory of `key`. */

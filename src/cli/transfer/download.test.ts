@@ -1,8 +1,9 @@
 /** Several commands download the same object to the same file at once. */
-import { mkdtempDisposable, readdir, readFile } from 'node:fs/promises';
+import { mkdtempDisposable, readdir, readFile, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { libc } from '../../base/libc.ts';
 import { downloadFile, type RemoteFile } from './download.ts';
 
 const content = Buffer.from('weights');
@@ -57,3 +58,21 @@ test('a download does not publish the unverified file of another, even if it has
   await expect(first).rejects.toThrow('another process');
   expect(await readFile(target)).toEqual(content);
 });
+
+test.skipIf(libc === undefined)(
+  'a resumption needs no second file, so an interruption of it loses nothing',
+  async () => {
+    await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-download-'));
+    const target = join(folder.path, 'file');
+    const cutOff = download(target, async (_, write) => {
+      await write(content.subarray(0, 3));
+      throw new Error('cut off');
+    });
+    await expect(cutOff).rejects.toThrow('cut off');
+    const [partial = ''] = await readdir(folder.path);
+    const { ino } = await stat(join(folder.path, partial));
+    expect(await download(target, readAll)).toMatchObject({ resumedBytes: 3 });
+    expect(await readFile(target)).toEqual(content);
+    expect(await stat(target)).toMatchObject({ ino });
+  },
+);

@@ -2,21 +2,22 @@
  * Downloads an object into a partial file, which is renamed when it is complete, verified and durable. An interrupted
  * download continues if the object has not changed.
  *
- * A download writes and publishes only a file that it has created. To resume, it replaces the partial file with a copy,
- * because the earlier download may still be running. The earlier download then fails. Locks would save the copy, but
- * many shared file systems have none.
+ * A download writes and publishes only a file that no other one can write. If the earlier download may still be
+ * running, its partial file is therefore replaced with a copy. The earlier download then fails.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { fstatSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
+import { fstatSync, lstatSync, renameSync, rmSync, type Stats } from 'node:fs';
 import { type FileHandle, open, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { libc } from '../../base/libc.ts';
 import type { S3ObjectInfo, S3Path } from '../../clients/s3/client.ts';
 import { fingerprintOf, Verifier } from '../../clients/transfer/checksums.ts';
 import type { Outcome, TransferContext } from '../../clients/transfer/transfer.ts';
 import { toCommandError } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
+import { fileSystemOf } from './file-systems.ts';
 import { refuseStoreFiles } from './store-files.ts';
 import { syncDirectory } from './target-directory.ts';
 
@@ -86,13 +87,12 @@ export async function downloadFile(
   const remote = await describe();
   const partial = partPath(target, remote);
   try {
-    await using earlier = await open(partial, 'r').catch(() => undefined);
-    await rm(partial, { force: true });
-    await using file = await open(partial, 'wx', found === undefined ? 0o666 : 0o600).catch((error) => {
-      throw error.code === 'EEXIST' ? overtaken(target) : error;
-    });
+    const fileSystem = await fileSystemOf(dirname(target)).catch(() => undefined);
+    const abandoned = fileSystem === 'local' ? await openIfAbandoned(partial, remote) : undefined;
+    await using earlier = abandoned ? undefined : await open(partial, 'r').catch(() => undefined);
+    await using file = abandoned ?? (await createAnew(partial, target, found === undefined ? 0o666 : 0o600));
     try {
-      const resumedBytes = await fill(file, { remote, earlier, replaces: found }, context);
+      const resumedBytes = await fill(file, { remote, earlier: abandoned ?? earlier, replaces: found }, context);
       await remote.check?.(partial);
       publish(file, partial, target);
       await syncDirectory(dirname(target));
@@ -107,12 +107,33 @@ export async function downloadFile(
   }
 }
 
+/** Opens the partial file if no other download has it open. A copy would need as much space again. */
+async function openIfAbandoned(partial: string, remote: RemoteFile): Promise<FileHandle | undefined> {
+  await using opened = new AsyncDisposableStack();
+  const file = opened.use(await open(partial, 'r+').catch(() => undefined));
+  if (file === undefined || libc?.isOnlyOpener(file.fd) !== true) return undefined;
+  const { size, nlink, uid } = await file.stat({ bigint: true });
+  const isOwn = nlink === 1n && Number(uid) === process.geteuid?.();
+  // The earlier download may have published the file just before it closed it.
+  if (!isAt(file, partial) || !isOwn || size > remote.bytes) return undefined;
+  opened.move();
+  return file;
+}
+
+async function createAnew(partial: string, target: string, mode: number): Promise<FileHandle> {
+  await rm(partial, { force: true });
+  return await open(partial, 'wx', mode).catch((error) => {
+    throw error.code === 'EEXIST' ? overtaken(target) : error;
+  });
+}
+
 function overtaken(target: string): CopysetError {
   return new CopysetError('conflict', `another process is writing to ${target}; try again when it has finished`);
 }
 
+/** Both numbers are read now, because a FUSE mount may change the inode number of an open file. */
 function isAt(file: FileHandle, path: string): boolean {
-  return statSync(path, { bigint: true, throwIfNoEntry: false })?.ino === fstatSync(file.fd, { bigint: true }).ino;
+  return lstatSync(path, { bigint: true, throwIfNoEntry: false })?.ino === fstatSync(file.fd, { bigint: true }).ino;
 }
 
 /**
@@ -146,12 +167,12 @@ function partPath(target: string, { etag, bytes }: RemoteFile): string {
 
 type Download = {
   readonly remote: RemoteFile;
-  /** The partial file of an earlier download, which no longer has a name. */
+  /** The partial file of an earlier download. Either it is the one to fill, or it no longer has a name. */
   readonly earlier: FileHandle | undefined;
   readonly replaces: Stats | undefined;
 };
 
-/** Fills the empty partial file. Returns how many bytes came from the earlier one. */
+/** Completes the partial file. Returns how many bytes came from the earlier one. */
 async function fill(
   file: FileHandle,
   { remote, earlier, replaces }: Download,
@@ -159,16 +180,16 @@ async function fill(
 ): Promise<number> {
   const { verifier } = remote;
   let offset = 0;
-  const write: Write = async (bytes) => {
-    await writeAt(file, bytes, offset);
+  const accept: Write = async (bytes) => {
     offset += bytes.byteLength;
     await verifier?.add(bytes);
     onBytes(bytes.byteLength);
   };
+  const write: Write = (bytes) => writeAt(file, bytes, offset).then(() => accept(bytes));
   if (earlier !== undefined) {
-    // If the disk has no room for both files, closing the earlier one makes room, and the rest is downloaded again.
-    await copyEarlier(earlier, remote, write).catch(() => undefined);
-    await earlier.close();
+    // If the disk has no room for a copy, closing the earlier file makes room, and the rest is downloaded again.
+    await readEarlier(earlier, remote, earlier === file ? accept : write).catch(() => undefined);
+    if (earlier !== file) await earlier.close();
   }
   const there = offset;
   await remote.read(there, write);
@@ -185,7 +206,7 @@ async function fill(
   return there;
 }
 
-async function copyEarlier(earlier: FileHandle, remote: RemoteFile, write: Write): Promise<void> {
+async function readEarlier(earlier: FileHandle, remote: RemoteFile, write: Write): Promise<void> {
   const { size } = await earlier.stat();
   if (size > remote.bytes) return;
   for (let at = 0; at < size; ) {
