@@ -29,9 +29,8 @@ test('every command of the page works, no object is lost, and nothing is left of
     }
     await dev.end();
     await using again = await startDev(store);
-    // A start waits only for a quorum of journals, so the last one may still be opening.
-    await expect.poll(async () => (await again.status()).problems, { timeout: 1_000 }).toEqual([]);
-    const { volumes } = await again.status();
+    const { volumes, problems } = await again.status();
+    expect(problems).toEqual([]);
     expect(volumes.map(({ path }) => path).toSorted()).toEqual([1, 2, 5, 6].map(disk));
     await again.end();
     expect(again.err).toBe('');

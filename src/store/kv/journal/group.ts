@@ -118,6 +118,13 @@ export class JournalGroup {
     }
   }
 
+  /** Resolves when no journal is opening anymore, or after `timeoutMs`. */
+  async untilOpened(timeoutMs: number): Promise<void> {
+    using limit = deadline(this.#options.clock, timeoutMs, 'opening the journals');
+    while (!limit.signal.aborted && this.members.values().some(({ state }) => state === 'opening'))
+      await raceAbort(this.#changed.promise, limit.signal).catch(() => undefined);
+  }
+
   /** Whether a write quorum of each current set has synced up to `sequence`, or still can. */
   #progressTo(sequence: number): 'reached' | 'possible' | 'impossible' {
     let isReached = true;

@@ -57,6 +57,7 @@ export async function openJournaledKv(options: JournaledKvOptions): Promise<Jour
   const group = new JournalGroup(context);
   try {
     await recoverWhenPossible(context, group, { journals, waitFor });
+    await group.untilOpened(lastJournalsMs);
     return new JournaledKv({ context, group, stop }, journals);
   } catch (error) {
     await group.close();
@@ -64,6 +65,8 @@ export async function openJournaledKv(options: JournaledKvOptions): Promise<Jour
   }
 }
 
+/** A start needs only a quorum. It waits this long for the other journals, so that healthy ones are not reported. */
+const lastJournalsMs = 1_000;
 const maxAttempts = 5;
 
 /**

@@ -76,6 +76,17 @@ describe('a journal that hangs', () => {
     expect(statesOf(kv)).toEqual(['ok', 'ok', 'lagging']);
   });
 
+  test.each([
+    [100, 'ok'],
+    [5_000, 'opening'],
+  ])('for %i ms during a start is %s after it', async (hangMs, state) => {
+    const { machine, kv } = await filled();
+    await machine.until(kv.close());
+    machine.disk(2).schedule.force('sync', 'hang');
+    void machine.clock.sleep(hangMs).then(() => machine.disk(2).schedule.release());
+    expect(statesOf(await machine.open())).toEqual(['ok', 'ok', state]);
+  });
+
   test('does not delay closing the store', async () => {
     const { machine, kv } = await filled();
     machine.disk(2).schedule.force('sync', 'hang');
