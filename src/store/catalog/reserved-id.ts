@@ -6,17 +6,17 @@
 import type { BucketRecord } from './records/bucket.ts';
 import { siteNumberOf, type VersionName } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
-import type { Stamps } from './stamps.ts';
+import type { Stamp, Stamps } from './stamps.ts';
 
 export type ReservedId = Pick<VersionName, 'stamp' | 'site'>;
 
 /** The bucket of a write, and the current version of its key. */
-type Target = { readonly bucket: BucketRecord; readonly current: Pick<VersionName, 'stamp'> | undefined };
+type Target = { readonly bucket: BucketRecord; readonly current: Stamp | undefined };
 
 /** Returns undefined if new versions of the bucket have no ids. */
 export function reserveId(stamps: Stamps, { bucket, current }: Target): ReservedId | undefined {
   if (bucket.versioning !== 'enabled') return undefined;
-  return { stamp: stamps.next(current?.stamp).stamp, site: stamps.origin | ownNumber(bucket) };
+  return { stamp: stamps.nextAbove(current, bucket).stamp, site: stamps.origin | ownNumber(bucket) };
 }
 
 /** Returns the id if a new version with it would become the current one, and undefined otherwise. */

@@ -13,6 +13,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
+import type { BucketRecord } from './records/bucket.ts';
 import { allStampBounds, stampBoundCodec, stampBoundKey } from './records/stamp-bound.ts';
 import type { VersionRecord } from './records/version.ts';
 import { asRead, collectRecords, maxAttempts, readRecord } from './stored.ts';
@@ -25,6 +26,9 @@ export const stampsPerMs = 1024;
  * These ids have the highest node number, by which their tombstones are recognized and kept longer.
  */
 export const insertedOrigin = 0xff00;
+
+/** In a multi-primary bucket, an expiration or an undo places its version at most this far above the one it follows. */
+export const maxInsertedDistance = 1000 * stampsPerMs;
 
 export type Stamp = { readonly stamp: number; readonly modifiedAtMs: number };
 
@@ -68,6 +72,17 @@ export class Stamps {
     const modifiedAtMs = this.nowMs();
     this.#last = Math.max(modifiedAtMs * stampsPerMs, after + 1, this.#last + 1);
     return { stamp: this.#last, modifiedAtMs };
+  }
+
+  /**
+   * Returns the stamp of a write over `current`. It must also be above whatever another site inserts after `current`.
+   * The clock ensures that, unless the stamps are ahead of it. So the distance also grows with the version's age, but
+   * much more slowly than the clock, which can then still catch up.
+   */
+  nextAbove(current: Stamp | undefined, { sites }: Pick<BucketRecord, 'sites'>): Stamp {
+    if (current === undefined || sites?.writers === undefined) return this.next(current?.stamp);
+    const ageMs = Math.abs(this.nowMs() - current.modifiedAtMs);
+    return this.next(current.stamp + Math.min(ageMs, maxInsertedDistance));
   }
 
   /**

@@ -176,7 +176,7 @@ async function planNewVersion(
   request.condition?.(visibleObject(current));
   const isJudged = bucket.checkpointRules !== undefined && !request.version.isDeleteMarker;
   const earliestMs = isJudged ? await earliestDateMs(kv, bucket, request.version.key, options) : 0;
-  const stamp = stamps.next(current?.record.stamp);
+  const stamp = stamps.nextAbove(current?.record, bucket);
   const { origin = stamps.origin, ...place } = request.place ?? {};
   const version: VersionRecord = {
     ...request.version,

@@ -6,6 +6,8 @@ import { bucket } from './world.ts';
 
 const roles = { isMultiPrimary: true };
 const notHome = { code: 'site.not_home' };
+/** Every write over a version from a clock that is this far ahead gets the same stamp. */
+const repeatsStampsMs = 3_600_000;
 
 function untilNoTombstones(sites: RolesStory): Promise<void> {
   const isDone = () => [...sites.sites.values()].every((site) => countRecords(site, 'tombstone') === 0);
@@ -102,7 +104,7 @@ test('a bucket becomes primary-replica again without losing the writes of the ot
 
 test('a restored writer that gives a new write the id of a forgotten one does not stay different', () =>
   tellRoles({ roles }, async (sites) => {
-    sites.home.clockErrorMs = 600_000;
+    sites.home.clockErrorMs = repeatsStampsMs;
     await sites.write('a', 'key');
     await sites.settled('a', 'b', 'c');
     const restore = await sites.backUp('c');
@@ -125,7 +127,7 @@ test.each([
   { afterwards: 'loses its stamps', isRestored: true },
 ])('a second rejoin keeps what the first has set aside, if the site $afterwards', ({ isRestored }) =>
   tellRoles({ roles }, async (sites) => {
-    sites.site('b').clockErrorMs = 600_000;
+    sites.site('b').clockErrorMs = repeatsStampsMs;
     await sites.write('b', 'key');
     const restart = async () => {
       sites.home.crash();

@@ -14,7 +14,7 @@ import { keepsVersions, mayHaveSeveralNulls } from '../find-version.ts';
 import { removeUpload } from '../parts.ts';
 import type { BucketRecord } from '../records/bucket.ts';
 import { requireHome } from '../replicated.ts';
-import { realIdOf, type Stamps, stampsPerMs, versionIdOf } from '../stamps.ts';
+import { maxInsertedDistance, realIdOf, type Stamps, versionIdOf } from '../stamps.ts';
 import { type Stored, unchanged } from '../stored.ts';
 import { removeParts } from '../uploads.ts';
 import { removeVersion } from '../versions.ts';
@@ -74,7 +74,7 @@ function exactIdOf(bucket: BucketRecord, { version }: Removable): string {
 function markerStamp({ version }: Removable, { bucket, random }: Expiry): number | undefined {
   return bucket.record.sites?.writers === undefined
     ? undefined
-    : version.stamp + 1 + random.integer(1000 * stampsPerMs);
+    : version.stamp + 1 + random.integer(maxInsertedDistance);
 }
 
 /** Returns a view of the catalog whose commits reject with `conflict` unless the expectations hold. */
