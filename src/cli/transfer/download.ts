@@ -87,19 +87,19 @@ export async function downloadFile(
   const remote = await describe();
   const partial = partPath(target, remote);
   try {
-    const fileSystem = await fileSystemOf(dirname(target)).catch(() => undefined);
-    const abandoned = fileSystem === 'local' ? await openIfAbandoned(partial, remote) : undefined;
+    const isLocal = (await fileSystemOf(dirname(target)).catch(() => undefined)) === 'local';
+    const abandoned = isLocal ? await openIfAbandoned(partial, remote) : undefined;
     await using earlier = abandoned ? undefined : await open(partial, 'r').catch(() => undefined);
     await using file = abandoned ?? (await createAnew(partial, target, found === undefined ? 0o666 : 0o600));
     try {
       const resumedBytes = await fill(file, { remote, earlier: abandoned ?? earlier, replaces: found }, context);
       await remote.check?.(partial);
-      publish(file, partial, target);
+      await publish(file, { partial, target, isLocal });
       await syncDirectory(dirname(target));
       return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
     } catch (error) {
       const isUseless = context.cleansUp || isCopysetError(error, 'request.digest_mismatch');
-      if (isUseless && isAt(file, partial)) await rm(partial, { force: true });
+      if (isUseless && file.fd !== -1 && isAt(file, partial)) await rm(partial, { force: true });
       throw (error as NodeJS.ErrnoException).code === 'ENOENT' ? overtaken(target) : error;
     }
   } catch (error) {
@@ -136,16 +136,20 @@ function isAt(file: FileHandle, path: string): boolean {
   return lstatSync(path, { bigint: true, throwIfNoEntry: false })?.ino === fstatSync(file.fd, { bigint: true }).ino;
 }
 
+type Destination = { readonly partial: string; readonly target: string; readonly isLocal: boolean };
+
 /**
- * Another download can replace `partial` at any moment, so the deciding check uses a random name. The calls are
- * synchronous, so that an interruption hardly ever leaves a file with that name.
+ * Another download can replace `partial` at any moment, so the deciding check uses a random name. On a local disk,
+ * the calls are synchronous, so that an interruption hardly ever leaves a file with that name.
  */
-function publish(file: FileHandle, partial: string, target: string): void {
+async function publish(file: FileHandle, { partial, target, isLocal }: Destination): Promise<void> {
   if (!isAt(file, partial)) throw overtaken(target);
   const own = partial.replace(partialFile, `.${randomBytes(8).toString('hex')}.part`);
   renameSync(partial, own);
   try {
     if (!isAt(file, own)) throw overtaken(target);
+    // Some mounts ignore a sync, and report a failed write only when the file is closed.
+    if (!isLocal) await file.close();
     renameSync(own, target);
   } catch (error) {
     rmSync(own, { force: true });

@@ -76,6 +76,17 @@ describeClient('rclone', 'missing' in s3fs ? s3fs : findProgram('rclone'), ({ pa
     expect(await box.objects()).toEqual(objects);
   });
 
+  test('a download keeps the old file if the mount reports a failure only when the new one is closed', async () => {
+    await using box = await CommandSandbox.start();
+    await box.writeFiles({ 'below/file': 'old' });
+    await box.putObjects({ file: 'new'.repeat(20_000) });
+    const args = ['--fsize=50000', path, 'mount', '--daemon', box.path('below'), box.path('mount')];
+    await using _ = await mount('prlimit', args, box.path('mount'));
+    expect((await box.run('cp', box.url('file'), box.path('mount/file'))).code).not.toBe(0);
+    expect(await readFile(box.path('mount/file'), 'utf8')).toBe('old');
+    expect(await readdir(box.path('mount'))).toEqual(['file']);
+  });
+
   test('a file system that ignores case, like that of macOS, loses no object and no file', async () => {
     await using box = await CommandSandbox.start();
     await box.writeFiles({ 'below/synced/README': 'same' });
