@@ -159,6 +159,26 @@ test("a table's log is restored only if the prefix names it", () =>
     expect(await handle(sites, 'restore', named)).toEqual([`restored ${logs[2]}`]);
   }));
 
+test('writes keep their order if the stamps of one process were ahead of those of another', () =>
+  tellRoles(two, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+    const site = sites.site('a');
+    const lost = async () => {
+      site.clockErrorMs = 3_600_000;
+      await sites.write('a', 'key', 'old');
+      site.clockErrorMs = 0;
+      await sites.write('a', 'key', 'new');
+      await write(sites, 'a', 'mixed/shard');
+      // Like another node, the new process does not know the stamps of the first.
+      site.crash();
+      await site.start();
+      await write(sites, 'a', 'mixed/.metadata');
+    };
+    await failOver(sites, lost, () => write(sites, 'b', 'mixed/shard'));
+    await handle(sites, 'restore');
+    expect(await history(sites)).toEqual(['key=new', 'key=old', 'mixed/shard=from b']);
+  }));
+
 test('a restore that is interrupted again and again writes each version once', () =>
   tellRoles(two, async (sites) => {
     await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });

@@ -11,7 +11,10 @@ import { realIdOf } from '../../../store/catalog/stamps.ts';
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 
-type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'> & { readonly isLastFile?: boolean };
+/** `position` is the date of a write. For a lost removal, it only puts last files first. */
+export type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'> & {
+  readonly position: number;
+};
 
 type Selection = CallOptions & {
   readonly prefix: string;
@@ -19,7 +22,7 @@ type Selection = CallOptions & {
   readonly isLastFile?: (key: string) => boolean;
 };
 
-export const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDeleteMarker', 'undoOf');
+const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDeleteMarker', 'undoOf', 'modifiedAtMs');
 
 /** The catalog is sorted by key, not by time. Each pass over it finds the next writes, up to this many. */
 const defaultWindow = 100_000;
@@ -27,8 +30,31 @@ const defaultWindow = 100_000;
 const writesPerSort = 2_000;
 
 /** Whether the marker stands for the removal of the version whose id it has. A rejoin makes such markers. */
-export function isLostRemoval(version: Sorted): boolean {
+export function isLostRemoval(version: Omit<Sorted, 'position'>): boolean {
   return version.isDeleteMarker && version.undoOf === realIdOf(version);
+}
+
+/**
+ * Yields the writes under the prefix by key, with their positions. Stamps order only the versions of one key, because
+ * each node counts by itself while its stamps are ahead of the clock. Different keys are ordered by their dates.
+ */
+export async function* scanWrites(
+  kv: Kv,
+  holder: BucketRecord,
+  { prefix, isLastFile, ...options }: Selection,
+): AsyncGenerator<Sorted> {
+  let newer: Sorted | undefined;
+  for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
+    const isLast = isLastFile?.(record.key) === true;
+    if (isLostRemoval(record)) {
+      yield { ...record, position: isLast ? 0 : 1 };
+      continue;
+    }
+    // A last file can have the same date as its newest shard.
+    const dateMs = record.modifiedAtMs + (isLast && !record.isDeleteMarker ? 0.5 : 0);
+    newer = { ...record, position: newer?.key === record.key ? Math.min(dateMs, newer.position) : dateMs };
+    yield newer;
+  }
 }
 
 /**
@@ -38,13 +64,12 @@ export function isLostRemoval(version: Sorted): boolean {
 export async function* inOrder(
   kv: Kv,
   holder: BucketRecord,
-  { prefix, window = defaultWindow, isLastFile, ...options }: Selection,
+  { window = defaultWindow, ...selection }: Selection,
 ): AsyncGenerator<VersionName> {
   for (let after: Sorted | undefined; ; ) {
     let oldest: Sorted[] = [];
     let sorted = 0;
-    for await (const { record: found } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
-      const record = isLostRemoval(found) && isLastFile?.(found.key) ? { ...found, isLastFile: true } : found;
+    for await (const record of scanWrites(kv, holder, selection)) {
       if (after !== undefined && compare(record, after) <= 0) continue;
       if (sorted === window && compare(record, oldest[window - 1] as Sorted) > 0) continue;
       if (oldest.push(record) < sorted + Math.min(window, writesPerSort)) continue;
@@ -61,7 +86,6 @@ export async function* inOrder(
 /** Sorts writes oldest first. Of two versions with the same stamp, the version with the lower `site` is newer. */
 export function compare(left: Sorted, right: Sorted): number {
   const byKind = Number(isLostRemoval(left)) - Number(isLostRemoval(right));
-  const byRole = Number(right.isLastFile === true) - Number(left.isLastFile === true);
-  const byTime = left.stamp - right.stamp || right.site - left.site;
-  return byKind || byRole || byTime || Number(left.key > right.key) - Number(left.key < right.key);
+  const byTime = left.position - right.position || left.stamp - right.stamp || right.site - left.site;
+  return byKind || byTime || Number(left.key > right.key) - Number(left.key < right.key);
 }

@@ -5,15 +5,14 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { findReplaceable, keepsVersions } from '../../../store/catalog/find-version.ts';
-import { roleOf } from '../../../store/catalog/last-files.ts';
+import { isLastFile, roleOf } from '../../../store/catalog/last-files.ts';
 import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { siteNumberOf, type VersionRecord, versionKey, versionsIn } from '../../../store/catalog/records/version.ts';
+import { siteNumberOf, type VersionRecord, versionKey } from '../../../store/catalog/records/version.ts';
 import { realIdOf } from '../../../store/catalog/stamps.ts';
-import { scanRecords } from '../../../store/catalog/stored.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { originalOf, type Restoration } from '../undo/plan-undo.ts';
-import { compare, isLostRemoval, sortedDecoder } from './in-order.ts';
+import { compare, isLostRemoval, type Sorted, scanWrites } from './in-order.ts';
 
 export type Verdict =
   | { readonly kind: 'restore'; readonly restoration: Restoration }
@@ -130,15 +129,16 @@ export class Judge {
    * readers take a checkpoint for complete when they see its last file.
    */
   async #completesFolder(write: VersionRecord): Promise<boolean> {
-    const { context, holder } = this.#scope;
+    const { context, holder, original } = this.#scope;
     const folder = folderOf(write.key);
     if (write.isDeleteMarker) return false;
     const completed = roleOf(this.#scope.original, write.key).last?.of;
     if (completed !== undefined && this.#incomplete.has(completed)) return true;
     if (!this.#incomplete.has(folder)) return false;
     if (this.#incomplete.get(folder) === undefined) {
-      let last: Parameters<typeof compare>[0] = write;
-      for await (const { record } of scanRecords(context.kv, sortedDecoder, versionsIn(holder.id, folder), this.#scope))
+      const selection = { ...this.#scope, prefix: folder, isLastFile: (key: string) => isLastFile(original, key) };
+      let last: Sorted = { ...write, position: 0 };
+      for await (const record of scanWrites(context.kv, holder, selection))
         if (!record.isDeleteMarker && folderOf(record.key) === folder && compare(record, last) > 0) last = record;
       this.#incomplete.set(folder, last.key);
     }
