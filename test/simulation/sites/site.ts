@@ -80,6 +80,8 @@ export class SimSite {
   clockErrorMs = 0;
   /** Whether new stamps begin above those of removed versions, as in a real server. A clock that jumps needs that. */
   reservesStamps = false;
+  /** The node that the site's process stands for, from the next start on. */
+  nodeNumber = 0;
   /** The cache tiers from the next start on. */
   tiers: readonly CacheTier[] = [];
   /** Serves the requests that other sites forward. Set this before the first start. */
@@ -119,7 +121,9 @@ export class SimSite {
       },
     });
     const systemClock = { ...steadyClock(clock), wallMs, passedMs: () => wallMs() - this.doubtedMs };
-    const stamps = this.reservesStamps ? await continueStamps(storage.kv, systemClock) : new Stamps(systemClock);
+    const stamps = this.reservesStamps
+      ? await continueStamps(storage.kv, systemClock, { nodeNumber: this.nodeNumber })
+      : new Stamps(systemClock, 0, this.nodeNumber);
     const context: ObjectContext = { ...storage.context, stamps, random: seededRandom(random.integer(2 ** 31)) };
     const log = createLog({ level: 'info', clock, write: (line) => onLog(this, line) });
     const nodes = Array.from({ length: this.#around.nodes }, () =>

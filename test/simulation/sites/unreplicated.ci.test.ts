@@ -159,7 +159,20 @@ test("a table's log is restored only if the prefix names it", () =>
     expect(await handle(sites, 'restore', named)).toEqual([`restored ${logs[2]}`]);
   }));
 
-test('writes keep their order if the stamps of one process were ahead of those of another', () =>
+test('the writes of one server keep their order if its clock was set back during a save', () =>
+  tellRoles(two, async (sites) => {
+    const lost = async () => {
+      sites.site('a').clockErrorMs = 3_600_000;
+      await write(sites, 'a', 'whole/shard', 'mixed/shard');
+      sites.site('a').clockErrorMs = 0;
+      await write(sites, 'a', 'whole/end', 'mixed/end');
+    };
+    await failOver(sites, lost, () => write(sites, 'b', 'mixed/shard'));
+    const outcomes = ['restored whole/shard', 'skipped mixed/shard', 'restored whole/end', 'skipped mixed/end'];
+    expect(await handle(sites, 'restore')).toEqual(outcomes);
+  }));
+
+test('writes keep their order if the stamps of one node were ahead of those of another', () =>
   tellRoles(two, async (sites) => {
     await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
     const site = sites.site('a');
@@ -169,14 +182,18 @@ test('writes keep their order if the stamps of one process were ahead of those o
       site.clockErrorMs = 0;
       await sites.write('a', 'key', 'new');
       await write(sites, 'a', 'mixed/shard');
-      // Like another node, the new process does not know the stamps of the first.
       site.crash();
+      site.nodeNumber = 1;
       await site.start();
       await write(sites, 'a', 'mixed/.metadata');
+      // This node's next write has an earlier date, which must not pull the last file ahead of the shard.
+      site.clockErrorMs = -60_000;
+      await write(sites, 'a', 'next');
+      site.clockErrorMs = 0;
     };
     await failOver(sites, lost, () => write(sites, 'b', 'mixed/shard'));
     await handle(sites, 'restore');
-    expect(await history(sites)).toEqual(['key=new', 'key=old', 'mixed/shard=from b']);
+    expect(await history(sites)).toEqual(['key=new', 'key=old', 'mixed/shard=from b', 'next=from a']);
   }));
 
 test('a restore that is interrupted again and again writes each version once', () =>

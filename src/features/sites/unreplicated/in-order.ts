@@ -7,11 +7,11 @@ import {
   versionCodec,
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
-import { realIdOf } from '../../../store/catalog/stamps.ts';
+import { insertedOrigin, realIdOf } from '../../../store/catalog/stamps.ts';
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 
-/** `position` is the date of a write. For a lost removal, it only puts last files first. */
+/** `position` is the date or the stamp of a write. For a lost removal, it only puts last files first. */
 export type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'> & {
   readonly position: number;
 };
@@ -34,14 +34,30 @@ export function isLostRemoval(version: Omit<Sorted, 'position'>): boolean {
   return version.isDeleteMarker && version.undoOf === realIdOf(version);
 }
 
+type Order = 'stamps' | 'dates';
+
 /**
- * Yields the writes under the prefix by key, with their positions. Stamps order only the versions of one key, because
- * each node counts by itself while its stamps are ahead of the clock. Different keys are ordered by their dates.
+ * Stamps order the writes of one node exactly, whatever its clock did. Several nodes need dates, because each counts by
+ * itself while its stamps are ahead of the clock. Their dates are not adjusted to each node's stamps, because an
+ * unrelated write with a wrong date could then move a last file ahead of another node's shard.
+ */
+export async function chooseOrder(kv: Kv, holder: BucketRecord, { prefix, signal }: Selection): Promise<Order> {
+  let origin: number | undefined;
+  for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), { signal })) {
+    if (isLostRemoval(record) || record.site >= insertedOrigin) continue;
+    origin ??= record.site;
+    if (record.site !== origin) return 'dates';
+  }
+  return 'stamps';
+}
+
+/**
+ * Yields the writes under the prefix by key, with their positions. The versions of a key always follow their stamps.
  */
 export async function* scanWrites(
   kv: Kv,
   holder: BucketRecord,
-  { prefix, isLastFile, ...options }: Selection,
+  { prefix, isLastFile, order, ...options }: Selection & { readonly order: Order },
 ): AsyncGenerator<Sorted> {
   let newer: Sorted | undefined;
   for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
@@ -53,7 +69,7 @@ export async function* scanWrites(
     // A last file can have the same date as its newest shard.
     const dateMs = record.modifiedAtMs + (isLast && !record.isDeleteMarker ? 0.5 : 0);
     newer = { ...record, position: newer?.key === record.key ? Math.min(dateMs, newer.position) : dateMs };
-    yield newer;
+    yield order === 'dates' ? newer : { ...record, position: record.stamp };
   }
 }
 
@@ -66,10 +82,12 @@ export async function* inOrder(
   holder: BucketRecord,
   { window = defaultWindow, ...selection }: Selection,
 ): AsyncGenerator<VersionName> {
+  // The order is chosen once, because a restore removes writes between the passes.
+  const order = await chooseOrder(kv, holder, selection);
   for (let after: Sorted | undefined; ; ) {
     let oldest: Sorted[] = [];
     let sorted = 0;
-    for await (const record of scanWrites(kv, holder, selection)) {
+    for await (const record of scanWrites(kv, holder, { ...selection, order })) {
       if (after !== undefined && compare(record, after) <= 0) continue;
       if (sorted === window && compare(record, oldest[window - 1] as Sorted) > 0) continue;
       if (oldest.push(record) < sorted + Math.min(window, writesPerSort)) continue;

@@ -12,7 +12,7 @@ import { siteNumberOf, type VersionRecord, versionKey } from '../../../store/cat
 import { realIdOf } from '../../../store/catalog/stamps.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { originalOf, type Restoration } from '../undo/plan-undo.ts';
-import { compare, isLostRemoval, type Sorted, scanWrites } from './in-order.ts';
+import { chooseOrder, compare, isLostRemoval, type Sorted, scanWrites } from './in-order.ts';
 
 export type Verdict =
   | { readonly kind: 'restore'; readonly restoration: Restoration }
@@ -137,8 +137,9 @@ export class Judge {
     if (!this.#incomplete.has(folder)) return false;
     if (this.#incomplete.get(folder) === undefined) {
       const selection = { ...this.#scope, prefix: folder, isLastFile: (key: string) => isLastFile(original, key) };
+      const order = await chooseOrder(context.kv, holder, selection);
       let last: Sorted = { ...write, position: 0 };
-      for await (const record of scanWrites(context.kv, holder, selection))
+      for await (const record of scanWrites(context.kv, holder, { ...selection, order }))
         if (!record.isDeleteMarker && folderOf(record.key) === folder && compare(record, last) > 0) last = record;
       this.#incomplete.set(folder, last.key);
     }
