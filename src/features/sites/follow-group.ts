@@ -13,12 +13,14 @@ import { newId } from '../../base/ids.ts';
 import { nameBuckets } from '../../clients/admin/replication-status.ts';
 import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { isHome, isReplicated, isWriter, type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
-import { catchUpWith, confirmAt } from './catch-up.ts';
+import { isHome, isReplicated, isWriter, type ReplicatedBucket } from '../../store/catalog/replicated.ts';
+import { confirmAt, reachMs } from './catch-up.ts';
 import { changedRoles } from './core/change-roles.ts';
 import { dropped } from './core/roles.ts';
+import { deliverWrites } from './link/messages.ts';
 import type { SiteParts } from './parts.ts';
-import { type GroupView, isMember } from './peers.ts';
+import { answering, ask, type GroupView, isMember, type PeerMethod } from './peers.ts';
+import type { SurveyedBucket } from './replication.ts';
 import { releaseStandby } from './roles/arbiter.ts';
 import { storeSites } from './roles/store-roles.ts';
 import { surveyGroup } from './roles/survey-group.ts';
@@ -72,11 +74,15 @@ function dropSites(parts: SiteParts, found: ReplicatedBucket, group: GroupView, 
 
 /** See `Replication.lossesWithout`. */
 export async function lossesWithout(parts: SiteParts, group: GroupView, site: string, options: CallOptions) {
-  const { buckets, answering } = await surveyGroup(parts, group, options);
+  const { buckets } = await surveyGroup(parts, group, options);
   const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
   const homeOf = buckets.filter(({ roles }) => roles.home === site);
   const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);
-  const uncollected = answering.has(site) ? await findUncollected(parts, site, options) : [];
+  const writerOf = buckets.filter(
+    ({ roles, copies }) => roles.home !== site && copies.has(site) && roles.writers?.some((each) => each.site === site),
+  );
+  const query = { site, isSelf: site === group.self.name, buckets: writerOf };
+  const uncollected = await findUncollected(parts, query, options);
   const losses = [
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
@@ -84,25 +90,40 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
     standbyOf.length > 0 &&
       `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
         'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',
-    uncollected.length > 0 && `Site ${site} has writes to ${named(uncollected)} that would never be replicated.`,
+    uncollected.length > 0 && `Site ${site} may have writes to ${named(uncollected)} that would never be replicated.`,
   ];
   return losses.filter((loss) => loss !== false);
 }
 
-/**
- * Waits a moment until the writes that `site` has made as a writer are in another site. Returns the buckets in which
- * some of them are not.
- */
-async function findUncollected(parts: SiteParts, site: string, options: CallOptions): Promise<BucketRecord[]> {
+type WriterQuery = { readonly site: string; readonly isSelf: boolean; readonly buckets: readonly SurveyedBucket[] };
+
+/** Returns those of the buckets whose homes may lack writes of `site`. This site need not have a copy of them. */
+async function findUncollected(parts: SiteParts, query: WriterQuery, options: CallOptions) {
+  const { site, isSelf, buckets } = query;
+  if (buckets.length === 0) return [];
+  using limit = deadline(parts.context.clock, maxCollectMs + reachMs, `the answer of site ${site}`, options);
+  const answer = isSelf
+    ? await deliverToHomes(parts, options)
+    : await ask({ peers: parts.peers, site }, deliverWrites, {}, { signal: limit.signal, reachMs }).catch(throwIfBug);
+  const delivered = new Set(answer?.delivered);
+  return buckets.filter(({ name }) => !delivered.has(name));
+}
+
+export function serveDeliveries(parts: SiteParts): PeerMethod {
+  return answering(deliverWrites, (_request, _peer, options) => deliverToHomes(parts, options));
+}
+
+/** See `deliverWrites`. */
+async function deliverToHomes(parts: SiteParts, options: CallOptions) {
   const buckets = await parts.context.buckets.where(isReplicated, options);
-  using limit = deadline(parts.context.clock, maxCollectMs, `catching up with site ${site}`, options);
-  const collect = async (bucket: ReplicatedBucket) => {
+  using limit = deadline(parts.context.clock, maxCollectMs, 'passing on the writes of this site', options);
+  const delivered: string[] = [];
+  const deliver = async (bucket: ReplicatedBucket) => {
     const { self, home } = bucket.sites;
-    if (!isWriter(bucket.sites) || site === home) return true;
-    if (site === self) await confirmAt({ parts, bucket, site: home }, limit);
-    else if (sourcesOf(bucket.sites).includes(site)) await catchUpWith({ parts, bucket, site }, limit);
-    return true;
+    if (!isWriter(bucket.sites) || self === home) return;
+    await confirmAt({ parts, bucket, site: home }, limit);
+    delivered.push(bucket.name);
   };
-  const areCollected = await Promise.all(buckets.map((bucket) => collect(bucket).catch(throwIfBug)));
-  return buckets.filter((_, at) => areCollected[at] !== true);
+  await Promise.all(buckets.map((bucket) => deliver(bucket).catch(throwIfBug)));
+  return { delivered };
 }

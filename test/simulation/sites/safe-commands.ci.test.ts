@@ -87,6 +87,14 @@ describe('the removal of a site', () => {
       expect(await sites.replication().lossesWithout('b')).toEqual([expect.stringContaining('never be replicated')]);
     }));
 
+  test('names those writes even if the asking site has no copy of the bucket', () =>
+    tellRoles({ roles: { sites: ['b'], isMultiPrimary: true } }, async (sites) => {
+      expect(await sites.replication('c').lossesWithout('b')).toEqual([]);
+      sites.network.bytesPerSecond = 100;
+      await sites.write('b', 'large', 'x'.repeat(20_000));
+      expect(await sites.replication('c').lossesWithout('b')).toEqual([expect.stringContaining('never be replicated')]);
+    }));
+
   test('leaves the buckets of a removed home without a writable copy, until one site takes over', () =>
     tellRoles({}, async (sites) => {
       sites.members.delete('a');
