@@ -2,8 +2,9 @@ import { expect, test } from 'vitest';
 import type { BucketId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { logBatchKey, logHeadCodec } from '../../../store/catalog/records/bucket-log.ts';
+import { logBatchKey, logCursorCodec, logCursorKey, logHeadCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { tombstonePut } from '../../../store/catalog/records/tombstone.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 import { LogWriter } from './log-writer.ts';
 import { judgePosition, readBatches } from './read-log.ts';
@@ -11,8 +12,8 @@ import { judgePosition, readBatches } from './read-log.ts';
 function start() {
   const random = seededRandom(1);
   const kv = new MemoryKv({ random });
-  const newWriter = () =>
-    new LogWriter({ kv, random, log: silentLog, wallMs: () => 0, signal: new AbortController().signal });
+  const newWriter = (wallMs = () => 0) =>
+    new LogWriter({ kv, random, log: silentLog, wallMs, signal: new AbortController().signal });
   const remove = (bucket: BucketId, stamps: readonly number[], key = 'key') =>
     stamps.map((stamp) => tombstonePut(bucket, { key, stamp, site: 1 }, 0));
   /** Returns the stamps of all removals in the bucket's log. */
@@ -89,4 +90,25 @@ test.each([
   }
   await writer.catchUp();
   expect([...heard]).toEqual(buckets.slice(0, woken));
+});
+
+test.each(['the same', 'another'])('an idle cursor moves on after %s node had its clock years ahead', async (node) => {
+  const { kv, newWriter, remove } = start();
+  let nowMs = 1e12;
+  const ahead = newWriter(() => nowMs);
+  await ahead.open(bucketId(1));
+  await kv.commit({ put: remove(bucketId(2), [1]) });
+  const { revision } = await kv.status();
+  const writer = node === 'another' ? newWriter(() => nowMs) : ahead;
+  for (nowMs of [0, 60_000]) await writer.catchUp();
+  expect((await readRecord(kv, logCursorCodec, logCursorKey))?.record.revision).toBeGreaterThanOrEqual(revision);
+});
+
+test('nodes whose clocks disagree do not keep storing an idle cursor', async () => {
+  const { kv, newWriter } = start();
+  const [right, ahead] = [newWriter(), newWriter(() => 1e12)];
+  await right.open(bucketId(1));
+  const { revision } = await kv.status();
+  for (const writer of [ahead, right, ahead, right]) await writer.catchUp();
+  expect(await kv.status()).toMatchObject({ revision });
 });

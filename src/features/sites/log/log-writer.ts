@@ -77,6 +77,8 @@ export class LogWriter {
   #last: (Coverage & { readonly incarnation: string }) | undefined;
   /** The stored cursor as this process last read or wrote it. */
   #seenCursor: Uint8Array | undefined;
+  /** When this process first saw that cursor. The time in the cursor may be from another node's wrong clock. */
+  #seenAtMs = 0;
   #running: Promise<unknown> = Promise.resolve();
   /** The run that has not begun yet. Callers share only this run, because a run in progress may miss their commits. */
   #next: Promise<Coverage | undefined> | undefined;
@@ -167,6 +169,7 @@ export class LogWriter {
       if (this.#seenCursor === undefined || !equalBytes(this.#seenCursor, stored.value)) {
         // Another node has moved the cursor. Continue from its cursor, not from `#last`.
         this.#last = undefined;
+        this.#seenAtMs = atMs;
         this.#notify(grownBetween(this.#seenCursor && logCursorCodec.decode(this.#seenCursor), stored.record));
       }
       this.#seenCursor = stored.value;
@@ -214,7 +217,7 @@ export class LogWriter {
       return (await this.#append(stored, { cursor, puts: taken, heads, sinceMs: from.coveredMs }, options)) && isDone;
     }
     const unstored = read.revision - stored.record.revision;
-    const isOverdue = unstored !== 0 && goal.atMs - stored.record.coveredMs >= maxUnstoredMs;
+    const isOverdue = unstored !== 0 && Math.abs(goal.atMs - this.#seenAtMs) >= maxUnstoredMs;
     if (unstored < maxUnstoredRevisions && !isOverdue) return true;
     const cursor = { ...read, coveredMs: goal.atMs };
     return this.#append(stored, { cursor, puts: [], heads: new Map(), sinceMs: from.coveredMs }, options);
@@ -234,7 +237,7 @@ export class LogWriter {
   }
 
   async #append(stored: Stored<LogCursor>, { cursor, puts, heads, sinceMs }: Append, options: CallOptions) {
-    const { kv, random } = this.#options;
+    const { kv, random, wallMs } = this.#options;
     const byBucket = new Map<BucketId, LoggedPut[]>();
     for (const put of puts) getOrCreate(byBucket, put.bucket, () => []).push(put);
     const changed = [...heads].filter(([bucket]) => byBucket.has(bucket));
@@ -251,6 +254,7 @@ export class LogWriter {
     const put = [{ key: logCursorKey, value }, ...batches];
     if (!(await kv.commit({ expect, put, isEssential: puts.length === 0 }, options)).committed) return false;
     this.#seenCursor = value;
+    this.#seenAtMs = wallMs();
     this.#notify((bucket) => byBucket.has(bucket));
     return true;
   }
