@@ -122,6 +122,8 @@ export class History {
   readonly registers: RegisterOperation[] = [];
   readonly tenures: Tenure[] = [];
   readonly excuses: Excuse[] = [];
+  /** The ids of the snapshots whose packs were damaged, each with the time by which a new backup had followed. */
+  readonly damagedSnapshots = new Map<string, number>();
   readonly fullSystemDisks: FullSystemDisk[] = [];
   /** The sites that are known to have hosted the target (see assurances.ts), and the last checked watermark. */
   readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };

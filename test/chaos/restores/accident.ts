@@ -67,8 +67,9 @@ export class Accident {
     this.#saved.set(key, content).set(`${key}?versionId=${id}`, content);
   }
 
-  /** The operator or weeks of pruning may have removed the snapshot. */
+  /** The operator or weeks of pruning may have removed the snapshot, and a fault may have damaged its data. */
   async hasSnapshot(): Promise<boolean> {
+    if (this.bucket.world.history.damagedSnapshots.has(this.#snapshot)) return false;
     return (await listSnapshots(this.bucket.node)).some(({ id }) => id === this.#snapshot);
   }
 

@@ -9,6 +9,7 @@ import type { Session } from '../clients/session.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf } from '../deployment/plan.ts';
+import { runLine } from '../operator/run-line.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 
@@ -115,13 +116,19 @@ export class SnapshotWatch {
       const { id } = snapshot;
       const into = timestampedName('restored');
       const at = by === 'id' ? id : new Date(snapshot.atMs + 1).toISOString();
-      await command(
-        world,
-        node,
-        `backup restore ${world.deployment.backupUrlOf(node.site)} s3://${bucket} --at ${at} --into ${into}`,
+      const url = world.deployment.backupUrlOf(node.site);
+      const line = `copyset backup restore ${url} s3://${bucket} --at ${at} --into ${into}`;
+      const { code, out, err } = await runLine(world, node, line, 90_000);
+      // "If the backup is damaged, a restore names the affected objects, restores all others, and exits with code 3."
+      const repairedMs = world.history.damagedSnapshots.get(id) ?? 0;
+      if (code !== 0 && !(repairedMs > 0 && code === 3 && out.includes('"errorCode":"format.damaged"')))
+        throw new Unavailable(`\`${line}\` failed on ${node.name}: ${(out + err).slice(-1_000)}`);
+      // The backup after the damage has stored again whatever the store still had.
+      const expected = objects.filter(
+        ({ key, deletion }) => !(deletion && deletion.calledMs < repairedMs && out.includes(`s3://${bucket}/${key}`)),
       );
       const toMs = this.#firstSeenMs.get(id) ?? now();
-      await checkRestored(sessionAt(world, node, into), objects, { id, fromMs: fromMsOf(snapshot), toMs });
+      await checkRestored(sessionAt(world, node, into), expected, { id, fromMs: fromMsOf(snapshot), toMs });
       world.timeline.count('check: restore of a retained snapshot');
     }
   }

@@ -1,6 +1,6 @@
 /** Damages the copies outside a store: its backups, its target and the cache of its edge. */
-import { readFileSync, rmSync } from 'node:fs';
-import { relative } from 'node:path';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { join, parse, relative } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../../src/base/random.ts';
 import { systemDisk } from '../../backends/backend.ts';
@@ -58,10 +58,12 @@ const damagedBackup: Fault = {
           issues.some(({ code }) => code.startsWith('backup.')),
         );
     }
+    const damaged = kind === 'packs' ? readdirSync(join(folder, 'snapshots')) : [];
     // With a URL and a key, the last command does not rely on the server's index.
     const key = world.deployment.shared('backup.key');
     for (const verb of ['create', 'prune', 'verify', `verify ${folder} --backup-key-file ${key}`])
       await expectSuccess(world, node, `copyset backup ${verb}`);
+    for (const file of damaged) world.history.damagedSnapshots.set(parse(file).name, now());
     return { text: `Site ${site.name} has made a new backup after the damage.` };
   },
 };
