@@ -26,6 +26,7 @@ import { storeSites } from './roles/store-roles.ts';
 import { surveyGroup } from './roles/survey-group.ts';
 
 const maxCollectMs = 10_000;
+const maxLastRoundMs = 1_000;
 
 /**
  * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
@@ -113,17 +114,26 @@ export function serveDeliveries(parts: SiteParts): PeerMethod {
   return answering(deliverWrites, (_request, _peer, options) => deliverToHomes(parts, options));
 }
 
-/** See `deliverWrites`. */
+/**
+ * See `deliverWrites`. Clients can write during the wait, so a long round is followed by another. It cannot wait for
+ * the logs to stand still, because they also grow with the writes of other sites.
+ */
 async function deliverToHomes(parts: SiteParts, options: CallOptions) {
-  const buckets = await parts.context.buckets.where(isReplicated, options);
-  using limit = deadline(parts.context.clock, maxCollectMs, 'passing on the writes of this site', options);
-  const delivered: string[] = [];
+  const { clock } = parts.context;
+  const replicated = await parts.context.buckets.where(isReplicated, options);
+  const buckets = replicated.filter(({ sites }) => isWriter(sites) && sites.self !== sites.home);
+  using limit = deadline(clock, maxCollectMs, 'passing on the writes of this site', options);
+  const confirmed = new Map<string, string>();
   const deliver = async (bucket: ReplicatedBucket) => {
-    const { self, home } = bucket.sites;
-    if (!isWriter(bucket.sites) || self === home) return;
-    await confirmAt({ parts, bucket, site: home }, limit);
-    delivered.push(bucket.name);
+    const { end } = (await parts.writer.open(bucket.id, limit)).head.record;
+    if (confirmed.get(bucket.id) !== end.nonce)
+      confirmed.set(bucket.id, (await confirmAt({ parts, bucket, site: bucket.sites.home }, limit)).nonce);
+    return bucket.name;
   };
-  await Promise.all(buckets.map((bucket) => deliver(bucket).catch(throwIfBug)));
-  return { delivered };
+  for (;;) {
+    const startMs = clock.monotonicMs();
+    const names = await Promise.all(buckets.map((bucket) => deliver(bucket).catch(throwIfBug)));
+    const delivered = names.filter((name) => name !== undefined);
+    if (delivered.length < buckets.length || clock.monotonicMs() - startMs <= maxLastRoundMs) return { delivered };
+  }
 }

@@ -95,6 +95,21 @@ describe('the removal of a site', () => {
       expect(await sites.replication('c').lossesWithout('b')).toEqual([expect.stringContaining('never be replicated')]);
     }));
 
+  test.each([
+    { site: 'b', losses: [expect.stringContaining('never be replicated')] },
+    { site: 'a', losses: [] },
+  ])('counts a write during the wait only if the departing site b made it (made by $site)', ({ site, losses }) =>
+    tellRoles({ replicas: ['b'], roles: { isMultiPrimary: true } }, async (sites) => {
+      sites.network.bytesPerSecond = 5_000;
+      const numbers = (length: number) => Array.from({ length }, (_, at) => length + at).join();
+      await sites.write('b', 'early', numbers(4_000));
+      const answer = sites.replication().lossesWithout('b');
+      await sites.clock.sleep(2_000);
+      await sites.write(site, 'late', numbers(20_000));
+      expect(await answer).toEqual(losses);
+    }),
+  );
+
   test('leaves the buckets of a removed home without a writable copy, until one site takes over', () =>
     tellRoles({}, async (sites) => {
       sites.members.delete('a');
