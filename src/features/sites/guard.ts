@@ -290,7 +290,9 @@ export async function seeEarlierWrites(
   using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
   const catchUp = async (site: string) => {
     const report = await readOwnReport(kv, bucket, site, options);
-    if (report !== undefined && isSilent(report.record, parts.wallMs())) return;
+    // A clock that was set back is no reason to skip a site that may well answer.
+    const nowMs = Math.max(parts.wallMs(), report?.record.contactMs ?? 0);
+    if (report !== undefined && isSilent(report.record, nowMs)) return;
     await parts.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
       if (!isSiteFailure(error) && !isCopysetError(error, 'conflict')) throw error;
     });

@@ -10,8 +10,9 @@ import { assertReportChange } from './invariants.ts';
 /** A link counts as unreachable after this time, or after three reporting periods if that is longer. */
 const minSilenceMs = 8_000;
 
+/** A contact in the future was dated by a wrong clock, and may be of any age. A working link soon replaces it. */
 export function isSilent({ contactMs, periodMs }: Pick<LinkReport, 'contactMs' | 'periodMs'>, nowMs: number): boolean {
-  return contactMs !== undefined && nowMs - contactMs > Math.max(minSilenceMs, 3 * periodMs);
+  return contactMs !== undefined && Math.abs(nowMs - contactMs) > Math.max(minSilenceMs, 3 * periodMs);
 }
 
 /** Replaces a report with the result of `change`. Rejects with `conflict` if this site's role has changed. */
