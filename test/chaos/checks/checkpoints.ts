@@ -72,7 +72,7 @@ export async function auditCheckpoints(session: Session, patienceMs: number): Pr
     timeline.count('check: checkpoint deleted by its rule', !isListed(lastFile));
 }
 
-/** `checkpoint latest` must name a step whose save has ended, and must skip none that this site has acknowledged. */
+/** `checkpoint latest` must name a step whose save has ended, and must skip none that this site has. */
 async function checkLatest(session: Session): Promise<void> {
   const { world, bucket, endpoint } = session;
   const { history, timeline, deployment } = world;
@@ -89,8 +89,23 @@ async function checkLatest(session: Session): Promise<void> {
   const hasWarned = (sinceMs: number) => latest.warnings.length > 0 && wasClockWrong(deployment.hosts, sinceMs);
   const where = `at ${endpoint.host.name}, whose latest checkpoint was step ${step}`;
   for (const { lastFile, shards } of history.checkpoints.filter((each) => each.step > step))
-    if ((lastFile.site === endpoint.site || bucket.readsLatest) && !hasWarned(shards[0]?.write.calledMs ?? 0))
+    if (mustName(session, lastFile, asOfMs) && !hasWarned(shards[0]?.write.calledMs ?? 0))
       session.record({ object: lastFile, isPresent: false, asOfMs, where });
+}
+
+/**
+ * `latest` names "the highest complete step in this site" (docs/python.md). So a save that a replica has forwarded
+ * counts there only when the link has brought it back. Listings must show it at once, which `inspect` checks.
+ */
+function mustName({ world: { history }, bucket, endpoint: { site } }: Session, file: StoredObject, asOfMs: number) {
+  if (bucket.readsLatest) return true;
+  if (file.site !== site) return false;
+  const { home = bucket.sites[0], writers = [] } = history.roles.get(`${bucket.name} ${site}`)?.view ?? {};
+  if (home === site || writers.includes(site)) return true;
+  const last = history.arrivals.findLast(
+    (each) => each.bucket === bucket.name && each.site === site && each.atMs < asOfMs,
+  );
+  return (last?.completeMs ?? 0) > file.write.returnedMs;
 }
 
 /** Records the missing files. Returns the listing, or undefined if the site gives none. */
