@@ -7,26 +7,18 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { deadline } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { nameBuckets } from '../../clients/admin/replication-status.ts';
 import { readConfirmed } from '../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { isHome, isReplicated, isWriter, type ReplicatedBucket } from '../../store/catalog/replicated.ts';
-import { confirmAt, reachMs } from './catch-up.ts';
+import { isHome, isReplicated, type ReplicatedBucket } from '../../store/catalog/replicated.ts';
 import { changedRoles } from './core/change-roles.ts';
 import { dropped } from './core/roles.ts';
-import { deliverWrites } from './link/messages.ts';
 import type { SiteParts } from './parts.ts';
-import { answering, ask, type GroupView, isMember, type PeerMethod } from './peers.ts';
-import type { SurveyedBucket } from './replication.ts';
+import { type GroupView, isMember } from './peers.ts';
 import { releaseStandby } from './roles/arbiter.ts';
 import { storeSites } from './roles/store-roles.ts';
 import { surveyGroup } from './roles/survey-group.ts';
-
-const maxCollectMs = 10_000;
-const maxLastRoundMs = 1_000;
 
 /**
  * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
@@ -79,11 +71,9 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
   const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
   const homeOf = buckets.filter(({ roles }) => roles.home === site);
   const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);
-  const writerOf = buckets.filter(
-    ({ roles, copies }) => roles.home !== site && copies.has(site) && roles.writers?.some((each) => each.site === site),
-  );
-  const query = { site, isSelf: site === group.self.name, buckets: writerOf };
-  const uncollected = await findUncollected(parts, query, options);
+  // Any replica of a multi-primary bucket may accept writes until it hears of its removal, so catching up is not
+  // enough.
+  const writerOf = buckets.filter(({ roles }) => roles.writers !== undefined && roles.replicas.includes(site));
   const losses = [
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
@@ -91,49 +81,9 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
     standbyOf.length > 0 &&
       `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
         'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',
-    uncollected.length > 0 && `Site ${site} may have writes to ${named(uncollected)} that would never be replicated.`,
+    writerOf.length > 0 &&
+      `Site ${site} accepts writes to ${named(writerOf)}, and its last ones may never be replicated. To avoid that, ` +
+        "first run `copyset bucket replicate BUCKET --no-multi-primary` at the bucket's home, which collects them.",
   ];
   return losses.filter((loss) => loss !== false);
-}
-
-type WriterQuery = { readonly site: string; readonly isSelf: boolean; readonly buckets: readonly SurveyedBucket[] };
-
-/** Returns those of the buckets whose homes may lack writes of `site`. This site need not have a copy of them. */
-async function findUncollected(parts: SiteParts, query: WriterQuery, options: CallOptions) {
-  const { site, isSelf, buckets } = query;
-  if (buckets.length === 0) return [];
-  using limit = deadline(parts.context.clock, maxCollectMs + reachMs, `the answer of site ${site}`, options);
-  const answer = isSelf
-    ? await deliverToHomes(parts, options)
-    : await ask({ peers: parts.peers, site }, deliverWrites, {}, { signal: limit.signal, reachMs }).catch(throwIfBug);
-  const delivered = new Set(answer?.delivered);
-  return buckets.filter(({ name }) => !delivered.has(name));
-}
-
-export function serveDeliveries(parts: SiteParts): PeerMethod {
-  return answering(deliverWrites, (_request, _peer, options) => deliverToHomes(parts, options));
-}
-
-/**
- * See `deliverWrites`. Clients can write during the wait, so a long round is followed by another. It cannot wait for
- * the logs to stand still, because they also grow with the writes of other sites.
- */
-async function deliverToHomes(parts: SiteParts, options: CallOptions) {
-  const { clock } = parts.context;
-  const replicated = await parts.context.buckets.where(isReplicated, options);
-  const buckets = replicated.filter(({ sites }) => isWriter(sites) && sites.self !== sites.home);
-  using limit = deadline(clock, maxCollectMs, 'passing on the writes of this site', options);
-  const confirmed = new Map<string, string>();
-  const deliver = async (bucket: ReplicatedBucket) => {
-    const { end } = (await parts.writer.open(bucket.id, limit)).head.record;
-    if (confirmed.get(bucket.id) !== end.nonce)
-      confirmed.set(bucket.id, (await confirmAt({ parts, bucket, site: bucket.sites.home }, limit)).nonce);
-    return bucket.name;
-  };
-  for (;;) {
-    const startMs = clock.monotonicMs();
-    const names = await Promise.all(buckets.map((bucket) => deliver(bucket).catch(throwIfBug)));
-    const delivered = names.filter((name) => name !== undefined);
-    if (delivered.length < buckets.length || clock.monotonicMs() - startMs <= maxLastRoundMs) return { delivered };
-  }
 }

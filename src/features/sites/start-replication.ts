@@ -10,7 +10,7 @@ import { acceptOffer, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { dropAllTombstones } from './drop-tombstones.ts';
 import { servePresence } from './enable-object-lock.ts';
-import { followGroup, lossesWithout, serveDeliveries } from './follow-group.ts';
+import { followGroup, lossesWithout } from './follow-group.ts';
 import { type GuardParts, guardStore } from './guard.ts';
 import { deleteLeftovers } from './housekeeping.ts';
 import { LinkSignals } from './link/link-signals.ts';
@@ -140,15 +140,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
   });
-  const roles = [
-    serveCopies,
-    serveConfirmations,
-    serveDeliveries,
-    serveEnlisting,
-    serveMoves,
-    serveFailovers,
-    servePresence,
-  ];
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, servePresence];
   return [
     ...serveLinks(parts),
     serveLogWatch(parts),

@@ -79,36 +79,15 @@ describe('the removal of a site', () => {
       expect(await sites.replication('b').lossesWithout('c')).toEqual([]);
     }));
 
-  test('names the writes that a writer cannot pass on', () =>
-    tellRoles({ roles: { isMultiPrimary: true } }, async (sites) => {
-      expect(await sites.replication().lossesWithout('b')).toEqual([]);
-      sites.network.bytesPerSecond = 100;
-      await sites.write('b', 'large', 'x'.repeat(20_000));
-      expect(await sites.replication().lossesWithout('b')).toEqual([expect.stringContaining('never be replicated')]);
-    }));
-
-  test('names those writes even if the asking site has no copy of the bucket', () =>
+  test('names a writer in every site, until the home has stopped it and collected its writes', () =>
     tellRoles({ roles: { sites: ['b'], isMultiPrimary: true } }, async (sites) => {
-      expect(await sites.replication('c').lossesWithout('b')).toEqual([]);
-      sites.network.bytesPerSecond = 100;
-      await sites.write('b', 'large', 'x'.repeat(20_000));
-      expect(await sites.replication('c').lossesWithout('b')).toEqual([expect.stringContaining('never be replicated')]);
+      const ask = () => Promise.all(['a', 'b', 'c'].map((site) => sites.replication(site).lossesWithout('b')));
+      const losses = [expect.stringContaining('--no-multi-primary')];
+      expect(await ask()).toEqual([losses, losses, losses]);
+      expect(await sites.replication().lossesWithout('c')).toEqual([]);
+      await sites.replication().replicate(bucket, { isMultiPrimary: false });
+      expect(await ask()).toEqual([[], [], []]);
     }));
-
-  test.each([
-    { site: 'b', losses: [expect.stringContaining('never be replicated')] },
-    { site: 'a', losses: [] },
-  ])('counts a write during the wait only if the departing site b made it (made by $site)', ({ site, losses }) =>
-    tellRoles({ replicas: ['b'], roles: { isMultiPrimary: true } }, async (sites) => {
-      sites.network.bytesPerSecond = 5_000;
-      const numbers = (length: number) => Array.from({ length }, (_, at) => length + at).join();
-      await sites.write('b', 'early', numbers(4_000));
-      const answer = sites.replication().lossesWithout('b');
-      await sites.clock.sleep(2_000);
-      await sites.write(site, 'late', numbers(20_000));
-      expect(await answer).toEqual(losses);
-    }),
-  );
 
   test('leaves the buckets of a removed home without a writable copy, until one site takes over', () =>
     tellRoles({}, async (sites) => {

@@ -84,12 +84,6 @@ export const awaitPosition = question(
   { applied: optional(1, logPositionField) },
 );
 
-/**
- * Has a writer wait a few seconds until the homes of its buckets have all its writes. The answer names the buckets
- * whose homes have confirmed that.
- */
-export const deliverWrites = question('deliver', {}, { delivered: required(1, listField(textField)) });
-
 /** Asks the home to list the caller as a writer, with a new ticket. */
 export const enlistWriter = question('enlist', bucketFields, { roles: required(1, rolesField) });
 

@@ -79,6 +79,7 @@ function departure(callOf: (groupHome: Desk, guest: Desk) => readonly [Desk, str
       const pending = await putFiles(pair.replica, pair.bucket, newFiles(['large'], 500_000));
       await caller.refused(line, /--force/);
       await pair.replica.run(`site limit ${desk.node.site} off`);
+      await desk.run(`bucket replicate ${pair.bucket} --no-multi-primary`);
       await caller.change(line);
       await checkFixture(desk, { ...pair, files: { ...pair.files, ...pending } });
     },
