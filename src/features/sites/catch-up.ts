@@ -93,6 +93,7 @@ export function serveConfirmations(parts: SiteParts): PeerMethod {
 async function waitForLink({ parts, bucket, site }: Partner, sequence: number, options: CallOptions) {
   const { kv, clock } = parts.context;
   const endMs = clock.monotonicMs() + roundMs;
+  let firstContactMs: number | undefined;
   for (let pauseMs = pollMs.first; ; pauseMs = Math.min(pollMs.max, pauseMs * 1.5)) {
     using progress = parts.signals.next(bucket.id);
     const link = await readLink(kv, bucket.id, site, options);
@@ -101,8 +102,11 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
       return link.applied;
     const report = (await readOwnReport(kv, bucket, site, options))?.record;
     if (report?.problem !== undefined) throw new CopysetError('site.refused', report.problem.replace(/\.$/, ''));
+    firstContactMs ??= report?.contactMs;
     if (clock.monotonicMs() >= endMs) {
-      if (report !== undefined && !isSilent(report, parts.wallMs())) return undefined;
+      // A new contact proves that the link works, even if another node's clock has dated it.
+      if (report !== undefined && (report.contactMs !== firstContactMs || !isSilent(report, parts.wallMs())))
+        return undefined;
       throw new CopysetError('site.unreachable', `Site ${bucket.sites.self} has lost contact with site ${site}`);
     }
     await settlesWithin(progress.promise, pauseMs, { clock, ...options });

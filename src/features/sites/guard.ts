@@ -33,7 +33,7 @@ import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } 
 import type { CatchUp } from './catch-up.ts';
 import { hasKeptHistory } from './core/roles.ts';
 import { enableObjectLock } from './enable-object-lock.ts';
-import { isSilent } from './link/reports.ts';
+import { mayAnswer } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
 import type { RoleExchange } from './roles/role-exchange.ts';
@@ -290,9 +290,7 @@ export async function seeEarlierWrites(
   using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
   const catchUp = async (site: string) => {
     const report = await readOwnReport(kv, bucket, site, options);
-    // A clock that was set back is no reason to skip a site that may well answer.
-    const nowMs = Math.max(parts.wallMs(), report?.record.contactMs ?? 0);
-    if (report !== undefined && isSilent(report.record, nowMs)) return;
+    if (report !== undefined && !mayAnswer(report.record, parts.wallMs())) return;
     await parts.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
       if (!isSiteFailure(error) && !isCopysetError(error, 'conflict')) throw error;
     });

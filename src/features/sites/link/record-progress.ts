@@ -43,11 +43,14 @@ export async function recordProgress(
     const known = [coveredMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
     // A time in the future was read from a clock that has since been corrected.
     const times = known.filter((time) => time !== undefined).filter((time) => time <= coverage.atMs);
+    const misdated = covered && findMisdated(before, covered, coverage);
+    const latestMs = Math.min(Math.max(...times), misdated?.misdatedAtMs ?? coverage.atMs);
     return {
+      ...misdated,
       // A report that was sent before a scan began must not release the log that the scan needs.
       applied: valid ?? before?.applied,
       revision: covered?.revision ?? 0,
-      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : Math.max(...times),
+      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : latestMs,
       confirmedMs: times.find((time) => time === progress.watermarkMs),
       isScanning: covered === undefined,
       pendingChanges: leftVersions,
@@ -108,6 +111,14 @@ async function findCoverage(log: BucketLog, applied: LogPosition, coverage: Cove
   if (applied.sequence === log.head.end.sequence) return coverage;
   const next = await readBatchHeader(log, applied.sequence + 1, options);
   return next && { atMs: next.sinceMs, revision: next.sinceRevision };
+}
+
+/** Remembers that a batch was dated in the future, because its date looks right once that time has arrived. */
+function findMisdated(before: LinkReport | undefined, covered: Omit<Coverage, 'generation'>, now: Coverage) {
+  if (covered.revision >= now.revision) return undefined;
+  const { misdatedAtMs = 0, misdatedTo = 0 } = before ?? {};
+  if (covered.revision < misdatedTo && misdatedAtMs <= now.atMs) return { misdatedAtMs, misdatedTo };
+  return covered.atMs > now.atMs ? { misdatedAtMs: now.atMs, misdatedTo: now.revision } : undefined;
 }
 
 function changeReportOf(

@@ -15,6 +15,11 @@ export function isSilent({ contactMs, periodMs }: Pick<LinkReport, 'contactMs' |
   return contactMs !== undefined && Math.abs(nowMs - contactMs) > Math.max(minSilenceMs, 3 * periodMs);
 }
 
+/** Gives a contact in the future the benefit of the doubt. It suits callers that then ask the site, with a deadline. */
+export function mayAnswer(report: LinkReport, nowMs: number): boolean {
+  return !isSilent(report, Math.max(nowMs, report.contactMs ?? 0));
+}
+
 /** Replaces a report with the result of `change`. Rejects with `conflict` if this site's role has changed. */
 export function changeReport(
   kv: Kv,

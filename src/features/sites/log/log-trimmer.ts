@@ -12,9 +12,13 @@ import { neededBytes, type SourceState, trimLog } from './trim-log.ts';
 /** Empty logs and leftovers take a few reads for each bucket, so a site with many buckets visits them less often. */
 const sweepPauseMsPerBucket = 60;
 
+/** A reader's last contact, and the monotonic time at which this process first saw it. */
+type SeenContact = { readonly contactMs: number | undefined; readonly seenAtMs: number };
+
 export class BucketLogTrimmer {
   readonly #parts: SiteParts;
   #sweptAtMs = Number.NEGATIVE_INFINITY;
+  #contacts = new Map<string, SeenContact>();
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
@@ -26,13 +30,30 @@ export class BucketLogTrimmer {
     const buckets = await context.buckets.where(isReplicated, call);
     const isSweep = clock.monotonicMs() - this.#sweptAtMs >= sweepPauseMsPerBucket * buckets.length;
     const rules = { ...limits, kv, log, nowMs: wallMs(), passedMs: stamps.passedMs(), isSpaceNeeded: isSpaceNeeded() };
+    const startMs = clock.monotonicMs();
     const logs = await this.#readLogs({ withEmpty: isSweep }, call);
+    this.#noteContacts(logs, clock.monotonicMs());
     const sizes = logs.map((each) => [each, neededBytes(each)] as const);
     const tooLarge = largestBeyond(sizes, limits.maxLogBytes);
-    for (const each of logs) await trimLog({ ...rules, isTooLarge: tooLarge.includes(each) }, each, call);
+    for (const each of logs) {
+      const countedSilenceMs = (site: string) =>
+        startMs - (this.#contacts.get(`${each.bucket.id} ${site}`)?.seenAtMs ?? startMs);
+      await trimLog({ ...rules, countedSilenceMs, isTooLarge: tooLarge.includes(each) }, each, call);
+    }
     if (!isSweep) return;
     await deleteLeftovers(context, call);
     this.#sweptAtMs = clock.monotonicMs();
+  }
+
+  #noteContacts(logs: readonly SourceState[], seenAtMs: number): void {
+    const before = this.#contacts;
+    this.#contacts = new Map();
+    for (const { bucket, reports } of logs)
+      for (const [site, { record }] of reports) {
+        const [key, { contactMs }] = [`${bucket.id} ${site}`, record];
+        const seen = before.get(key);
+        this.#contacts.set(key, seen !== undefined && seen.contactMs === contactMs ? seen : { contactMs, seenAtMs });
+      }
   }
 
   async #readLogs({ withEmpty }: { readonly withEmpty: boolean }, call: CallOptions): Promise<SourceState[]> {

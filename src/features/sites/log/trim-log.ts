@@ -29,6 +29,8 @@ export type TrimRules = {
   /** Whether this is one of the largest logs, and all logs together exceed their limit in bytes. */
   readonly isTooLarge: boolean;
   readonly isSpaceNeeded: boolean;
+  /** How long this process has seen no new contact with a reader. It holds even if the last one has a wrong date. */
+  readonly countedSilenceMs: (site: string) => number;
 };
 
 export type SourceState = {
@@ -134,7 +136,8 @@ async function shouldTrimPast(
   if (end.changes - changes > rules.maxLogChanges) return true;
   // Trimming frees blocks only if the reader has yet to apply a removal.
   if (!rules.isSpaceNeeded || end.removals <= removals) return false;
-  if (rules.nowMs - (report.contactMs ?? 0) > whenSpaceIsNeeded.maxSilenceMs) return true;
+  const silenceMs = Math.max(rules.nowMs - (report.contactMs ?? 0), rules.countedSilenceMs(report.site));
+  if (silenceMs > whenSpaceIsNeeded.maxSilenceMs) return true;
   // The lag is the age of the next batch. A replica that scans has no watermark, so judging by the watermark would make
   // it begin its scan again and again.
   const next = await readBatchHeader(log, sequence + 1, options);

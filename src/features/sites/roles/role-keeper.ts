@@ -11,7 +11,7 @@ import type { Issue } from '../../../clients/admin/issues.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
 import { confirmAt } from '../catch-up.ts';
-import { isSilent } from '../link/reports.ts';
+import { mayAnswer } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { ignorePassing } from './agree.ts';
 import { ArbiterWatch, heartbeatMs } from './arbiter.ts';
@@ -98,7 +98,7 @@ async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: C
   const { site } = standby;
   if (standby.state === 'behind') {
     const report = (await readLinkReports(kv, bucket, options)).get(site)?.record;
-    if (report?.isScanning !== false || isSilent(report, parts.wallMs())) return;
+    if (report?.isScanning !== false || !mayAnswer(report, parts.wallMs())) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
     await confirmAt({ parts, bucket, site }, { signal: limit.signal });
   } else await confirmAt({ parts, bucket, site }, options);

@@ -128,6 +128,12 @@ const reportFields = {
    * source at that time.
    */
   confirmedMs: optional(17, uintField),
+  /**
+   * At `misdatedAtMs`, the source found the reader's next batch dated in the future. The changes up to the revision
+   * `misdatedTo` existed by then, so the watermark cannot pass that time until the reader has them.
+   */
+  misdatedAtMs: optional(18, uintField),
+  misdatedTo: optional(19, uintField),
 };
 
 /** The state of a link at the last contact. The source and the reader each have their own report. */
