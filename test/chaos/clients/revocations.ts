@@ -13,7 +13,7 @@ import type { World } from '../world.ts';
 import { sessionAtEdge, upstreamOf } from './edge.ts';
 import type { Tenant } from './endpoints.ts';
 import type { Action } from './objects.ts';
-import { overTls, type Session } from './session.ts';
+import { overTls, Session } from './session.ts';
 
 const policy = policyOf(...statementsFor('guest'));
 const ways = [
@@ -102,18 +102,36 @@ export const revoke: Action = async (session, random) => {
     if (result === undefined || result.isDisabledOnlyHere) return false;
     const revocation = { key: guest.key, how, request: { bucket: accessKeys, site, calledMs, returnedMs: now() } };
     world.history.revocations.push(revocation);
-    await checkRevocation(world, site, revocation);
+    await checkRevocation(world, site, revocation, { isRecent: true });
     return wasAdmitted.includes(true);
   }
   return false;
 };
 
-export async function checkRevocation(world: World, site: string, { key, how, request }: Revocation): Promise<void> {
+/**
+ * A replica may forward a read. It then checks only the credentials, and the bucket's home applies the key's policy.
+ * So if the site says that the home is elsewhere, the same entrance is asked for a bucket that only this site has.
+ */
+async function isAdmittedOnlyByAnotherSite({ world, tenant, bucket, endpoint }: Session, site: string) {
+  const statuses = await Promise.all(world.deployment.site(site).nodes.map((node) => node.status()));
+  const roles = statuses.flatMap((status) => status?.replication ?? []);
+  if (!roles.some((each) => each.bucket === bucket.name && each.home !== site)) return false;
+  return !(await isAdmitted(new Session(world, tenant, { ...bucket, name: localBucketOf(site) }, endpoint)));
+}
+
+/** With `isRecent`, the other sites need not have the change yet. */
+export async function checkRevocation(
+  world: World,
+  site: string,
+  { key, how, request }: Revocation,
+  { isRecent = false } = {},
+): Promise<void> {
   const checks = (await entrancesOf(world, site, key)).map(async (session) => {
     world.timeline.count('check: a revoked key');
     if (!(await isAdmitted(session))) return;
     const { name } = session.endpoint.host;
     const text = `At ${timeOf(now())}, ${name} admitted a guest whose ${how} at ${timeOf(request.returnedMs)}.`;
+    if (isRecent && how === 'policy was narrowed' && (await isAdmittedOnlyByAnotherSite(session, site))) return;
     world.history.breaches.push({ promise: 'isolation', text, reliesOn: [request] });
   });
   await Promise.all(checks);
