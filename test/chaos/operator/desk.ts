@@ -156,8 +156,13 @@ export class Desk {
         ? await Promise.all([this.attempt(line), this.attempt(line)])
         : [await this.attempt(line, 2 + Math.floor(this.random.float() * (durationsMs.get(name) ?? 100)))];
     this.world.timeline.count(`manner: ${manner}`, manner === 'twice' || results[0]?.code === 'interrupted');
-    const last = await this.attempt(line);
-    const mayBeDone = last.code === 2 && this.world.plan.drill !== undefined;
+    // The server may still be working for the interrupted command.
+    const last = await this.until(`the end of the earlier \`${name}\``, async () => {
+      const result = await this.attempt(line);
+      return !result.out.includes('is moving to another site; try again') && result;
+    });
+    const isRefused = last.code === 2 || last.out.includes('"errorCode":"not_found"');
+    const mayBeDone = isRefused && this.world.plan.drill !== undefined;
     if (!mayBeDone && [...results, last].every(({ code }) => code !== 0)) throw this.#failure(line, last);
   }
 

@@ -280,3 +280,14 @@ test('a node that has lost the link to another one stops reporting the problem t
       await sites.clock.sleep(10);
     }
   }));
+
+test('a failover that meets a running move does not advise stopping the healthy home', () =>
+  tellRoles({}, async (sites) => {
+    // The move waits a moment for the silent replica.
+    sites.network.isolated.add('c');
+    const first = sites.replication('b').takeOver(bucket);
+    while (rolesIn(sites, 'a')?.hold !== 'moving') await sites.clock.sleep(1);
+    sites.network.isolated.delete('c');
+    expect(await outcome(sites.replication('b').takeOver(bucket))).toMatch(/is moving to another site; try again$/);
+    await first;
+  }));
