@@ -19,6 +19,7 @@ function project(name: keyof typeof setupFiles, groupOrder: number, include: str
     include,
     sequence: { groupOrder },
     pool: 'forks',
+    env: { COPYSET_POISON_MEMORY: '1' },
     execArgv: [`--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
     setupFiles: ['tools/test/setup.ts', ...setupFiles[name]],
     testTimeout: timeoutMs,

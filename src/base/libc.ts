@@ -51,6 +51,8 @@ export type Libc = {
   isOnlyOpener(fd: number): boolean;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
+  /** Returns the whole pages within `bytes` to the kernel. They then read as zeros (madvise(2), MADV_DONTNEED). */
+  discard(bytes: Uint8Array): void;
   /** The memory address of `bytes`. It never changes. */
   addressOf(bytes: Uint8Array): number;
 };
@@ -73,7 +75,7 @@ const currentDirectory = -100;
 const [ipprotoTcp, tcpCork, tcpQuickAck] = [6, 3, 12];
 const rwfNowait = 8;
 const pollRdHup = 0x2000;
-const willNeed = 3;
+const [willNeed, dontNeed] = [3, 4];
 const sendFlags = { dontWait: 0x40, noSignal: 0x4000, more: 0x8000 } as const;
 
 /** The offsets of fields in `struct statx`. They are part of the kernel's stable ABI. */
@@ -153,9 +155,22 @@ function bind(koffi: Koffi): Libc {
     },
     load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
     request: bindRequest(lib),
+    discard: bindDiscard(koffi, lib),
     hasHungUp: bindHasHungUp(lib),
     isOnlyOpener: bindIsOnlyOpener(lib),
     ...bindFileStatus(lib),
+  };
+}
+
+function bindDiscard(koffi: Koffi, lib: ReturnType<Koffi['load']>): Libc['discard'] {
+  const madvise = lib.func('int madvise(uint64_t address, uint64_t bytes, int advice)');
+  // Some ARM kernels have larger pages than `pageBytes`, and would round the length up into other memory.
+  const unit = lib.func('int getpagesize()')();
+  return (bytes) => {
+    const address = Number(koffi.address(bytes));
+    const from = Math.ceil(address / unit) * unit;
+    const to = Math.floor((address + bytes.byteLength) / unit) * unit;
+    if (from < to) madvise(from, to - from, dontNeed);
   };
 }
 

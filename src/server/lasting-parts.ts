@@ -1,21 +1,21 @@
 /** A process keeps these parts when it restarts its store, for example after its node was expelled. */
 import { defaultS3Limits } from '../api/s3/limits.ts';
+import { BlockMemory } from '../base/block-memory.ts';
 import type { Metrics } from '../base/observe/metrics/metrics.ts';
-import { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import { KeptVolumes } from '../store/startup/volumes/kept-volumes.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
 export class LastingParts {
   readonly shares: MemoryShares;
   /** The buffers that volumes read into. */
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   /** Undefined unless `keepVolumes` was called. */
   volumes: KeptVolumes | undefined;
   #lapses = 0;
 
   constructor({ memoryBytes, catalog }: { readonly memoryBytes: number; readonly catalog?: string | undefined }) {
     this.shares = divideMemory(memoryBytes, defaultS3Limits, { isNode: catalog !== undefined });
-    this.memory = new ReadBufferPool({ maxFreeBytes: this.shares.keptReadBytes });
+    this.memory = new BlockMemory({ maxFreeBytes: this.shares.keptReadBytes });
   }
 
   /** After `stopping` has aborted, the store closes its volumes, before it gives up its lease and its directory. */

@@ -8,13 +8,13 @@ import { readCertificate, watchCertificate } from '../api/s3/http/certificate-fi
 import type { Certificate } from '../api/s3/http/http-server.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import { type S3Options, startS3 } from '../api/s3/server.ts';
+import { BlockMemory } from '../base/block-memory.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { firstFormatLevel, requireFormatLevel } from '../base/format-level.ts';
 import { systemRandom } from '../base/random.ts';
-import { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import { MiB } from '../base/units.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { edgeSettingsName as settingsPath } from '../clients/admin/edge-directory.ts';
@@ -169,7 +169,7 @@ async function openContext(
     random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
     memoryBytes: shares.bodyBytes,
-    readMemory: new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes }),
+    blockMemory: new BlockMemory({ maxFreeBytes: shares.keptReadBytes }),
     // An edge has no volumes and writes no objects, so the remaining options have no effect.
     hash: 'sha256',
     verifiedForMs,

@@ -3,6 +3,7 @@ import { createAdminService } from '../api/admin/admin-service.ts';
 import { type Host, joinServices } from '../api/admin/feature.ts';
 import type { ServiceParts } from '../api/admin/service-parts.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import type { BlockMemory } from '../base/block-memory.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { placesOf } from '../base/config/initial-volumes.ts';
 import { isUrl } from '../base/config/volume-location.ts';
@@ -12,7 +13,6 @@ import { blake3Engine } from '../base/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import { systemRandom } from '../base/random.ts';
-import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
@@ -110,7 +110,7 @@ type Opened = OpenStore & {
   readonly claims: VolumeClaims;
   readonly jobs: Jobs;
   readonly shares: MemoryShares;
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   /** Undefined for a store on one machine. */
   readonly cluster?: Cluster;
 };
@@ -422,7 +422,7 @@ async function startStorage(
     countRead: readCounter(metrics),
     onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
-    readMemory: opened.memory,
+    blockMemory: opened.memory,
     digestThreads,
     keys: await connectKeys(opened, options),
     webhooks: options.webhooks?.map(({ name }) => name),

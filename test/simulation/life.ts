@@ -3,6 +3,7 @@
  * server/start.ts, with the disks, the database and the clock of the simulated machine.
  */
 import type { BlockAddress } from '../../src/base/block-address.ts';
+import { BlockMemory } from '../../src/base/block-memory.ts';
 import { isCopysetError } from '../../src/base/errors.ts';
 import type { VolumeId } from '../../src/base/ids.ts';
 import { Jobs, type JobWork } from '../../src/base/jobs/jobs.ts';
@@ -10,7 +11,6 @@ import { type BackgroundJob, JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog, type Log } from '../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../src/base/observe/metrics/registry.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
-import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../src/store/catalog/stamps.ts';
 import { limitDisk } from '../../src/store/disk/calls.ts';
@@ -116,7 +116,7 @@ export class Life {
       hash: 'blake3',
       bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 1024, md5Etags: false },
       verifiedForMs: 60_000,
-      readMemory: new ReadBufferPool({ maxFreeBytes: 0 }),
+      blockMemory: new BlockMemory({ maxFreeBytes: 0 }),
       limits,
       onBadCopy: (id, address) => life?.oweCopy(id, address),
       onFailure: () => undefined,

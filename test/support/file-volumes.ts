@@ -1,9 +1,9 @@
 /** Volumes on the real disk, for tests of shared file ranges. */
 import { readSync } from 'node:fs';
+import type { BlockMemory } from '../../src/base/block-memory.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import type { StoreId, VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import type { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import type { FileRange } from '../../src/store/object/store.ts';
 import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
@@ -13,7 +13,7 @@ import type { Volume } from '../../src/store/volume/volume.ts';
 const storeId = '00000000000000aa' as StoreId;
 
 /** Creates and opens a volume in the directory `path`. */
-export async function newFileVolume(path: string, volumeId: VolumeId, memory?: ReadBufferPool): Promise<Volume> {
+export async function newFileVolume(path: string, volumeId: VolumeId, memory?: BlockMemory): Promise<Volume> {
   const disk = openOsDisk(path);
   await createFileVolume({ disk, storeId, volumeId, clock: systemClock, random: systemRandom });
   const volume = await openFileVolume({

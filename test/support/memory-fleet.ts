@@ -2,11 +2,11 @@
 import { present } from '../../src/base/assert.ts';
 import { type CallOptions, raceAbort } from '../../src/base/async/abort.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
+import { BlockMemory } from '../../src/base/block-memory.ts';
 import { nameBlock } from '../../src/base/block-name.ts';
 import { concatBytes, equalBytes } from '../../src/base/bytes.ts';
 import { CopysetError } from '../../src/base/errors.ts';
 import { silentLog as log } from '../../src/base/observe/log.ts';
-import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { BlockCache, spaceFor } from '../../src/features/edge/block-cache.ts';
 import { Fleet } from '../../src/features/edge/fleet/fleet.ts';
 import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';
@@ -84,7 +84,7 @@ export class MemoryFleet {
   async #add(name: string, budgetBytes: number): Promise<void> {
     const { clock } = this;
     const disk = new MemoryDisk();
-    const memory = new ReadBufferPool({ maxFreeBytes: 0 });
+    const memory = new BlockMemory({ maxFreeBytes: 0 });
     const verified = new VerifiedPlaces({ clock, lifetimeMs: 0 });
     const cache = await BlockCache.open({ disk, clock, memory, verified, log, budgetBytes });
     const fleet = new Fleet({ name, clock, log, connect: ({ address }) => this.#connect(name, address) });

@@ -2,12 +2,12 @@
 
 import { MemoryBudget } from '../../src/base/async/memory-budget.ts';
 import { newTurns } from '../../src/base/async/turns.ts';
+import { BlockMemory } from '../../src/base/block-memory.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { KeyRing } from '../../src/base/encryption/key-ring.ts';
 import { newMasterKeys } from '../../src/base/encryption/master-keys.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
 import { type Random, seededRandom, systemRandom } from '../../src/base/random.ts';
-import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
@@ -44,7 +44,7 @@ import { storeAsAsked } from './thread-store.ts';
 
 export type MemoryStorageOptions = {
   /** Buffers that its volumes read into. */
-  readonly readMemory?: ReadBufferPool;
+  readonly blockMemory?: BlockMemory;
   readonly volumes: number;
   /** How long a write waits for the remaining copies after its write quorum. */
   readonly stragglerMs?: number;
@@ -102,7 +102,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const {
     clock = systemClock,
     cache = new MemoryCache({ capacityBytes: 0 }),
-    readMemory = new ReadBufferPool({ maxFreeBytes: 0 }),
+    blockMemory = new BlockMemory({ maxFreeBytes: 0 }),
     countRead = () => undefined,
   } = options;
   const random = seededRandom(options.seed ?? 1);
@@ -117,9 +117,9 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     random,
     hedge: { minMs: 20, maxMs: 1000 },
     verified: new VerifiedPlaces({ clock, lifetimeMs: options.verifiedMs ?? 60_000 }),
-    resident: new ResidentReader(readMemory),
+    resident: new ResidentReader(blockMemory),
     checksums: new RecentChecksums(),
-    coding: new CodingState(readMemory),
+    coding: new CodingState(blockMemory),
     onBadCopy: (id, { name, classId }) => {
       const entry = enqueueRepairs(kv, [{ name, classId, volumes: [id] }], clock.wallMs());
       reported.add(entry);
@@ -153,10 +153,10 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     memory,
     teamLimiter: new TeamLimiter(options.limitClock ?? clock),
     turns: newTurns({ ...patientTurns, capacityBytes: options.turnBytes ?? 2 ** 30 }, clock),
-    readMemory,
+    blockMemory,
     nodes: new ManifestNodes(),
     keys: { ring: new KeyRing(async () => masterKeys, clock) },
-    readAhead: options.readAhead && new ReadAhead({ clock, blocks, cache, memory, readMemory, ...options.readAhead }),
+    readAhead: options.readAhead && new ReadAhead({ clock, blocks, cache, memory, blockMemory, ...options.readAhead }),
     checkpointCalls,
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },

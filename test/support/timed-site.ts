@@ -3,11 +3,11 @@
  * a test can change how long its calls take.
  */
 import type { BlockAddress } from '../../src/base/block-address.ts';
+import { BlockMemory } from '../../src/base/block-memory.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { FaultSchedule } from '../../src/base/fault-schedule.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import { Stamps } from '../../src/store/catalog/stamps.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
@@ -97,7 +97,7 @@ function newStorage(clock: Clock, hasNodes: boolean): Storage {
     stamps: new Stamps(clock),
     cache: new MemoryCache({ capacityBytes: 0 }),
     memoryBytes: 2 ** 28,
-    readMemory: new ReadBufferPool({ maxFreeBytes: 0 }),
+    blockMemory: new BlockMemory({ maxFreeBytes: 0 }),
     hash: 'blake3',
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 2 ** 20, md5Etags: false },
     verifiedForMs: 0,

@@ -190,8 +190,8 @@ test.each([
 test('a node with a wrong clock neither creates nor removes a bucket', async () => {
   const memory = await startMemoryStorage({ volumes: 3 });
   await memory.store.createBucket('old');
-  const { kv, clock, stamps, random, cache, readMemory, bucketDefaults } = memory.context;
-  const shared = { kv, clock, stamps, random, cache, readMemory, bucketDefaults };
+  const { kv, clock, stamps, random, cache, blockMemory, bucketDefaults } = memory.context;
+  const shared = { kv, clock, stamps, random, cache, blockMemory, bucketDefaults };
   const clockProblem = new CopysetError('not_serving', 'the clock is wrong');
   const { clientKv } = assembleStorage({
     ...shared,

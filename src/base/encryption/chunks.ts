@@ -11,10 +11,10 @@
  * needs no second read for a header. docs/formats/encryption.md describes the format.
  */
 import { type CipherGCM, createCipheriv, createDecipheriv, createSecretKey } from 'node:crypto';
+import { freeMemory } from '../block-memory.ts';
 import { CopysetError } from '../errors.ts';
 import { memoize } from '../memoize.ts';
 import type { Random } from '../random.ts';
-import { freeMemory } from '../read-buffer-pool.ts';
 import { KiB } from '../units.ts';
 
 const algorithm = 'aes-256-gcm';

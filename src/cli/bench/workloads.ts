@@ -6,12 +6,12 @@ import { createCipheriv } from 'node:crypto';
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { eachBounded } from '../../base/async/promises.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { shuffled, systemRandom } from '../../base/random.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { S3CompletedPart, S3Path, S3StreamBody } from '../../clients/s3/client.ts';
 import { type ByteRange, maxParts } from '../../clients/transfer/transfer.ts';
@@ -72,7 +72,7 @@ export async function runWorkloads(run: Run): Promise<readonly Measurement[]> {
     from: 0,
     to: sampleBytes,
   }));
-  const memory = new ReadBufferPool({ maxFreeBytes: run.parallel * rangeBytes });
+  const memory = new BlockMemory({ maxFreeBytes: run.parallel * rangeBytes });
   const read = async (piece: Piece) => {
     const { path, from, to } = piece;
     const bytes = await folder.client.getBytes(path, { range: { from, to }, maxBytes: to - from, memory, signal });

@@ -17,12 +17,12 @@
  *   `details.s3` is the error code of the endpoint, `details.status` the HTTP status. Messages contain no secrets.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import type { CheckpointCalls, CheckpointLayout, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 
 export type S3Path = { readonly bucket: string; readonly key: string };
 export type S3UploadPath = S3Path & { readonly uploadId: string };
@@ -75,7 +75,7 @@ export type S3GetBytesOptions = S3VersionOptions & {
   readonly ifMatch?: string;
   readonly maxBytes: number;
   /** The pool from which the buffer for the data is taken. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
 };
 
 export type S3HeadOptions = S3VersionOptions & {

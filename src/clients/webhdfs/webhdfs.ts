@@ -19,9 +19,9 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { RetryPolicy } from '../../base/async/retry.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Random } from '../../base/random.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 
 export type HdfsEntry = {
   /** The entry's name within its directory. Empty if the entry describes the requested path itself. */
@@ -70,7 +70,7 @@ export type HdfsWriteOptions = CallOptions & {
 
 export type HdfsReadOptions = CallOptions & {
   /** The pool from which the buffer for the data is taken. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
 };
 
 export type WebHdfs = {

@@ -380,7 +380,7 @@ class Run {
         const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
         if (content === undefined) this.#records.postpone(version.key);
         else await this.#writer.add(name, content);
-        if (content !== undefined && !block.isManifest) this.#source.readMemory?.give(content);
+        if (content !== undefined && !block.isManifest) this.#source.blockMemory?.give(content);
       }
       this.#progress.done += bytes;
       this.#options.onProgress?.({ ...this.#progress });

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { type BlockName, nameBlock } from '../../base/block-name.ts';
 import { systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
 import { createLog } from '../../base/observe/log.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { withDiskFaults } from '../../store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../store/disk/memory/memory-disk.ts';
@@ -20,7 +20,7 @@ const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has
 function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100): Promise<BlockCache> {
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const parts = {
-    memory: new ReadBufferPool({ maxFreeBytes: 0 }),
+    memory: new BlockMemory({ maxFreeBytes: 0 }),
     verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
   };
   return BlockCache.open({ ...parts, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });

@@ -8,6 +8,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import { type BlockName, parseBlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
@@ -16,7 +17,6 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import { placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
@@ -37,7 +37,7 @@ export type BlockCacheOptions = {
   readonly clock: Clock;
   readonly budgetBytes: number;
   readonly maxBlocks?: number;
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   readonly verified: VerifiedPlaces;
   readonly log: Log;
 };

@@ -62,7 +62,7 @@ type Parts = Pick<EdgeOptions, 'token' | 'runner'> & {
 /** Disposing the stack stops the edge. */
 export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions): Promise<Edge> {
   const { context, clock, log, runner, token, budgetBytes } = options;
-  const { kv, readMemory: memory } = context;
+  const { kv, blockMemory: memory } = context;
   if (options.member === undefined) await refuseFormerMember(options);
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const cache = await BlockCache.open({ disk: options.blocksDisk, clock, budgetBytes, memory, verified, log });

@@ -3,9 +3,9 @@
  * when it releases them.
  */
 import { assert } from '../../base/assert.ts';
+import { freeMemory } from '../../base/block-memory.ts';
 import { copyInto } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { freeMemory } from '../../base/read-buffer-pool.ts';
 import type { FileRange, Piece, PooledBuffer } from '../../store/object/store.ts';
 import { bytesOf, type Sender, type SerializedPiece, type StreamMessage } from './messages.ts';
 

@@ -4,11 +4,11 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BackgroundJob, Round } from '../../base/jobs/runner.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Finding } from '../../clients/admin/contract.ts';
 import type { Absence, Backend } from '../../clients/admin/site-status.ts';
 import type { NodeState } from '../catalog/nodes.ts';
@@ -49,7 +49,7 @@ export type ClusterOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' 
     /** The time after which a node that is down is given up. */
     readonly lostAfterMs?: number | undefined;
     /** The buffers that volumes read into. */
-    readonly memory?: ReadBufferPool | undefined;
+    readonly memory?: BlockMemory | undefined;
     /** Adds the volumes that this node has created to the site. */
     readonly addFirstVolumes: (storage: Storage) => Promise<void>;
   };

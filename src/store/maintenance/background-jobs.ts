@@ -133,7 +133,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
     positions.checkLateWrites(signal),
   );
   runner.every('memory trimmer', { ...everywhere, pauseMs: memoryPauseMs }, async () =>
-    storage.context.readMemory.trim(),
+    storage.context.blockMemory.trim(),
   );
   runner.every('disk space check', { ...urgent, pauseMs: diskSpacePauseMs }, ({ signal }) =>
     catalog.checkSpace({ signal }),

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import type { Turns } from '../../base/async/turns.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { DigestThreads } from '../../base/digests/digest-threads.ts';
@@ -10,7 +11,6 @@ import type { KeyRing } from '../../base/encryption/key-ring.ts';
 import type { Transit } from '../../base/encryption/transit.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { BucketView } from '../catalog/bucket-view.ts';
 import type { Stamps } from '../catalog/stamps.ts';
@@ -101,7 +101,7 @@ export type ObjectContext = {
   /** Set for a client's request that can order hashing without sending the bytes. */
   readonly acquireHashSlot?: ((options: CallOptions) => Promise<Disposable>) | undefined;
   /** The pool of read buffers. */
-  readonly readMemory: ReadBufferPool;
+  readonly blockMemory: BlockMemory;
   /** The threads that compute digests. Without them, this thread does so, which keeps simulations deterministic. */
   readonly digestThreads?: DigestThreads | undefined;
   /** Prefetches data for sequential readers. If this is undefined, nothing is prefetched. */

@@ -10,11 +10,11 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { listBlocks } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { libc } from '../../base/libc.ts';
 import { seededRandom } from '../../base/random.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { FileRange, Piece, PooledBuffer } from '../object/store.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
@@ -38,7 +38,7 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
   let nowMs: number;
   let reads: number;
 
-  async function countingVolume(id: VolumeId, memory: ReadBufferPool): Promise<Volume> {
+  async function countingVolume(id: VolumeId, memory: BlockMemory): Promise<Volume> {
     const volume = await newFileVolume(join(root, id), id, memory);
     const read = volume.read.bind(volume);
     volume.read = (...args) => {
@@ -58,12 +58,12 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     root = await mkdtemp(join(tmpdir(), 'copyset-file-range-'));
     nowMs = 0;
     reads = 0;
-    const readMemory = new ReadBufferPool({ maxFreeBytes: 2 ** 20 });
+    const blockMemory = new BlockMemory({ maxFreeBytes: 2 ** 20 });
     storage = await startMemoryStorage({
       volumes: 1,
       clock: { ...systemClock, monotonicMs: () => nowMs },
-      readMemory,
-      openVolume: (id) => countingVolume(id, readMemory),
+      blockMemory,
+      openVolume: (id) => countingVolume(id, blockMemory),
       bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 2 ** 20 },
     });
     await storage.store.createBucket('bucket');
@@ -196,7 +196,7 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
   });
 
   test('and reads use released memory, not abandoned memory', async () => {
-    const { readMemory } = storage.context;
+    const { blockMemory } = storage.context;
     const slabOf = async () => {
       const [piece] = (await piecesOf()) as [FileRange];
       piece.release();
@@ -205,13 +205,13 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     await read();
     const [first, second] = [await slabOf(), await slabOf()];
     expect(first.bytes.buffer === second.bytes.buffer).toBe(false);
-    const free = readMemory.freeBytes;
+    const free = blockMemory.freeBytes;
     first.abandon?.();
-    expect(readMemory.freeBytes).toBe(free);
+    expect(blockMemory.freeBytes).toBe(free);
     second.release();
-    expect(readMemory.freeBytes).toBeGreaterThan(free + content.byteLength);
+    expect(blockMemory.freeBytes).toBeGreaterThan(free + content.byteLength);
     const third = await slabOf();
-    expect([third.bytes.buffer === second.bytes.buffer, readMemory.freeBytes]).toEqual([true, free]);
+    expect(blockMemory.freeBytes).toBe(free);
     expect([third.bytes, first.bytes]).toEqual([content, content]);
     third.release();
     expect(storage.context.memory.inUse).toBe(0);

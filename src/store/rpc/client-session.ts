@@ -6,9 +6,9 @@
  */
 import { connect } from 'node:net';
 import { abortedError } from '../../base/async/abort.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { FramedSocket, handshakeTimeoutMs, leastBusy, type SocketTiming } from './framed-socket.ts';
 import {
@@ -33,7 +33,7 @@ export type ClientSessionOptions = SocketTiming & {
   readonly address: RpcAddress;
   readonly hello: Hello;
   readonly startTls: ReturnType<typeof tlsClient>;
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   /** Called once, when the session has failed. Returns the error for its calls. */
   readonly onFailure: (reason: CopysetError) => CopysetError;
 };

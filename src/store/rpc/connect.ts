@@ -1,8 +1,8 @@
 /** The caller's end of rpc.ts over sockets. It opens a session when a call needs one, and again after a failure. */
 import { throwIfAborted } from '../../base/async/abort.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { ClientSession, type ClientSessionOptions, type RpcAddress } from './client-session.ts';
 import { defaultSilenceMs } from './framed-socket.ts';
 import { protocolVersions, tlsClient, type VersionRange } from './handshake.ts';
@@ -25,7 +25,7 @@ export type ConnectOptions = {
   /** The number of connections for large blocks. The default is 2. */
   readonly blockConnections?: number;
   /** The pool for responses. The caller may give their buffers back to it. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   /** After this long without any data from the callee, its calls fail. The default is 4 s. */
   readonly silenceMs?: number;
   readonly clock?: Clock;
@@ -62,7 +62,7 @@ export class SocketConnection implements RpcConnection {
       address,
       hello: { versions: options.versions ?? protocolVersions, caller, callee, blockConnections, encryptsBlocks },
       startTls: tlsClient(options.secret, options.identity),
-      memory: options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 }),
+      memory: options.memory ?? new BlockMemory({ maxFreeBytes: 0 }),
       silenceMs: options.silenceMs ?? defaultSilenceMs,
       clock: options.clock ?? systemClock,
     };

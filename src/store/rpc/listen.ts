@@ -9,6 +9,7 @@ import { chmod } from 'node:fs/promises';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { assert } from '../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { hex } from '../../base/bytes.ts';
 import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
@@ -16,7 +17,6 @@ import { Handshakes, listenBacklog } from '../../base/handshakes.ts';
 import { type Newcomer, Newcomers } from '../../base/newcomers.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { CallBudget } from './call-budget.ts';
 import type { RpcAddress } from './client-session.ts';
@@ -48,7 +48,7 @@ export type ListenOptions = {
   /** The memory for requests and responses; see call-budget.ts. The default is 128 MiB. */
   readonly budgetBytes?: number;
   /** The pool for large incoming blocks. Without one, each block gets new memory. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   /** After this long without any data from a caller, its calls are cancelled. The default is 4 s. */
   readonly silenceMs?: number;
   readonly clock?: Clock;
@@ -198,7 +198,7 @@ class SocketListener implements RpcListener {
   readonly #timing: SocketTiming;
   readonly #log: Log;
   readonly #budget: CallBudget;
-  readonly #memory: ReadBufferPool;
+  readonly #memory: BlockMemory;
   /** The sessions, each with a promise for its end. */
   readonly #sessions = new Map<ServerSession, Promise<void>>();
   #identity: string | undefined;
@@ -211,7 +211,7 @@ class SocketListener implements RpcListener {
     this.#timing = { clock, silenceMs };
     this.#log = options.log ?? silentLog;
     this.#budget = new CallBudget(budgetBytes, clock);
-    this.#memory = options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 });
+    this.#memory = options.memory ?? new BlockMemory({ maxFreeBytes: 0 });
   }
 
   get port(): number {

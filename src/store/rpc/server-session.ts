@@ -6,11 +6,11 @@
  *   waiting -> invited -> receiving -> running -> (response or error) -> finished
  */
 import { blockPageOffset, pageOffsetOf } from '../../base/aligned-memory.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import { shortLivedBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { pageBytes } from '../../base/libc.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { MiB } from '../../base/units.ts';
 import { type CallBudget, maxCalls } from './call-budget.ts';
 import { type FramedSocket, leastBusy, type SocketTiming } from './framed-socket.ts';
@@ -31,7 +31,7 @@ export type ServerSessionOptions = SocketTiming & {
   readonly caller: string;
   readonly handlers: RpcHandlers;
   readonly budget: CallBudget;
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   readonly log: Log;
   readonly onEnd: () => void;
 };
@@ -245,7 +245,7 @@ export class ServerSession {
 }
 
 /** Places the request so that a volume can write the data of the block with direct I/O, without copying it. */
-function takeAligned(memory: ReadBufferPool, bytes: number): Uint8Array {
+function takeAligned(memory: BlockMemory, bytes: number): Uint8Array {
   const buffer = memory.take(bytes + pageBytes);
   const start = (pageBytes + blockPageOffset - blockHeaderBytes - (pageOffsetOf(buffer) ?? 0)) % pageBytes;
   return buffer.subarray(start, start + bytes);

@@ -3,13 +3,13 @@
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { newTurns } from '../../base/async/turns.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { DigestThreads } from '../../base/digests/digest-threads.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import { BucketView, recordingBucketChanges } from '../catalog/bucket-view.ts';
@@ -58,7 +58,7 @@ export type StorageOptions = {
   readonly onCut?: ObjectContext['onCut'];
   readonly memoryBytes: number;
   /** The buffers that volumes read into. */
-  readonly readMemory: ReadBufferPool;
+  readonly blockMemory: BlockMemory;
   readonly digestThreads?: DigestThreads;
   readonly keys?: ObjectContext['keys'];
   /** The hash function for the names of new blocks. */
@@ -127,9 +127,9 @@ export function assembleStorage(options: StorageOptions): Storage {
   const layouts = new Layouts(kv);
   const room = new Room({ registry, layouts, clock });
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
-  const resident = new ResidentReader(options.readMemory);
+  const resident = new ResidentReader(options.blockMemory);
   const checksums = new RecentChecksums();
-  const coding = new CodingState(options.readMemory);
+  const coding = new CodingState(options.blockMemory);
   const { onBadCopy } = options;
   const read: ReadContext = {
     registry,
@@ -144,7 +144,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     onBadCopy,
   };
   const write = { registry, clock, stragglerMs, onFailure };
-  const { cache, readMemory, readAhead, tiers = [], countRead = () => undefined } = options;
+  const { cache, blockMemory, readAhead, tiers = [], countRead = () => undefined } = options;
   const blocks = new CachedBlocks({ layouts, read, write, hash: options.hash, tiers, countRead });
   const memory = memoryFor(options);
   const { keepDeletedMs: graceMs = 2 * limits.requestDeadlineMs } = options;
@@ -163,13 +163,13 @@ export function assembleStorage(options: StorageOptions): Storage {
     memory,
     teamLimiter: new TeamLimiter(clock),
     turns: newTurns(turnLimits, clock),
-    readMemory,
+    blockMemory,
     digestThreads: options.digestThreads,
     keys: options.keys,
     nodes: new ManifestNodes(),
     webhooks: options.webhooks,
     checkpointCalls: options.checkpointCalls,
-    readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, readMemory, ...readAhead }),
+    readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, blockMemory, ...readAhead }),
     limits,
     bucketDefaults: options.bucketDefaults,
   };

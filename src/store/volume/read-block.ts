@@ -4,10 +4,10 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
+import type { BlockMemory } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import {
   type BlockChecksums,
   chunkBytes,
@@ -225,13 +225,13 @@ const maxChunks = 64;
  * to stay in the CPU cache until they are sent.
  */
 export class ResidentReader {
-  readonly #memory: ReadBufferPool;
+  readonly #memory: BlockMemory;
   /** These buffers are reused by every read. They are allocated outside the heap, because the kernel writes to them. */
   readonly #head = Buffer.allocUnsafeSlow(storedHeaderBytes);
   readonly #table = Buffer.allocUnsafeSlow(maxChunks * 4);
   readonly #step = Buffer.allocUnsafeSlow(stepBytes);
 
-  constructor(memory: ReadBufferPool) {
+  constructor(memory: BlockMemory) {
     this.#memory = memory;
   }
 

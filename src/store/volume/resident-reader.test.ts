@@ -5,10 +5,10 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { newFileVolume } from '../../../test/support/file-volumes.ts';
 import { forgetPages } from '../../../test/support/forget-pages.ts';
 import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { crc32c } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
-import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { ResidentReader, readBlockChunks } from './read-block.ts';
 import {
   chunkBytes,
@@ -29,7 +29,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   let root: string;
   let volume: Volume;
   let block: SealedBlock;
-  let memory: ReadBufferPool;
+  let memory: BlockMemory;
   let reader: ResidentReader;
 
   beforeEach(async () => {
@@ -38,7 +38,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     block = sealBlock([payload], 3, 'blake3');
     await volume.put(block);
     await untilResident(block, of);
-    memory = new ReadBufferPool({ maxFreeBytes: 2 ** 20 });
+    memory = new BlockMemory({ maxFreeBytes: 2 ** 20 });
     reader = new ResidentReader(memory);
   });
   afterEach(async () => {
@@ -50,7 +50,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
 
   /** The kernel does not promise that a page can be read without waiting as soon as it has been read once. */
   async function untilResident({ address, payloadBytes }: SealedBlock, to: number): Promise<void> {
-    const probe = new ResidentReader(new ReadBufferPool({ maxFreeBytes: 0 }));
+    const probe = new ResidentReader(new BlockMemory({ maxFreeBytes: 0 }));
     const isResident = async () => {
       await volume.read(address, { from: 0, to: storedBytesOf(payloadBytes) });
       return probe.read(volume, address, { from: 0, to, of: payloadBytes }) !== undefined;
@@ -85,7 +85,9 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   test('is read into reused memory', () => {
     const first = read(0, of) as Uint8Array;
     memory.give(first);
-    expect((read(0, of) as Uint8Array).buffer).toBe(first.buffer);
+    expect(memory.freeBytes).toBeGreaterThan(of);
+    read(0, of);
+    expect(memory.freeBytes).toBe(0);
   });
 
   test.each([

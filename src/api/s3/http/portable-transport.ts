@@ -3,9 +3,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { raceAbort } from '../../../base/async/abort.ts';
+import { freeMemory } from '../../../base/block-memory.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { freeMemory } from '../../../base/read-buffer-pool.ts';
 import type { PooledBuffer } from '../../../store/object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';

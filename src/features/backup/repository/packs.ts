@@ -2,11 +2,11 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location, Pack } from './block-index.ts';
@@ -223,7 +223,7 @@ export class PackWriter {
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
   readonly #uploads = new InFlight();
-  readonly #buffers = new ReadBufferPool({ maxFreeBytes: 48 * MiB });
+  readonly #buffers = new BlockMemory({ maxFreeBytes: 48 * MiB });
   /** The blocks that were added and are not in the index yet. */
   readonly #unwritten = new Set<BlockName>();
   #open: { readonly id: string; readonly builder: PackBuilder } | undefined;

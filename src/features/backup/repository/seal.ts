@@ -10,9 +10,9 @@ import {
   type Decipheriv,
   type KeyObject,
 } from 'node:crypto';
+import { freeMemory } from '../../../base/block-memory.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { freeMemory } from '../../../base/read-buffer-pool.ts';
 import { KiB } from '../../../base/units.ts';
 
 export const tagBytes = 16;

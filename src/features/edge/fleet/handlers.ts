@@ -1,8 +1,8 @@
 /** Answers the calls of other members. Anyone with the edge's token may read every cached block. */
 import { present } from '../../../base/assert.ts';
 import { runForTeam } from '../../../base/async/current-team.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { anonymousTeam } from '../../../base/team.ts';
 import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
 import { checkKey } from '../../../store/object/names.ts';
@@ -17,7 +17,7 @@ type Parts = {
 };
 
 /** `memory` is the pool from which the cache takes its buffers. */
-export function memberHandlers({ cache, shared }: Parts, memory?: ReadBufferPool): RpcHandlers {
+export function memberHandlers({ cache, shared }: Parts, memory?: BlockMemory): RpcHandlers {
   const seeder = present(shared, 'the shared cache of a member');
   return {
     [readCall.name]: async (message, { signal, reserve, afterResponse }) => {

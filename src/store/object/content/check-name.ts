@@ -33,5 +33,5 @@ export async function checkBlock(
   const range = { from: 0, to: block.bytes, of: block.bytes };
   const bytes = await context.blocks.read(block, { signal, range, skipsTiers: true });
   await checkName(context, block, bytes, { signal });
-  context.readMemory.give(bytes);
+  context.blockMemory.give(bytes);
 }

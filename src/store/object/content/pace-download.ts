@@ -11,7 +11,7 @@ import type { ObjectReader, Piece, PooledBuffer } from '../store.ts';
 import { ownedBuffer } from './resident-buffers.ts';
 
 type Range = ObjectReader['range'];
-type PaceContext = Pick<ObjectContext, 'clock' | 'memory' | 'readMemory'>;
+type PaceContext = Pick<ObjectContext, 'clock' | 'memory' | 'blockMemory'>;
 
 /** While memory is scarce, buffers are passed on in slices of this size, so that a slow client is noticed early. */
 const sliceBytes = 512 * 1024;
@@ -89,13 +89,13 @@ async function* sliced<T extends Piece>(
 }
 
 /** Replaces a slice with a copy, if there is memory for one, so that sending it does not keep its block in memory. */
-function detached({ memory, readMemory }: PaceContext, slice: PooledBuffer): PooledBuffer {
+function detached({ memory, blockMemory }: PaceContext, slice: PooledBuffer): PooledBuffer {
   const permit = memory.tryAcquire(slice.bytes.byteLength);
   if (permit === undefined) return slice;
-  const bytes = readMemory.take(slice.bytes.byteLength);
+  const bytes = blockMemory.take(slice.bytes.byteLength);
   bytes.set(slice.bytes);
   slice.release();
-  return ownedBuffer(bytes, { permit, readMemory });
+  return ownedBuffer(bytes, { permit, blockMemory });
 }
 
 /** The buffer is released after its last slice. If any slice is abandoned, so is the buffer. */

@@ -245,7 +245,7 @@ async function fetchLargePiece(
   });
   if (read instanceof Uint8Array) {
     permit.waitFor('client');
-    const buffer = ownedBuffer(read, { permit, readMemory: context.readMemory });
+    const buffer = ownedBuffer(read, { permit, blockMemory: context.blockMemory });
     return preferFileRange(context, part, { buffer, fetchRest });
   }
   permit.release();
@@ -313,7 +313,7 @@ async function fetchBuffer(
     }
     const bytes = await context.blocks.read(block, { signal, range, skipsTiers: skipsCaches });
     permit.waitFor('client');
-    return ownedBuffer(bytes, { permit, readMemory: context.readMemory });
+    return ownedBuffer(bytes, { permit, blockMemory: context.blockMemory });
   } catch (error) {
     permit.release();
     throw error;

@@ -7,9 +7,9 @@ import { newFileVolume } from '../../../../test/support/file-volumes.ts';
 import { forgetPage, forgetPages } from '../../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import type { Piece, PooledBuffer } from '../store.ts';
 import { maxUnreservedBytes, residentBufferBytes } from './resident-buffers.ts';
@@ -24,12 +24,12 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
   let storage: MemoryStorage;
 
   async function start(copies: number): Promise<void> {
-    const readMemory = new ReadBufferPool({ maxFreeBytes: 2 ** 22 });
+    const blockMemory = new BlockMemory({ maxFreeBytes: 2 ** 22 });
     storage = await startMemoryStorage({
       volumes: copies,
-      readMemory,
+      blockMemory,
       verifiedMs: 0,
-      openVolume: (id) => newFileVolume(join(root, id), id, readMemory),
+      openVolume: (id) => newFileVolume(join(root, id), id, blockMemory),
       bucketDefaults: { copies, writeQuorum: copies, blockBytes },
     });
     await storage.store.createBucket('bucket');

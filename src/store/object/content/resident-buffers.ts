@@ -1,7 +1,7 @@
 /** Copies data from the page cache into small buffers, without a thread, and verifies it. */
 import { fitsNow } from '../../../base/async/memory-budget.ts';
 import type { Permit } from '../../../base/async/semaphore.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import type { PooledBuffer } from '../store.ts';
@@ -76,22 +76,22 @@ export function residentWhole(context: ObjectContext, part: BlockPart): PooledBu
 /**
  * Whether the part's last byte is in the page cache. Files are read in order, so the rest is then probably there too.
  */
-function endsInMemory({ blocks, readMemory }: ObjectContext, { block, range }: BlockPart): boolean {
+function endsInMemory({ blocks, blockMemory }: ObjectContext, { block, range }: BlockPart): boolean {
   const end = blocks.readNow(block, { ...range, from: range.to - 1 });
-  if (end !== undefined) readMemory.give(end);
+  if (end !== undefined) blockMemory.give(end);
   return end !== undefined;
 }
 
 /** Reads the first buffer of a part. Returns undefined if that would have to wait for memory or for a disk. */
 function residentBuffer(
-  { blocks, memory, readMemory }: ObjectContext,
+  { blocks, memory, blockMemory }: ObjectContext,
   { block, range }: BlockPart,
 ): PooledBuffer | undefined {
   const to = Math.min(range.to, slabEnd(range.from));
   const permit = memory.tryAcquire(to - range.from);
   if (permit === undefined) return undefined;
   const bytes = blocks.readNow(block, { ...range, to });
-  if (bytes !== undefined) return ownedBuffer(bytes, { permit, readMemory });
+  if (bytes !== undefined) return ownedBuffer(bytes, { permit, blockMemory });
   permit.release();
   return undefined;
 }
@@ -109,10 +109,10 @@ function slabEnd(from: number): number {
  */
 export function ownedBuffer(
   bytes: Uint8Array,
-  { permit, readMemory }: { readonly permit: Permit; readonly readMemory: ReadBufferPool },
+  { permit, blockMemory }: { readonly permit: Permit; readonly blockMemory: BlockMemory },
 ): PooledBuffer {
   const release = () => {
-    readMemory.give(bytes);
+    blockMemory.give(bytes);
     permit.release();
   };
   return { bytes, release, abandon: () => permit.release() };

@@ -1,18 +1,18 @@
 /** Collects the output of a cipher in pooled buffers, so that the cipher's own memory can be freed at once. */
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PooledBuffer } from '../store.ts';
 
 const bufferBytes = 256 * KiB;
 
 export class BufferFiller {
-  readonly #pool: ReadBufferPool;
+  readonly #pool: BlockMemory;
   readonly #bufferBytes: number;
   #open: Uint8Array | undefined;
   #filled = 0;
 
   /** `expectedBytes` keeps the buffer of a small object small. */
-  constructor(pool: ReadBufferPool, expectedBytes: number | undefined) {
+  constructor(pool: BlockMemory, expectedBytes: number | undefined) {
     this.#pool = pool;
     this.#bufferBytes = Math.min(bufferBytes, expectedBytes || bufferBytes);
   }

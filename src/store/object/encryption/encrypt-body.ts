@@ -9,14 +9,14 @@ import { BufferFiller } from './buffer-filler.ts';
  * reading pauses until the promise settles.
  */
 export function encryptBody(
-  { random, readMemory }: ObjectContext,
+  { random, blockMemory }: ObjectContext,
   body: Body,
   stream: ChunkStream,
   onPlain: (bytes: Uint8Array) => Promise<void> | undefined,
 ): Pick<Body, 'buffers' | 'declaredBytes'> {
   const declaredBytes = body.declaredBytes === undefined ? undefined : encryptedBytes(body.declaredBytes);
   const encryptor = new ChunkEncryptor(stream, random);
-  const filler = new BufferFiller(readMemory, declaredBytes);
+  const filler = new BufferFiller(blockMemory, declaredBytes);
   async function* buffers(): AsyncGenerator<PooledBuffer> {
     for await (const buffer of body.buffers) {
       try {

@@ -101,12 +101,12 @@ export async function* readInSteps(
 
 /** Yields a range of the plaintext. `stored` must yield exactly the bytes that `storedRange` names for it. */
 export function decryptRange(
-  { readMemory }: Pick<ObjectContext, 'readMemory'>,
+  { blockMemory }: Pick<ObjectContext, 'blockMemory'>,
   { key, streams }: NonNullable<Readable['cipher']>,
   range: Range,
   stored: AsyncIterable<PooledBuffer>,
 ): AsyncGenerator<PooledBuffer> {
-  const filler = new BufferFiller(readMemory, range.to - range.from);
+  const filler = new BufferFiller(blockMemory, range.to - range.from);
   return decrypted(stored, key, chunksOf(sectionsOf(streams, range)), filler);
 }
 

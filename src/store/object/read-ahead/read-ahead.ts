@@ -8,11 +8,11 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { BodyMemory } from '../../../base/async/memory-budget.ts';
 import { InFlight } from '../../../base/async/promises.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { Counter, Metrics } from '../../../base/observe/metrics/metrics.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 import type { MemoryCache } from '../../cache/memory-cache.ts';
 import type { Content } from '../../catalog/records/version.ts';
@@ -27,7 +27,7 @@ export type ReadAheadOptions = {
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly memory: BodyMemory;
-  readonly readMemory: ReadBufferPool;
+  readonly blockMemory: BlockMemory;
   readonly metrics: Metrics;
   readonly limits?: StreamLimits;
 };
@@ -215,7 +215,7 @@ export class ReadAhead {
   /** Fetches the data of a piece. Returns false without fetching if the data is already cached. */
   async #fill(piece: Piece): Promise<boolean> {
     const { block, range } = piece.part;
-    const { blocks, cache, readMemory } = this.#options;
+    const { blocks, cache, blockMemory } = this.#options;
     const { signal } = this.#stopped;
     if (this.#hasFileRange(piece.part)) return false;
     if (range.of <= maxCachedBytes && cache.get(block.name) !== undefined) return false;
@@ -224,7 +224,7 @@ export class ReadAhead {
       : blocks.read(block, { signal, range }));
     this.#fetchedBytes.add(range.to - range.from);
     if (!(read instanceof Uint8Array)) read.release();
-    else if (this.#hasFileRange(piece.part)) readMemory.give(read);
+    else if (this.#hasFileRange(piece.part)) blockMemory.give(read);
     else piece.bytes = read;
     return true;
   }

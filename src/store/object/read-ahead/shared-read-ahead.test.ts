@@ -5,10 +5,10 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { newFileVolume } from '../../../../test/support/file-volumes.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { libc } from '../../../base/libc.ts';
 import { MetricRegistry } from '../../../base/observe/metrics/registry.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Piece } from '../store.ts';
 
@@ -17,10 +17,10 @@ test.runIf(libc !== undefined)(
   async () => {
     const root = await mkdtemp(join(tmpdir(), 'copyset-ahead-'));
     const metrics = new MetricRegistry();
-    const memory = new ReadBufferPool({ maxFreeBytes: 4 * MiB });
+    const memory = new BlockMemory({ maxFreeBytes: 4 * MiB });
     const storage = await startMemoryStorage({
       volumes: 1,
-      readMemory: memory,
+      blockMemory: memory,
       readAhead: { metrics },
       openVolume: (id) => newFileVolume(join(root, id), id, memory),
       bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 8 * MiB },

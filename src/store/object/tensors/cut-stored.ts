@@ -148,7 +148,7 @@ async function writeRange(context: ObjectContext, session: WriteSession, located
   // A file needs its space twice until its old blocks are collected, and uploads need the last space more.
   const { ref, buffersReleased } = await session.write(pieces, { signal, isBackground: true });
   void buffersReleased.then((areFree) => {
-    if (areFree) for (const piece of pieces) context.readMemory.give(piece);
+    if (areFree) for (const piece of pieces) context.blockMemory.give(piece);
   });
   return ref;
 }

@@ -1,8 +1,8 @@
 /** The memory, limits and counters that all coded reads and writes of one process share. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type Permit, Semaphore } from '../../../base/async/semaphore.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 
 const poolBytes = 64 * MiB;
@@ -28,7 +28,7 @@ class FragmentPool extends Semaphore {
 }
 
 export class CodingState {
-  readonly buffers: ReadBufferPool;
+  readonly buffers: BlockMemory;
   readonly writePool = new FragmentPool('memory for parity', poolBytes, maxWaiters);
   readonly readPool = new FragmentPool('memory for fragments', poolBytes, maxWaiters);
   /** The reads that had to decode, and the fragments that were replaced although their checksums were valid. */
@@ -37,7 +37,7 @@ export class CodingState {
   readonly failedSearches = new BoundedMap<string, number>(4096);
   #savedReads = maxSavedHedges * readsPerHedge;
 
-  constructor(buffers: ReadBufferPool) {
+  constructor(buffers: BlockMemory) {
     this.buffers = buffers;
   }
 

@@ -6,20 +6,20 @@ import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { startCodedStorage } from '../../../../test/support/coded-blocks.ts';
 import { newFileVolume, readExtent } from '../../../../test/support/file-volumes.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { libc } from '../../../base/libc.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 
 test.runIf(libc !== undefined)('a healthy download is one file range for each data fragment', async () => {
   const root = await mkdtemp(join(tmpdir(), 'copyset-fragments-'));
-  const readMemory = new ReadBufferPool({ maxFreeBytes: 16 * MiB });
+  const blockMemory = new BlockMemory({ maxFreeBytes: 16 * MiB });
   const { store, classId, registry, context } = await startCodedStorage('4+2', {
     // Without timers, a busy machine causes neither stragglers nor hedges.
     clock: { ...systemClock, timer: () => () => undefined },
-    readMemory,
-    openVolume: (id) => newFileVolume(join(root, id), id, readMemory),
+    blockMemory,
+    openVolume: (id) => newFileVolume(join(root, id), id, blockMemory),
     bucketDefaults: { blockBytes: 4 * MiB },
   });
   onTestFinished(async () => {

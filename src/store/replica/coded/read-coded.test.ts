@@ -9,8 +9,8 @@ import {
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { findRepair } from '../../catalog/repair-queue.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
@@ -21,15 +21,15 @@ async function storedBlock(size: number) {
   const time = new SimTime();
   const storage = await startCodedStorage('4+2', {
     clock: time.clock(),
-    readMemory: new ReadBufferPool({ maxFreeBytes: 8 * MiB }),
+    blockMemory: new BlockMemory({ maxFreeBytes: 8 * MiB }),
   });
   const bytes = storage.context.random.bytes(size);
   const block = await writeCodedBlock(storage, bytes);
-  const { blocks, readMemory } = storage.context;
+  const { blocks, blockMemory } = storage.context;
   const expectRange = async (from: number, to: number) => {
     const read = await blocks.read(block, { range: { from, to, of: size } });
     expect(equalBytes(read, bytes.subarray(from, to)), `bytes ${from} to ${to}`).toBe(true);
-    readMemory.give(read);
+    blockMemory.give(read);
   };
   const fragment = (index: number) => fragmentOf(storage, block, index);
   const traffic = { bytes: 0 };
@@ -38,7 +38,7 @@ async function storedBlock(size: number) {
     const read: typeof volume.read = async (...args) => {
       const stored = await volume.read(...args);
       traffic.bytes += stored.byteLength;
-      const pooled = readMemory.take(stored.byteLength);
+      const pooled = blockMemory.take(stored.byteLength);
       pooled.set(stored);
       return pooled;
     };

@@ -7,10 +7,10 @@ import {
 } from '../../../../test/support/coded-blocks.ts';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { parseCode } from '../../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { decideWrite, onWriteEvent, startWriteSet } from '../core/write-set.ts';
@@ -72,8 +72,8 @@ describe('the rule for coded writes', () => {
 
 async function sealedBlock(erasure = '4+2', size = MiB) {
   const time = new SimTime();
-  const readMemory = new ReadBufferPool({ maxFreeBytes: 8 * MiB });
-  const storage = await startCodedStorage(erasure, { clock: time.clock(), readMemory });
+  const blockMemory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const storage = await startCodedStorage(erasure, { clock: time.clock(), blockMemory });
   const { blocks, random } = storage.context;
   const sealed = blocks.seal([size > MiB ? new Uint8Array(size) : random.bytes(size)], storage.classId);
   const fragment = (index: number) => fragmentOf(storage, sealed.address, index);

@@ -1,8 +1,8 @@
 /** Encodes a block and sends all its fragments at once. core/write-set.ts decides when the block is durable. */
 import { blockPageOffset, pageOffsetOf } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { pageBytes } from '../../../base/libc.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { chunkBytes, type SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
@@ -48,7 +48,7 @@ export async function writeCoded(
 }
 
 /** Large parity begins at the place within a page from which a volume can write it without copying it. */
-function parityBuffer(buffers: ReadBufferPool, bytes: number): Uint8Array {
+function parityBuffer(buffers: BlockMemory, bytes: number): Uint8Array {
   if (bytes < chunkBytes) return Buffer.allocUnsafe(bytes);
   const buffer = buffers.take(bytes + pageBytes);
   const start = (pageBytes + blockPageOffset - (pageOffsetOf(buffer) ?? 0)) % pageBytes;

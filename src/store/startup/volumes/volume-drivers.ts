@@ -3,12 +3,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../../base/async/gather.ts';
 import type { BlockAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { systemClock, withWallClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { passThreadPool } from '../../disk/os/thread-shares.ts';
 import { WatchedDisk } from '../../disk/progress.ts';
@@ -44,7 +44,7 @@ export type NewVolume = {
 
 export type ExistingVolume = NewVolume & {
   /** The buffers for reading blocks. */
-  readonly memory?: ReadBufferPool;
+  readonly memory?: BlockMemory;
   /** How long a volume in a storage engine stays locked after its server crashed. Each driver has its own default. */
   readonly leaseTtlMs?: number;
   /**
@@ -67,7 +67,7 @@ export type VolumeDriver = {
   open(path: string, volume: ExistingVolume): Promise<Volume>;
   identify(path: string): Promise<Pick<VolumeIdentity, 'storeId' | 'volumeId'>>;
   /** Only a volume in a storage engine can be read by a node that does not own it. */
-  openReader?(url: string, memory: ReadBufferPool | undefined): Promise<DirectReader>;
+  openReader?(url: string, memory: BlockMemory | undefined): Promise<DirectReader>;
 };
 
 type EngineVolume<P extends Place> = Omit<ExistingVolume, 'leaseTtlMs' | 'claims'> &
@@ -81,7 +81,7 @@ function inEngine<P extends Place>(engine: {
   identify(place: P): Promise<VolumeIdentity>;
   open(volume: EngineVolume<P>): Promise<Volume>;
   mark(place: P, fileName: string): MarkFile;
-  reader(place: P, memory: ReadBufferPool | undefined): DirectReader;
+  reader(place: P, memory: BlockMemory | undefined): DirectReader;
 }): VolumeDriver {
   const withPlace = async <T>(url: string, work: (place: P) => Promise<T>): Promise<T> => {
     const { place } = await engine.locate(url);
@@ -178,7 +178,7 @@ export function driverOf(path: string, among = drivers): VolumeDriver {
  * first call opens the client. If that fails, for example because this node lacks the credentials, the next call tries
  * again.
  */
-export function openDirectReader(url: string, memory?: ReadBufferPool, among = drivers): DirectReader | undefined {
+export function openDirectReader(url: string, memory?: BlockMemory, among = drivers): DirectReader | undefined {
   const driver = driverOf(url, among);
   const openReader = driver.openReader?.bind(driver);
   if (openReader === undefined) return undefined;

@@ -6,13 +6,13 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { raceAbort } from '../../../base/async/abort.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type RunId, type StoreId, type VolumeId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { lockPath } from '../../volume/file/paths.ts';
 import { KnownDamage } from '../../volume/known-damage.ts';
@@ -30,7 +30,7 @@ export type VolumeContext = {
   /** Called when a volume finds a corrupt copy. By default, the next scrub reports it. */
   readonly onDamage?: (notice: BadCopy) => void;
   /** The buffers for reading blocks. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   /** Whether other servers may use the store. If so, a volume that another server has locked is opened later. */
   readonly isShared?: boolean;
   /** The current run; see directory/run.ts. */

@@ -5,10 +5,10 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { LimitedDisk } from '../../disk/calls.ts';
 import type { DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
 import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
@@ -46,7 +46,7 @@ export type FileVolumeParts = {
   readonly log: AppendLog;
   readonly compactor: Compactor;
   readonly watch: SegmentWatch;
-  readonly memory: ReadBufferPool;
+  readonly memory: BlockMemory;
   readonly lock: DiskLock;
   readonly reserveBytes: number;
 };
@@ -329,7 +329,7 @@ export class FileVolume implements Volume, PageCache {
     const found = decodeFrameHeader(bytes.subarray(0, read), { ...frame, seed });
     if (found === undefined || !isSameFrame(found, frame))
       throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
-    return new Uint8Array(bytes.buffer, frameHeaderBytes, read - frameHeaderBytes);
+    return new Uint8Array(bytes.buffer, bytes.byteOffset + frameHeaderBytes, read - frameHeaderBytes);
   }
 
   /** Whether the frame's segment is in place and has its full length. If not, the ledger is corrected. */
@@ -352,12 +352,12 @@ function isSameFrame(one: Frame, other: Frame): boolean {
   return isSameWrite && equalBytes(one.address, other.address);
 }
 
-type Span = CallOptions & { readonly range: StoredRange; readonly memory: ReadBufferPool };
+type Span = CallOptions & { readonly range: StoredRange; readonly memory: BlockMemory };
 
 async function readSpan(file: DiskFile, frame: Frame, { range, memory, signal }: Span): Promise<Uint8Array> {
   const from = Math.min(range.from, frame.storedBytes);
   const to = Math.min(range.to, frame.storedBytes);
   const bytes = memory.take(to - from);
   const read = await file.read(bytes, frame.position + frameHeaderBytes + from, { signal });
-  return new Uint8Array(bytes.buffer, 0, read);
+  return new Uint8Array(bytes.buffer, bytes.byteOffset, read);
 }

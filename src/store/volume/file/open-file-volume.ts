@@ -3,10 +3,10 @@
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Gather } from '../../../base/async/gather.ts';
 import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 import { type LimitedDisk, limitDisk } from '../../disk/calls.ts';
 import type { Disk, DiskLock, DiskSpace } from '../../disk/disk.ts';
@@ -100,7 +100,7 @@ export type OpenFileVolume = {
   readonly clock: Clock;
   readonly limits?: Partial<FileVolumeLimits>;
   /** Pool of read buffers; by default each read allocates memory. */
-  readonly memory?: ReadBufferPool;
+  readonly memory?: BlockMemory;
   /** Awaited before a group is written, so that writes that are about to arrive are covered by the same sync. */
   readonly gather?: Gather;
   /**
@@ -178,7 +178,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   compactor.wake();
   const watch = new SegmentWatch({ ...shared, disk: compactionDisk, segments, log });
   const { reserveBytes } = limits;
-  const { memory = new ReadBufferPool({ maxFreeBytes: 0 }) } = options;
+  const { memory = new BlockMemory({ maxFreeBytes: 0 }) } = options;
   return new FileVolume({ ...shared, disk, segments, log, compactor, watch, memory, lock, reserveBytes });
 }
 

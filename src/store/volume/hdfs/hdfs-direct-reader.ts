@@ -1,11 +1,12 @@
 /** Implements direct-reader.ts for a volume in HDFS. */
+
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { assertInside, type DirectReader } from '../direct-reader.ts';
 import { readHdfsIdentity } from './open-hdfs-volume.ts';
 import type { HdfsPlace } from './place.ts';
 
-export function hdfsDirectReader(place: HdfsPlace, memory: ReadBufferPool | undefined): DirectReader {
+export function hdfsDirectReader(place: HdfsPlace, memory: BlockMemory | undefined): DirectReader {
   const { client, root } = place;
   return {
     read: async (location, { signal } = {}) => {

@@ -4,11 +4,11 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BlockAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { Capacity } from '../capacity.ts';
 import {
   assertIdentity,
@@ -73,7 +73,7 @@ export type OpenHdfsVolume = {
   readonly capacityBytes: number;
   readonly clock: Clock;
   /** The pool of read buffers. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: (address: BlockAddress) => void;
   readonly onProblem?: (error: CopysetError) => void;

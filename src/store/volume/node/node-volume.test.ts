@@ -2,12 +2,12 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { startTestRpc } from '../../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
 import { addressKey } from '../../../base/block-address.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { pick, seededRandom, systemRandom } from '../../../base/random.ts';
-import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { MiB } from '../../../base/units.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { encodeJson } from '../../rpc/rpc.ts';
@@ -28,7 +28,7 @@ const storeId = '00000000000000aa' as StoreId;
 for (const encryptsBlocks of [false, true]) {
   volumeConformance(`the volume of another node (${encryptsBlocks ? 'encrypted' : 'plain'})`, async () => {
     const disk = new MemoryDisk({ direct: true });
-    const memory = new ReadBufferPool({ maxFreeBytes: 16 * MiB });
+    const memory = new BlockMemory({ maxFreeBytes: 16 * MiB });
     await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
     const owned = await openFileVolume({ disk, storeId, clock: systemClock, memory });
     const handlers = volumeHandlers((id) => (id === owned.id ? owned : undefined), { memory });

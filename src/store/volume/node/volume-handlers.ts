@@ -1,10 +1,10 @@
 /** Serves the volumes that are open on this node to the other nodes, which use them through node-volume.ts. */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { partitionCount } from '../../../base/block-name.ts';
 import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { RpcContext, RpcHandler, RpcHandlers } from '../../rpc/rpc.ts';
 import { hasCopies, maxCopiesPerCall } from '../has-copies.ts';
 import { decodeHeader, findChunkDamage, sealStored } from '../stored-form.ts';
@@ -33,7 +33,7 @@ import {
 export type VolumeHandlerOptions = {
   readonly clock?: Clock;
   /** The pool from which the volumes take their read buffers. A buffer goes back to it when it has been sent. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
 };
 
 /** Runs `work` with the volume that a request names. */

@@ -9,7 +9,7 @@
  *   the errors that `volumeError` translates.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { StoredRange } from '../stored-form.ts';
 
 export type PackFile = { readonly name: string; readonly bytes: number };
@@ -28,7 +28,7 @@ export type PackFiles = {
   read(
     name: string,
     range: StoredRange,
-    options?: CallOptions & { readonly memory?: ReadBufferPool | undefined },
+    options?: CallOptions & { readonly memory?: BlockMemory | undefined },
   ): Promise<Uint8Array>;
   /** The path of a file in the storage engine, for other nodes that read it directly (direct-reader.ts). */
   pathOf(name: string): string;

@@ -5,12 +5,12 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { addressKey, type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
 import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
@@ -56,7 +56,7 @@ export type OpenPackedVolume = {
   readonly maxCalls: number;
   readonly clock: Clock;
   /** The pool of read buffers. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: ((address: BlockAddress) => void) | undefined;
   readonly onProblem?: ((error: CopysetError) => void) | undefined;

@@ -4,10 +4,10 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { asBuffer, hex8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import {
   decodeSidecar,
@@ -43,7 +43,7 @@ export type PacksParts = {
   readonly identity: VolumeIdentity;
   readonly clock: Clock;
   /** The pool of read buffers. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
 };
 
 const readsAtOnce = 32;

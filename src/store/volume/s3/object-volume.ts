@@ -5,11 +5,11 @@
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import type { S3ListedObject, S3ListQuery, S3Range } from '../../../clients/s3/client.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
@@ -57,7 +57,7 @@ export type ObjectVolumeParts = {
   readonly deleteGate: DeleteGate;
   readonly lateDeletes: LateDeletes;
   /** The pool of read buffers. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   readonly clock: Clock;
   readonly limits: ObjectVolumeLimits;
 };

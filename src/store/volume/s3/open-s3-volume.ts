@@ -6,13 +6,13 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { allDone, mapBounded } from '../../../base/async/promises.ts';
 import type { BlockAddress } from '../../../base/block-address.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { partitionCount } from '../../../base/block-name.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
 import { Capacity } from '../capacity.ts';
 import { DeleteGate } from '../delete-gate.ts';
 import {
@@ -101,7 +101,7 @@ export type OpenS3Volume = {
   /** The maximum size of the volume. It is required because S3 does not report free space. */
   readonly capacityBytes: number;
   /** The pool of read buffers. */
-  readonly memory?: ReadBufferPool | undefined;
+  readonly memory?: BlockMemory | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly onOpening?: OnOpening | undefined;

@@ -1,10 +1,10 @@
 /** Implements direct-reader.ts for a volume at an S3 endpoint. */
-import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { assertInside, type DirectReader } from '../direct-reader.ts';
 import { defaultLimits, readS3Identity } from './open-s3-volume.ts';
 import type { VolumePlace } from './place.ts';
 
-export function s3DirectReader(place: VolumePlace, memory: ReadBufferPool | undefined): DirectReader {
+export function s3DirectReader(place: VolumePlace, memory: BlockMemory | undefined): DirectReader {
   const { client, bucket, prefix } = place;
   return {
     read: async (location, { signal } = {}) => {

@@ -5,6 +5,7 @@
  */
 import { type CallOptions, raceAbort } from '../../../../src/base/async/abort.ts';
 import { InFlight } from '../../../../src/base/async/promises.ts';
+import { BlockMemory } from '../../../../src/base/block-memory.ts';
 import { settlesWithin, steadyClock } from '../../../../src/base/clock.ts';
 import { placesOf } from '../../../../src/base/config/initial-volumes.ts';
 import { CopysetError, toCopysetError } from '../../../../src/base/errors.ts';
@@ -12,7 +13,6 @@ import { Jobs } from '../../../../src/base/jobs/jobs.ts';
 import { JobRunner } from '../../../../src/base/jobs/runner.ts';
 import { createLog, type Log } from '../../../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts';
-import { ReadBufferPool } from '../../../../src/base/read-buffer-pool.ts';
 import { MemoryCache } from '../../../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../../../src/store/catalog/stamps.ts';
 import type { Cluster } from '../../../../src/store/cluster/cluster.ts';
@@ -65,7 +65,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const { process, environment, rack, production, ...disks } = hardware;
   const { random } = world;
   const [clock, log, notices] = [steadyClock(process), logOf(world, process), new Notices()];
-  const memory = new ReadBufferPool({ maxFreeBytes: 0 });
+  const memory = new BlockMemory({ maxFreeBytes: 0 });
   const metrics = new MetricRegistry();
   const root = stack.use(new JobRunner({ clock: process, log }));
   const server = production && new ServerParts({ stack, process, random, log, metrics, runner: root });
@@ -86,7 +86,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     random,
     cache: new MemoryCache({ capacityBytes: 0 }),
     memoryBytes: 2 ** 24,
-    readMemory: memory,
+    blockMemory: memory,
     hash: 'blake3',
     verifiedForMs: 0,
     bucketDefaults: { copies: 3, writeQuorum, blockBytes, md5Etags: true },

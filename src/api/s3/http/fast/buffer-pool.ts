@@ -5,7 +5,7 @@
 
 import { allocateAligned, allocateAlignedShared } from '../../../../base/aligned-memory.ts';
 import { assert } from '../../../../base/assert.ts';
-import { freeMemory } from '../../../../base/read-buffer-pool.ts';
+import { freeMemory } from '../../../../base/block-memory.ts';
 import type { PooledBuffer } from '../../../../store/object/store.ts';
 
 type BufferPoolOptions = {

@@ -1,8 +1,8 @@
 /** The socket of a connection to the `fast` HTTP server, which is plain or encrypted. */
 import { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { freeMemory } from '../../../../base/block-memory.ts';
 import { libc } from '../../../../base/libc.ts';
-import { freeMemory } from '../../../../base/read-buffer-pool.ts';
 import { takeHandle } from '../../../../base/socket-handle.ts';
 import { closeOnError } from '../../../../base/tls-errors.ts';
 import { tlsVersionOf } from '../../trusted-proxies.ts';

@@ -1,0 +1,67 @@
+/**
+ * Passes incoming bytes to their consumer synchronously. TLS delivers at most 16 KiB at a time, and a promise or a
+ * buffer for each such piece would cost more than decrypting it.
+ */
+import { type CallOptions, throwIfAborted } from './async/abort.ts';
+
+export type ByteSink = {
+  /** How many more bytes the sink accepts. It can change at any time, but becomes 0 only during `write`. */
+  readonly wantedBytes: number;
+  /** Gets between 1 and `wantedBytes` bytes, which are valid only during the call. An error rejects `receive`. */
+  write(bytes: Uint8Array): void;
+};
+
+export type ByteSource = {
+  /**
+   * Writes to the sink until it wants no more or the source has ended. If both happen at once, the result may be
+   * either. Only one call may run at a time. The sink is never called after the promise has settled.
+   */
+  receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'>;
+  /** Releases what the source holds. Its consumer calls this when it will receive no more. */
+  close?(): Promise<void> | void;
+};
+
+type SourceBuffer = { readonly bytes: Uint8Array; release(): void };
+
+/** Reads buffers as a source, and releases each one after its last byte. */
+export function byteSourceOf(buffers: AsyncIterable<SourceBuffer> | ByteSource): ByteSource {
+  return 'receive' in buffers ? buffers : new BufferSource(buffers);
+}
+
+class BufferSource implements ByteSource {
+  readonly #buffers: AsyncIterator<SourceBuffer>;
+  #current: SourceBuffer | undefined;
+  #offset = 0;
+
+  constructor(buffers: AsyncIterable<SourceBuffer>) {
+    this.#buffers = buffers[Symbol.asyncIterator]();
+  }
+
+  async receive(sink: ByteSink, { signal }: CallOptions = {}): Promise<'full' | 'ended'> {
+    while (sink.wantedBytes > 0) {
+      if (this.#current === undefined) {
+        const next = await this.#buffers.next();
+        if (next.done === true) return 'ended';
+        this.#current = next.value;
+      }
+      throwIfAborted(signal);
+      const { bytes } = this.#current;
+      const part = bytes.subarray(this.#offset, this.#offset + sink.wantedBytes);
+      this.#offset += part.byteLength;
+      if (part.byteLength > 0) sink.write(part);
+      if (this.#offset === bytes.byteLength) this.#releaseCurrent();
+    }
+    return 'full';
+  }
+
+  async close(): Promise<void> {
+    this.#releaseCurrent();
+    await this.#buffers.return?.();
+  }
+
+  #releaseCurrent(): void {
+    this.#current?.release();
+    this.#current = undefined;
+    this.#offset = 0;
+  }
+}
