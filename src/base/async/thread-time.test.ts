@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { steadyClock, systemClock } from '../clock.ts';
 import { runForTeam, runRequest, serverTeam } from './current-team.ts';
 import { Steps } from './steps.ts';
-import { threadTime, threadTimeOf } from './thread-time.ts';
+import { reportThreadTime, threadTime, threadTimeOf } from './thread-time.ts';
 
 /** A thread whose clock advances only by the work of the test. */
 function startThread() {
@@ -143,4 +143,12 @@ test('a team whose steps take no time, but end the turn, does not starve a team 
   await pauseFor('quiet');
   expect(pauses).toBeLessThan(10);
   await flood;
+});
+
+test('a second server in the thread does not take the figures of the first', () => {
+  const used = new Map<string, number>();
+  using _first = reportThreadTime((team, ms) => used.set(team, ms));
+  threadTime.addToReport('user:reported', 3);
+  using _second = reportThreadTime(() => undefined);
+  expect(used.get('user:reported')).toBe(3);
 });

@@ -9,6 +9,7 @@
  */
 import { afterTurn, type Clock, isRealTime, systemClock } from '../clock.ts';
 import { getOrCreate, memoize } from '../memoize.ts';
+import { perThread } from '../per-thread.ts';
 import { currentParty, isUrgentWork, serverTeam, unverified } from './current-team.ts';
 
 const stepMs = 1;
@@ -263,13 +264,27 @@ export function threadTimeOf(clock: Stopwatch): typeof threadTime {
   return isRealTime(clock) ? threadTime : simulatedTimeOf(clock);
 }
 
-/** Tells the listener every second how much time each team has used. */
-export function reportThreadTime(listener: (team: string, ms: number) => void): Disposable {
+type TimeListener = (team: string, ms: number) => void;
+
+/** Several servers can share a thread. Each report goes to all of them, or one would take the figures of the others. */
+const listenersOfThread = perThread(() => new Set<TimeListener>());
+
+/** Tells the listener at least every second how much time each team has used. */
+export function reportThreadTime(listener: TimeListener): Disposable {
+  const listeners = listenersOfThread();
+  let cancel: () => void;
   const report = () => {
     cancel = systemClock.timer(reportEveryMs, report);
-    threadTime.report(listener);
+    threadTime.report((team, ms) => {
+      for (const each of listeners) each(team, ms);
+    });
   };
-  let cancel = systemClock.timer(reportEveryMs, report);
-  threadTime.report(() => undefined);
-  return { [Symbol.dispose]: () => cancel() };
+  report();
+  listeners.add(listener);
+  return {
+    [Symbol.dispose]() {
+      cancel();
+      listeners.delete(listener);
+    },
+  };
 }

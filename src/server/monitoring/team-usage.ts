@@ -74,6 +74,8 @@ export class TeamMeter {
   }
 
   #open(team: string): Account {
+    // All series of a team appear together, although its time is reported later.
+    this.#threadSeconds.with({ team });
     return getOrCreate(this.#accounts, team, () => ({ team, series: this.#seriesOf(team), slots: new Map() }));
   }
 
