@@ -6,7 +6,7 @@
  */
 import { connect } from 'node:net';
 import { abortedError } from '../../base/async/abort.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
+import { type BlockMemory, hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
@@ -45,6 +45,7 @@ type PendingCall = Pick<CallFields, 'isBlockTransfer' | 'requestBytes'> & {
   readonly resolve: (response: Uint8Array) => void;
   readonly reject: (error: CopysetError) => void;
   readonly removeListener: () => void;
+  readonly release: () => void;
   isInvited: boolean;
 };
 
@@ -98,6 +99,7 @@ export class ClientSession {
       throw new CopysetError('busy', `${operation}: too many calls wait for the same node`);
     }
     const fields = encodeCallFields({ isBlockTransfer, requestBytes, operation, queue });
+    const release = hold(request);
     const id = ++this.#lastId;
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     const onAbort = () => {
@@ -115,6 +117,7 @@ export class ClientSession {
       resolve,
       reject,
       removeListener,
+      release,
       isInvited: false,
     };
     this.#calls.set(id, call);
@@ -235,13 +238,14 @@ export class ClientSession {
       if (call === undefined) memory.give(into);
       else call.resolve(into);
     };
-    return { into, done };
+    return { into, done, abandon: () => memory.give(into) };
   }
 
   #take(id: number): PendingCall | undefined {
     const call = this.#calls.get(id);
     this.#calls.delete(id);
     call?.removeListener();
+    call?.release();
     this.#endIfDrained();
     return call;
   }

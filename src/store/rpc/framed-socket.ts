@@ -4,6 +4,7 @@
  * paused or unreachable, and the connection closes instead of waiting for TCP, whose retries can be minutes apart.
  */
 import { Socket } from 'node:net';
+import { hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { afterTurn, type Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
@@ -40,6 +41,7 @@ type Outgoing = {
   readonly pieces: Uint8Array[];
   readonly bytes: number;
   readonly onDone: (() => void) | undefined;
+  readonly release: (() => void) | undefined;
   hasBegun: boolean;
 };
 
@@ -104,7 +106,7 @@ export class FramedSocket {
     }
     const pieces = encodeFrame(frame).reverse();
     const bytes = totalBytes(pieces);
-    this.#unsent.push({ frame, pieces, bytes, onDone, hasBegun: false });
+    this.#unsent.push({ frame, pieces, bytes, onDone, release: frame.body && hold(frame.body), hasBegun: false });
     this.#unsentBytes += bytes;
     this.#hasSent = true;
     if (this.#isWriting) return;
@@ -144,6 +146,7 @@ export class FramedSocket {
     this.#stopHeartbeats?.();
     this.#socket.destroy();
     this.onClose(reason);
+    this.#reader.abandon();
     this.#release(this.#unsent.length);
   }
 
@@ -198,8 +201,9 @@ export class FramedSocket {
   }
 
   #release(frames: number, from = 0): void {
-    for (const { bytes, onDone } of this.#unsent.splice(from, frames)) {
+    for (const { bytes, onDone, release } of this.#unsent.splice(from, frames)) {
       this.#unsentBytes -= bytes;
+      release?.();
       onDone?.();
     }
   }

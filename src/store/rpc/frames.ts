@@ -9,7 +9,7 @@
  *     body
  */
 import { ByteReader, ByteWriter } from '../../base/byte-stream.ts';
-import { asBuffer, emptyBytes, totalBytes } from '../../base/bytes.ts';
+import { asBuffer, copyInto, emptyBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, fromWire, toWire, type WireError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
 import { decodeJson, encodeJson, maxMessageBytes } from './rpc.ts';
@@ -48,8 +48,13 @@ export type FrameHead = {
   readonly bodyBytes: number;
 };
 
-/** The memory for the body of a frame, and the function that is called when the body is complete. */
-export type BodySink = { readonly into: Uint8Array; readonly done: () => void };
+/** The memory for the body of a frame. After `done` or `abandon`, nothing writes to it any more. */
+export type BodySink = {
+  readonly into: Uint8Array;
+  readonly done: () => void;
+  /** Called instead of `done` if the connection closes before the body is complete. */
+  readonly abandon?: () => void;
+};
 
 /** Returns undefined to skip the body. Throws if the frame violates the protocol, which closes the connection. */
 export type FrameReceiver = (head: FrameHead) => BodySink | undefined;
@@ -99,6 +104,11 @@ export class FrameReader {
     sink?.done();
   }
 
+  abandon(): void {
+    this.#sink?.abandon?.();
+    this.#sink = undefined;
+  }
+
   /** Copies what it needs, so the chunk can be reused afterwards. */
   push(chunk: Uint8Array): void {
     for (let at = 0; at < chunk.byteLength; ) {
@@ -108,7 +118,8 @@ export class FrameReader {
 
   #takeBody(chunk: Uint8Array, at: number): number {
     const part = chunk.subarray(at, at + this.#missingBytes);
-    this.room?.set(part);
+    const into = this.#sink?.into;
+    if (into !== undefined) copyInto(into, part, into.byteLength - this.#missingBytes);
     this.advance(part.byteLength);
     return part.byteLength;
   }

@@ -3,6 +3,7 @@ import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rp
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { blockPageOffset, pageOffsetOf } from '../../base/aligned-memory.ts';
 import { raceAbort } from '../../base/async/abort.ts';
+import { BlockMemory } from '../../base/block-memory.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { libc } from '../../base/libc.ts';
@@ -163,6 +164,21 @@ test('after close, the rest of a block that was being sent is not read', async (
   await expect(connection.call('echo', [block], asBlock)).rejects.toMatchObject({ code: 'closed' });
   await expect.poll(() => rpc.listener.load).toEqual({ calls: 0, usedBytes: 0 });
   expect(proxy.recorded.flat().some((chunk) => chunk.includes('new new '))).toBe(false);
+});
+
+test('the memory of an aborted request is not reused while it is being sent', async () => {
+  const rpc = await start();
+  const proxy = await startProxy(rpc);
+  const memory = new BlockMemory({ maxFreeBytes: 0 });
+  const block = memory.take(32 * MiB);
+  block.set(Buffer.from('first bytes'));
+  const abort = new AbortController();
+  proxy.tamper = (chunk) => void (chunk.includes('first bytes') && abort.abort());
+  const call = rpc.connect({ address: proxy.address }).call('echo', [block], { ...asBlock, signal: abort.signal });
+  memory.give(block);
+  await expect(call).rejects.toMatchObject({ code: 'request.aborted' });
+  expect(memory.usedBytes).toBeGreaterThan(0);
+  await expect.poll(() => memory.usedBytes).toBe(0);
 });
 
 test('a listener that closes finishes running calls, refuses new ones, and gives up on hung ones', async () => {

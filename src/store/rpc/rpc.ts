@@ -11,8 +11,9 @@
  *   `bug`, which becomes `node.failed`, so that a bug in one node cannot stop another. An operation without a handler
  *   rejects with `unsupported`, too many calls with `busy`, and a lost or refused connection with `node.unreachable`.
  * - Cancellation: an aborted call rejects immediately, and the signal of its handler aborts.
- * - Ownership: the pieces of a request must not change until the call settles. After an abort, they must not change
- *   until the connection is closed. The response belongs to the caller.
+ * - Ownership: requests and responses in `BlockMemory` are held for as long as a socket or a thread reads them, so
+ *   their owners may give them back at any time. Other memory must not change until the call settles, and never after
+ *   an abort. The response belongs to the caller.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
